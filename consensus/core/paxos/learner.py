@@ -4,9 +4,8 @@ The danger is that it sent a promise or an acceptance, lost it, and now votes fo
 learner it does not vote until three conditions hold:
 
 1. *Every* other member has answered its query, those whose disks are intact are a majority of the cluster,
-and
-   it has adopted the highest promise among the answers. If this node's lost promise of some ballot can still
-   be counted, then the candidate of that ballot has promised it, too, and names it in its answer. (In a
+   and it has adopted the highest promise among the answers. If this node's lost promise of some ballot can
+   still be counted, then the candidate of that ballot has promised it, too, and names it in its answer. (In a
    cluster of five, answers of a majority are not enough: the candidate's may be missing.)
 2. A leader at or above that promise has had a round confirmed by a majority without this node, and the round
    started after the leader answered this node's query.
@@ -88,6 +87,9 @@ class Learner:
             return
         if not self.lives.adopt(message.lives):
             self.reason = "this node was replaced, and another one has its id now"
+            return
+        if message.lives.get(self.ctx.me, 0) < self.lives.own:
+            self.reason = f"n{sender} runs a release that would still count the replaced node; upgrade it"
             return
         if message.round:
             self._leading.setdefault(message.promised, message.round)

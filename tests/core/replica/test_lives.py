@@ -81,3 +81,14 @@ def test_a_learner_that_was_replaced_itself_never_votes() -> None:
         out = replica.step(2, Receive(node, [LearnerReply(query.nonce, FIRST, False, 0, {1: 2})]))
         assert LearnerMark(False) not in [one.record for one in out.persist]
     assert "replaced" in replica.learner.reason
+
+
+def test_a_replacement_waits_for_members_of_the_first_release() -> None:
+    """Their answers name no lives, because they record none."""
+    replica = member(1, SegmentHead(1, FIRST, 0, True, {1: 1}), learner=True)
+    ((query, _), *_) = sent(replica.step(1, Wake()), LearnerQuery)
+    replica.step(2, Receive(2, [LearnerReply(query.nonce, Ballot(5, 2), False, 0, {1: 1})]))
+    replica.step(2, Receive(3, [LearnerReply(query.nonce, FIRST, False)]))
+    assert "n3 runs a release" in replica.learner.reason and replica.acceptor.promised == FIRST
+    replica.step(3, Receive(3, [LearnerReply(query.nonce, FIRST, False, 0, {1: 1})]))
+    assert replica.acceptor.promised == Ballot(5, 2)
