@@ -73,11 +73,11 @@ class Disk:
         """Create the data folder of a new incarnation, with the promise ``promised``."""
         self._make(Tracked(promised, 0, False))
 
-    def wipe(self) -> None:
-        """Delete everything. The node will start as a learner."""
+    def wipe(self, life: int = 0) -> None:
+        """Delete everything. The node will start as a learner; with a ``life``, as a replacement."""
         self._files = MemoryFiles()
         self._rows = {}
-        self._make(Tracked(BALLOT_NONE, 0, True))
+        self._make(Tracked(BALLOT_NONE, 0, True, {self.node: life} if life else {}))
 
     def _make(self, tracked: Tracked) -> None:
         identity = self._identity(1)

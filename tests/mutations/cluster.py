@@ -16,6 +16,7 @@ from consensus.core.paxos.freshness import Freshness
 from consensus.core.paxos.indexquery import IndexQueries
 from consensus.core.paxos.leader import Leader
 from consensus.core.paxos.learner import Learner
+from consensus.core.paxos.lives import Lives
 from consensus.core.paxos.readindex import ReadIndex
 from consensus.core.replica import parts as replica_parts
 from consensus.core.replica import recovery, replica
@@ -231,6 +232,18 @@ def damaged_checkpoint_is_no_hurry(patch: Patch) -> None:
         init(self, *parts, checkpoint_damaged=False)
 
     patch.setattr(Learner, "__init__", careless)
+
+
+def old_lives_count(patch: Patch) -> None:
+    """46: a member records a replacement, and still accepts messages of the replaced process."""
+    admits = Lives.admits
+    patch.setattr(Lives, "admits", lambda self, sender, life: admits(self, sender, life) or True)
+
+
+def lives_only_in_memory(patch: Patch) -> None:
+    """46: a member that restarts has forgotten which others were replaced."""
+    init = Lives.__init__
+    patch.setattr(Lives, "__init__", lambda self, ctx, known: init(self, ctx, {ctx.me: known.get(ctx.me, 0)}))
 
 
 def truncation_of_unchosen_slots(patch: Patch) -> None:

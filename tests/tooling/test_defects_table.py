@@ -54,8 +54,8 @@ def tried() -> set[str]:
 
 
 def test_every_number_is_there_once() -> None:
-    assert list(ROWS) == list(range(1, 46))
-    assert len(re.findall(r"^\| \d+ \|", SECTION, re.MULTILINE)) == 45
+    assert list(ROWS) == list(range(1, 47))
+    assert len(re.findall(r"^\| \d+ \|", SECTION, re.MULTILINE)) == 46
 
 
 @pytest.mark.parametrize("number", ROWS)

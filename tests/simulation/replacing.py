@@ -1,0 +1,112 @@
+"""A simulated run in which a member is replaced while its old process keeps running.
+
+This is worse than a real network: both processes receive everything that is sent to their id, the old one is
+never told to stop, and some clients keep using it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from consensus.core.replica.replica import Replica
+from consensus.core.step_io import Input, Receive, Requests
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.records import AcceptedValue, Record
+from consensus.protocol.types import NodeId
+from consensus.simulation.client_requests import Habits
+from consensus.simulation.clock import Clock
+from consensus.simulation.config import Config, topology_of
+from consensus.simulation.disk import Disk
+from consensus.simulation.invariants import Checker, Watched
+from consensus.simulation.node import SimNode
+from consensus.simulation.world import World
+
+HABITS = Habits(window=1, tick_min_us=15_000, tick_max_us=30_000, retry_us=60_000, reads=0.3, odd=0)
+
+
+class OldProcessChecker:
+    """Checks the old process beside its replacement, under the negative id."""
+
+    def __init__(self, world: World, checker: Checker, node: NodeId) -> None:
+        self._world, self._checker = world, checker
+        checker._watched[-node], checker._watched[node] = checker._watched[node], Watched()
+        checker._own[-node], checker._own[node] = checker._own[node], {}
+        checker._watched[node].sent_promise = checker._watched[-node].sent_promise
+        checker.lost(node)
+        self.appended = checker.appended
+
+    def booted(self, node: NodeId, replica: Replica) -> None:
+        self._checker.booted(-node, replica)
+
+    def stepped(self, node: NodeId, life: int, replica: Replica) -> None:
+        self._checker.stepped(-node, life, replica)
+
+    def leaving(self, node: NodeId, replica: Replica, message: Message) -> None:
+        self._checker.leaving(-node, replica, message)
+
+    def synced(self, node: NodeId, records: list[Record]) -> None:
+        """An acceptance of the old process is a vote, unless its proposer knows of the replacement."""
+        for record in records:
+            if isinstance(record, AcceptedValue) and self._is_ignored(node, record):
+                self._checker._own[-node][record.slot] = record
+            else:
+                self._checker.synced(-node, [record])
+
+    def _is_ignored(self, node: NodeId, record: AcceptedValue) -> bool:
+        proposer = self._world.nodes[record.ballot.node].replica
+        return record.ballot.node != node and (proposer is None or node in proposer.lives.known)
+
+
+class ReplacingWorld(World):
+    """``old``: the replaced process. ``apart``: processes that reach only each other."""
+
+    old: SimNode | None = None
+    apart: tuple[SimNode, ...] = ()
+    _stepping: SimNode
+
+    def __init__(self, seed: int, nodes: int = 3) -> None:
+        super().__init__(Config(seed, topology_of(nodes, 12, 100), habits=HABITS, clients=2, hash_every=50))
+
+    def replace(self, member: NodeId) -> SimNode:
+        """Start a process with an empty disk and the next life."""
+        config, checker = self.config, self.checkers[1]
+        self.old = self.nodes[member]
+        self.old.checker = OldProcessChecker(self, checker, member)
+        disk = Disk(config.seed + 1, member, config.segment_bytes)
+        disk.wipe(life=1)
+        new = self.nodes[member] = SimNode(config.seed + 1, member, config.topology, disk, Clock(), checker)
+        self.boot(new)
+        return new
+
+    @property
+    def acting(self) -> SimNode:
+        """The process that a hook is called for."""
+        return self._stepping
+
+    def _ended_by_hook(self, act: str, phase: str, node: SimNode, about: Any, other: NodeId = 0) -> bool:
+        self._stepping = node
+        return super()._ended_by_hook(act, phase, node, about, other)
+
+    def step(self, node: SimNode, input: Input) -> None:
+        self._stepping = node
+        super().step(node, input)
+
+    def push(self, at_us: int, act: Callable[[Any], None], argument: Any) -> None:
+        if act == self._deliver:
+            _, target, message, _ = argument
+            act, argument = self._arrive, (self._stepping, self._stepping.replica.lives.own, target, message)
+        super().push(at_us, act, argument)
+
+    def _arrive(self, argument: tuple[SimNode, int, NodeId, Message]) -> None:
+        sender, life, target, message = argument
+        for node in (self.nodes[target], self.old):
+            if node and node.id == target and node.up and (node in self.apart) == (sender in self.apart):
+                self.step(node, Receive(sender.id, [message], life=life))
+
+    def _request(self, argument: tuple[NodeId, int, list[Message]]) -> None:
+        target, connection, messages = argument
+        if self.old and self.old.up and self.old.id == target and self.client_of(connection) == 1:
+            self.step(self.old, Requests(connection, messages))
+        else:
+            super()._request(argument)
