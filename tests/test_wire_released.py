@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 import pytest
@@ -35,6 +35,11 @@ def test_what_the_release_writes_reads_the_same_both_ways(family: str, kind: str
     assert type(message).__name__ == kind
     before, now = msgspec.msgpack.decode(written), msgspec.msgpack.decode(codec.encode(message))
     assert _begins_with(now, before), "fields are only ever appended"
+
+
+def test_the_first_release_can_apply_every_kind_of_log_entry() -> None:
+    kinds = {kind.__name__ for kind in get_args(Entry)}
+    assert kinds == RELEASED["entry"].keys(), "a new kind needs the gate that ADR 83 describes"
 
 
 def _begins_with(now: Any, before: Any) -> bool:

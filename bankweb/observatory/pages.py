@@ -34,7 +34,7 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         ambient: as :meth:`bankweb.ledger.ambient.Ambient.row`.
         stories: :func:`bankweb.lab.cards.cards`.
         link_faults: :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
-        hosts, exposed, waiting: what :mod:`bankweb.orchestration.hosts` finds.
+        hosts, exposed, waiting, older, conflict: what :mod:`bankweb.orchestration.hosts` finds.
 
     ``HX-Request``: ``partials/nodes.html`` with ``clusters`` only. ``?recording=<id>&t=&q=``: the same page
     on a recording (:func:`bankweb.observatory.recording_pages.cluster`).
@@ -55,6 +55,8 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         "hosts": hosts.host_rows(),
         "exposed": hosts.exposed_nodes(),
         "waiting": hosts.waiting_nodes(),
+        "older": hosts.older_nodes(),
+        "conflict": hosts.topology_conflict(),
     }
     return render(request, "cluster.html", context)
 

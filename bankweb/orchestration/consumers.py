@@ -102,7 +102,7 @@ class WorkerConsumer(BusySocket):
         if life < view.life:
             await self._refuse(CLOSE_HELLO, "the node was replaced: another process has its id now")
             return False
-        view.life = life
+        view.life, view.feature_level = life, message.feature_level
         welcome = Welcome(PROTOCOL_VERSION, 0, 0, message.incarnation)
         await self._send(codec.frame(message.incarnation, [codec.encode(welcome)], 1))
         self._connection = Connection(message.node, message.incarnation, self._send, self._end)

@@ -8,6 +8,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import state_of
 from bankweb.orchestration.processes import start_command
+from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.topology_hosts import nodes_by_host
 from consensus.protocol.types import NodeId
 
@@ -39,3 +40,19 @@ def exposed_nodes() -> list[NodeId]:
 def waiting_nodes() -> list[NodeId]:
     """The nodes that wait for the command ``init``."""
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]
+
+
+def older_nodes() -> list[NodeId]:
+    """The nodes that run an earlier release than the site."""
+    return [node for node, view in connections().nodes.items() if view.feature_level < FEATURE_LEVEL]
+
+
+def topology_conflict() -> str:
+    """What to do if the site and a node have different numbers of clusters; "" if all agree."""
+    own = len(topology().clusters)
+    counts = {node: view.status.get("clusters", own) for node, view in connections().nodes.items()}
+    if max(counts.values()) > own:
+        return "a cluster was added that this site lacks; restart the site with the new topology file"
+    if behind := ", ".join(f"n{node}" for node, count in counts.items() if count < own):
+        return f"a cluster is missing in the topology of {behind}; copy the new file there and run rollout"
+    return ""

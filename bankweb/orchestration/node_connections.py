@@ -20,7 +20,7 @@ from bankweb.rest.problems import Problem
 from consensus.client.errors import OperatorError
 from consensus.client.pending_commands import PendingCommands
 from consensus.protocol import codec
-from consensus.protocol.messages.control import CommandReply, Telemetry
+from consensus.protocol.messages.control import FEATURE_LEVEL, CommandReply, Telemetry
 from consensus.protocol.types import NodeId
 
 _log = logging.getLogger(__name__)
@@ -76,6 +76,7 @@ class NodeView:
         self.node = node
         self.life = 0
         """The highest life that has connected; a replacement has a higher one than its predecessor."""
+        self.feature_level = FEATURE_LEVEL
         self.connection: Connection | None = None
         self.status: dict[str, Any] = {}
         self.reported_at = 0.0

@@ -63,7 +63,7 @@ class Planning(ABC):
 
     @abstractmethod
     def _free(self) -> None:
-        """Raise Problem if a redistribution is being planned or carried out (409)."""
+        """Raise Problem if a redistribution is under way, or nodes have another topology (409)."""
 
     @abstractmethod
     async def apply(self, row: Redistribution, actor: str) -> None:

@@ -20,6 +20,7 @@ from bankweb.decisions import decided, insist
 from bankweb.identity import action_log
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
+from bankweb.orchestration.hosts import topology_conflict
 from bankweb.orchestration.startup import at_first_worker
 from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions
@@ -200,6 +201,8 @@ class Redistributions(Planning):
         busy = self.planning or (self.carrying and self.carrying.row)
         if busy:
             raise Problem("conflict", f"redistribution {busy.key} is {busy.status}; one at a time")
+        if conflict := topology_conflict():
+            raise Problem("conflict", conflict)
 
     def _carry(self, row: Redistribution, parts: list[MoveBatch]) -> None:
         moves = records.unpacked(row.plan)["moves"]

@@ -11,9 +11,9 @@ from typing import Any, Final
 import msgspec
 
 from consensus import project
-from consensus.cli import command
+from consensus.cli import command, topology_edit
 from consensus.protocol import topology_file
-from consensus.protocol.topology import Cluster, Node, Topology
+from consensus.protocol.topology import Node, Topology
 from consensus.protocol.topology_keys import TopologyError
 
 NAME: Final = "grow"
@@ -32,22 +32,20 @@ def main(options: dict[str, Any]) -> int:
     path = options["topology"]
     hosts = [host.strip() for host in options["hosts"].split(",")]
     try:
-        topology_file.load(path)  # for its messages, which name the file
-        topology = grown(topology_file.parse(path.read_text("utf-8")), hosts)
-        path.write_text(topology_file.dump(topology), encoding="utf-8")
+        topology = topology_edit.edit(path, lambda before: grown(before, hosts))
     except (TopologyError, OSError) as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return command.EXIT_USAGE
     cluster = topology.clusters[-1]
     nodes = ", ".join(f"node {node.id} on {node.host}:{node.port}" for node in cluster.nodes)
+    steps = (
+        "Start the new nodes.",
+        f"On a host, form the new cluster: {project.command('init')} --topology FILE",
+        f"Restart the nodes with the new file: {project.command('rollout')} --topology FILE",
+        "Restart every site, and start a redistribution: it moves accounts to the new cluster.",
+    )
     sys.stdout.write(
-        f"{path}: cluster {cluster.id} with {nodes}\n"
-        f"1. Copy the folder of {path.name} to all hosts"
-        + (", with certificates for new ones (command certificates)" if topology.tls else "")
-        + f", and start the new nodes:\n     {project.command('node')} --topology {path.name} --node …\n"
-        f"2. Form the new cluster:      {project.command('init')} --topology {path}\n"
-        f"3. Let the others know it:    {project.command('rollout')} --topology {path}\n"
-        "4. Restart the site, and start a redistribution there: it moves accounts to the new cluster.\n"
+        f"{path}: cluster {cluster.id} with {nodes}\n{topology_edit.next_steps(path, topology, steps)}"
     )
     return 0
 
@@ -56,17 +54,15 @@ def grown(topology: Topology, hosts: Sequence[str]) -> Topology:
     """The topology with one more cluster, which owns no account yet. It has one node on each of ``hosts``.
 
     Raises:
-        TopologyError: a host is invalid, or the bank was not formed with ``init``.
+        TopologyError: a host is invalid.
     """
-    if not topology.init:
-        raise TopologyError("init: must be true, since the command init forms the new cluster")
     first = max(topology.nodes) + 1
     port = 1 + max(node.port for node in topology.nodes.values())
     usual = next(iter(topology.nodes.values()))
     listen = usual.listen if usual.listen != usual.host else ""
     nodes = [Node(first + index, host, port + index, listen, usual.tls) for index, host in enumerate(hosts)]
-    accounts = topology.accounts
-    added = Cluster(max(topology.cluster_by_id) + 1, tuple(nodes), accounts + 1, accounts)
-    changed = msgspec.structs.replace(topology, clusters=(*topology.clusters, added))
+    # ``init`` forms the new cluster, also in a bank that began with --bootstrap. Nodes with data ignore it.
+    changed = msgspec.structs.replace(topology, init=True)
+    changed = changed.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
     topology_file.validate(changed)
     return changed

@@ -1,4 +1,4 @@
-"""``paxos-bank replace NODE``: gives a node that is lost for good a successor, in the topology file."""
+"""``paxos-bank replace NODE...``: gives nodes that are lost for good a replacement, in the topology file."""
 
 from __future__ import annotations
 
@@ -9,19 +9,18 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus import project
-from consensus.cli import command
+from consensus.cli import command, topology_edit
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
 from consensus.protocol.types import NodeId
 
 NAME: Final = "replace"
-HELP: Final = "Replace a node whose machine or disk is lost. The bank goes on meanwhile."
+HELP: Final = "Replace nodes whose machine or disk is lost. The bank goes on meanwhile."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", type=int, help="id of the lost node")
+    parser.add_argument("nodes", type=int, nargs="+", metavar="NODE", help="ids of the lost nodes")
     parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
     parser.add_argument("--host", default="", help="where the replacement runs (the same host)")
     parser.add_argument("--port", type=int, default=0, help="its port (the same port)")
@@ -29,26 +28,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: dict[str, Any]) -> int:
     """Run the command. Exit status 2: the node or its new address is invalid."""
-    path, node = options["topology"], options["node"]
+    path, nodes = options["topology"], sorted(set(options["nodes"]))
+
+    def change(topology: Topology) -> Topology:
+        for node in nodes:
+            topology = replaced(topology, node, options["host"], options["port"])
+        return topology
+
     try:
-        topology_file.load(path)  # for its messages, which name the file
-        topology = replaced(
-            topology_file.parse(path.read_text("utf-8")), node, options["host"], options["port"]
-        )
-        path.write_text(topology_file.dump(topology), encoding="utf-8")
+        topology = topology_edit.edit(path, change)
     except (TopologyError, OSError) as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return command.EXIT_USAGE
-    place = topology.nodes[node]
-    sys.stdout.write(
-        f"{path}: node {node} is at {place.host}:{place.port}, life {place.life}\n"
-        f"1. Copy the folder of {path.name} to {place.host}"
-        + (", and make a certificate for that host (command certificates)" if topology.tls else "")
-        + f".\n2. Start the node there, with an empty data folder:\n"
-        f"     {project.command('node')} --topology {path.name} --node {node}\n"
-        "3. Copy the file to the other hosts, too. Their nodes know the address already; they need the file "
-        "when they restart.\n"
+    for node in nodes:
+        place = topology.nodes[node]
+        sys.stdout.write(f"{path}: node {node} is at {place.host}:{place.port}, life {place.life}\n")
+    steps = (
+        "Start these nodes with empty data folders. The other nodes keep running.",
+        "Restart every site.",
     )
+    sys.stdout.write(topology_edit.next_steps(path, topology, steps))
     return 0
 
 

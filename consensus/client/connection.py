@@ -10,7 +10,7 @@ from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import client_context
 from consensus.net.wire import Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Place, Role, Welcome
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
 from consensus.protocol.topology import Node
 
 DIAL_TIMEOUT_S: Final = 3.0
@@ -53,7 +53,7 @@ class NodeLink:
         up: whether messages can be sent now.
         last_frame_s: when the last frame arrived, on the monotonic clock.
         unauthorized: whether the node refused the secret at the last attempt.
-        places: where replaced nodes are now, as the node said when it accepted the hello.
+        welcome: the node's answer to the last hello.
     """
 
     def __init__(self, node: Node, secret: str, role: Role, owner: LinkOwner, *, name: str) -> None:
@@ -61,7 +61,7 @@ class NodeLink:
         self.up = False
         self.last_frame_s = 0.0
         self.unauthorized = False
-        self.places: tuple[Place, ...] = ()
+        self.welcome: Welcome | None = None
         self._role = role
         self._owner = owner
         self._name = name
@@ -119,7 +119,7 @@ class NodeLink:
         if not self.up:
             if not messages or not isinstance(messages[0], Welcome):
                 return
-            self.places = messages[0].places
+            self.welcome = messages[0]
             messages = messages[1:]
             self.up = True
             self.unauthorized = False

@@ -37,7 +37,7 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.control import Place, Role, Welcome
 from consensus.protocol.messages.entries import Item
-from consensus.protocol.topology import Topology
+from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import (
     AMBIENT_PREFIX,
     KEPT_PREFIX,
@@ -237,16 +237,32 @@ class ClientCore:
 
     # --- connections (connection.LinkOwner) -------------------------------
 
-    def _learn_places(self, places: Iterable[Place]) -> None:
-        for place in places:
-            known = self._places.get(place.node)
-            if place.node in self.topology.nodes and (known is None or place.life > known.life):
+    def _update_members(self, welcome: Welcome) -> None:
+        """Take over the clusters that were added, and the addresses of nodes that were replaced."""
+        for cluster, members in welcome.added.items():
+            if cluster not in self._channels:
+                self._add_cluster(cluster, members)
+        for place in welcome.places:
+            known = self._places.get(place.node) or self.topology.nodes.get(place.node)
+            if known is not None and place.life > known.life:
                 self._places[place.node] = place
                 if place.node in self._links:
                     self._links[place.node].move(place.host, place.port)
 
+    def _add_cluster(self, cluster: ClusterId, members: Iterable[Place]) -> None:
+        nodes = tuple(
+            Node(each.node, each.host, each.port, "", self.topology.tls, each.life) for each in members
+        )
+        self.topology = self.topology.with_cluster(cluster, nodes)
+        self.directory.add_cluster(cluster)
+        if self._eager == self._channels.keys():
+            self._eager.add(cluster)
+        channel = self._channels[cluster] = ClusterChannel(self.topology.cluster_by_id[cluster], self)
+        self._channel_by_node |= {node.id: channel for node in nodes}
+
     def link_up(self, link: NodeLink, incarnation: int) -> None:
-        self._learn_places(link.places)
+        assert link.welcome is not None
+        self._update_members(link.welcome)
         self._opened.set()
         if self._take_incarnation(incarnation):
             self._channel_by_node[link.node.id].link_up(link)
@@ -297,7 +313,7 @@ class ClientCore:
             elif kind is Opened:
                 self._channel_by_node[link.node.id].on_opened(message)
             elif kind is Welcome:
-                self._learn_places(message.places)
+                self._update_members(message)
 
     heard = link_frame  # its name in the first release
 

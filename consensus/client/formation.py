@@ -9,8 +9,7 @@ together:
 3. Every node begins. One that misses the command joins as soon as it hears of the others, and votes because
    of its record. A node without a record has lost its disk, and joins as a learner.
 
-A cluster that is added to a bank begins in the same way, without the third step: its nodes join as soon as
-the others know them.
+A cluster that is added to a bank begins in the same way, in the bank's incarnation.
 
 It can stop at any point and be repeated. ``process`` makes a node refuse the second step if it was restarted
 since the first one, since it may have lost its disk then.
@@ -47,8 +46,8 @@ async def form(topology: Topology, secret: str) -> bool:
         )
     async with AdminClient(topology, secret) as admin:
         found = await _ask_all(admin, topology, "formation")
-        exists = any(isinstance(answer, dict) and not answer["waits"] for answer in found.values())
-        if exists:
+        running = [answer["incarnation"] for answer in found.values() if isinstance(answer, dict)]
+        if any(running):
             found = {node: found[node] for cluster in _added(topology, found) for node in cluster.members}
             if not found:
                 return False
@@ -62,27 +61,30 @@ async def form(topology: Topology, secret: str) -> bool:
             )
         processes = {node: {"process": answer["process"]} for node, answer in found.items()}
         _require_all(topology, await _ask_all(admin, topology, "allow_formation", processes))
-        begun = {} if exists else await _ask_all(admin, topology, "form")
-        if begun and all(isinstance(answer, str) for answer in begun.values()):
+        begun = await _ask_all(
+            admin, topology, "form", {node: {"incarnation": max(1, *running)} for node in found}
+        )
+        if all(isinstance(answer, str) for answer in begun.values()):
             _require_all(topology, begun)
     return True
 
 
 def _added(topology: Topology, found: dict[NodeId, Any]) -> list[Cluster]:
-    """The clusters of an existing bank in which a node waits and none has data.
+    """The clusters of an existing bank in which no node is known to have data.
 
     Raises:
-        FormationError: such a cluster owned accounts from the beginning, so its data is lost.
+        FormationError: such a cluster owns accounts, so its data is lost.
     """
+    owners = {cluster.id for cluster in topology.clusters if not cluster.begins_empty}
+    owners.update(*(answer["destinations"] for answer in found.values() if isinstance(answer, dict)))
     added = []
     for cluster in topology.clusters:
         answers = [found[node] for node in cluster.members]
         waits = [answer["waits"] for answer in answers if isinstance(answer, dict)]
-        if waits and all(waits):
-            if cluster.last_account >= cluster.first_account:
+        if all(waits) and (waits or cluster.id not in owners):
+            if cluster.id in owners:
                 raise FormationError(
-                    f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup "
-                    "into a bank with empty data folders"
+                    f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
                 )
             added.append(cluster)
     return added

@@ -18,6 +18,8 @@ from consensus.protocol.types import NodeId
 
 BACK_S: Final = 60.0
 """The longest time in which a node has to come back and catch up."""
+ANSWER_S: Final = 10.0
+"""Includes the TLS handshakes with all nodes."""
 POLL_S: Final = 0.1
 LAG_MAX: Final = 1_000
 """A node counts as caught up when it is this many slots behind; under load the others go on meanwhile."""
@@ -33,11 +35,10 @@ async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: flo
     Raises:
         RolloutError: a node is down, or did not come back.
     """
-    statuses = await fleet.statuses()
-    _require_healthy(fleet, statuses)
-    leaders = set(leaders_in(statuses).values())
+    leaders = set(leaders_in(await _healthy_statuses(fleet)).values())
     order = sorted(fleet.topology.nodes, key=lambda node: (node in leaders, node))
     for number, node in enumerate(order, 1):
+        await _healthy_statuses(fleet)
         report(f"node {node} restarts ({number} of {len(order)})")
         stopped = time.monotonic()
         await _stop(fleet, node)
@@ -51,8 +52,9 @@ async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: flo
             ) from None
 
 
-def _require_healthy(fleet: AdminClient, statuses: dict[NodeId, Status]) -> None:
-    """With a node down already, the restart of another one could cost its cluster the majority."""
+async def _healthy_statuses(fleet: AdminClient) -> dict[NodeId, Status]:
+    """The status of every node. If one is down, the restart of another could cost a cluster its majority."""
+    statuses = await fleet.statuses(timeout_s=ANSWER_S)
     away = [
         node
         for node in fleet.topology.nodes
@@ -60,6 +62,7 @@ def _require_healthy(fleet: AdminClient, statuses: dict[NodeId, Status]) -> None
     ]
     if away:
         raise RolloutError(f"nodes {away} do not vote; a restart of others could stop the bank")
+    return statuses
 
 
 async def _stop(fleet: AdminClient, node: NodeId) -> None:

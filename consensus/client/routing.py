@@ -30,6 +30,10 @@ class Directory(ShardMap):
     forget = ShardMap.clear
     cluster_of = ShardMap.owner
 
+    def add_cluster(self, cluster: ClusterId) -> None:
+        super().add_cluster(cluster)
+        self._single[cluster] = (cluster,)
+
     def clusters_of(self, legs: Sequence[int]) -> tuple[ClusterId, ...]:
         """The clusters that flat ``legs`` (account, delta, …) touch.
 

@@ -13,7 +13,15 @@ from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import site_context
 from consensus.net.wire import Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Hello, Place, Role, Welcome
+from consensus.protocol.messages.control import (
+    FEATURE_LEVEL,
+    PROTOCOL_VERSION,
+    Command,
+    Hello,
+    Place,
+    Role,
+    Welcome,
+)
 from consensus.protocol.types import NodeId
 
 BACK_OFF_S: Final = (0.1, 0.5)
@@ -90,7 +98,9 @@ class Control:
         wire.allowed = frozenset((Command, Welcome))
         wire.incarnation = self._owner.incarnation
         name, incarnation = f"node-{self._me}", wire.incarnation
-        hello = Hello(PROTOCOL_VERSION, Role.OPERATOR, self._me, incarnation, name, place=self._place)
+        hello = Hello(
+            PROTOCOL_VERSION, Role.OPERATOR, self._me, incarnation, name, None, self._place, FEATURE_LEVEL
+        )
         wire.send(codec.encode(hello))
         wire.flush()  # a hello must be alone in its frame
         self._connection.accepted()

@@ -17,7 +17,7 @@ from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import client_context
 from consensus.net.wire import Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Place, Role, Welcome
+from consensus.protocol.messages.control import FEATURE_LEVEL, PROTOCOL_VERSION, Hello, Place, Role, Welcome
 from consensus.protocol.topology import Node
 from consensus.protocol.types import NodeId
 
@@ -144,7 +144,16 @@ class Peers:
             self._connections += 1
             name = f"{self._start:x}.{self._connections}"
             incarnation = wire.incarnation
-            hello = Hello(PROTOCOL_VERSION, Role.PEER, self._me, incarnation, name, self._lease, self._place)
+            hello = Hello(
+                PROTOCOL_VERSION,
+                Role.PEER,
+                self._me,
+                incarnation,
+                name,
+                self._lease,
+                self._place,
+                FEATURE_LEVEL,
+            )
             wire.send(codec.encode(hello))
             wire.flush()  # a hello must be alone in its frame
             wire.clock = self._owner.clock

@@ -136,6 +136,11 @@ class Server:
         self._me = me
         self._cluster = topology.cluster_by_node[me.id]
         self._nodes = topology.nodes
+        self._added = {
+            cluster.id: tuple(Place(node.id, node.life, node.host, node.port) for node in cluster.nodes)
+            for cluster in topology.clusters
+            if cluster.begins_empty
+        }
         self._lease = topology.lease
         self._authorization = f"Bearer {secret}".encode()
         self._owner = owner
@@ -375,7 +380,7 @@ class Server:
         incarnation = self._owner.incarnation
         places = self._owner.places
         return codec.encode(
-            Welcome(PROTOCOL_VERSION, self._me.id, self._cluster.id, incarnation, True, places)
+            Welcome(PROTOCOL_VERSION, self._me.id, self._cluster.id, incarnation, True, places, self._added)
         )
 
     # --- after the hello ---------------------------------------------------------

@@ -128,6 +128,10 @@ class _Map(_Args):
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect_moves.MAP_MAX)] = inspect_moves.MAP_MAX
 
 
+class _Form(_Args):
+    incarnation: Annotated[int, msgspec.Meta(ge=1)] = 1
+
+
 class _Access(_Args):
     pairs: Count = 0
     sets: Count = 0
@@ -147,7 +151,7 @@ class CommandHandler:
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, lambda args, wire: node.formation()),
             "allow_formation": (_Process, lambda args, wire: node.allow_formation(args.process)),
-            "form": (_Args, lambda args, wire: node.form()),
+            "form": (_Form, lambda args, wire: node.form(args.incarnation)),
             "hold": (_Hold, lambda args, wire: node.hold(args.span_ms)),
             "reset": (_Reset, self._reset),
             "link": (_Link, self._link),
@@ -253,6 +257,7 @@ class CommandHandler:
         report = machine.audits.get(args.number)
         return {
             "incarnation": replica.incarnation,
+            "clusters": len(self._node.topology.clusters),
             "last": machine.state.audit,
             "report": None if report is None else audit.to_document(report),
         }

@@ -91,6 +91,8 @@ class OperatorActions:
         """What the command ``init`` has to know of a node before it forms the bank."""
         return {
             "waits": self.waits_for_formation,
+            "incarnation": self.incarnation,
+            "destinations": sorted(self.replica.shards.destinations()),
             "process": self._process,
             "members": topology_hosts.fingerprint(self.topology),
         }
@@ -109,12 +111,12 @@ class OperatorActions:
         except StorageError as error:
             raise CommandError(str(error)) from error
 
-    def form(self) -> None:
-        """Begin the bank, after :meth:`allow_formation` of all nodes. The others join."""
+    def form(self, incarnation: int) -> None:
+        """Begin the bank or an added cluster, after :meth:`allow_formation` of all its nodes."""
         if self.waits_for_formation:
             if not self._folder.may_begin():
                 raise CommandError("not every node is known to be empty")
-            self._switch_incarnation(FIRST, learner=False)
+            self._switch_incarnation(incarnation, learner=False)
 
     def status(self) -> dict[str, Any]:
         """The status document of docs/protocol.md."""
@@ -125,6 +127,7 @@ class OperatorActions:
             "counters": self.counters(reset=False),
             "uptime_s": round(time.monotonic() - self._started, 3),
             "exposed": self._exposed,
+            "clusters": len(self.topology.clusters),
             "formed": not self.waits_for_formation,
             "links": {str(to): msgspec.structs.asdict(fault) for to, fault in self.faults.links.items()},
         }

@@ -28,12 +28,16 @@ class ShardMap:
         self._firsts = [first for first, _, _ in ranges]
         self._lasts = [last for _, last, _ in ranges]
         self._homes = [cluster for _, _, cluster in ranges]
-        self._clusters = topology.cluster_by_id.keys()
+        self._clusters = set(topology.cluster_by_id)
         self._moved: dict[AccountId, ClusterId] = {}
         self.epochs: dict[AccountId, int] = {}
         self._order: list[AccountId] = []
         """Accounts that have moved, as they were learnt; :meth:`hints` goes through them in turn."""
         self._next = 0
+
+    def add_cluster(self, cluster: ClusterId) -> None:
+        """Accept claims of a cluster that was added to the bank."""
+        self._clusters.add(cluster)
 
     def owner(self, account: AccountId) -> ClusterId | None:
         """The cluster that owns ``account`` by this map; None when there is no such account."""
@@ -42,6 +46,10 @@ class ShardMap:
             return moved
         place = bisect_right(self._firsts, account) - 1
         return self._homes[place] if place >= 0 and account <= self._lasts[place] else None
+
+    def destinations(self) -> set[ClusterId]:
+        """The clusters that own an account which has moved."""
+        return set(self._moved.values())
 
     def epoch(self, account: AccountId) -> int:
         """How often ``account`` has moved by this map."""

@@ -44,6 +44,11 @@ class Cluster(msgspec.Struct, frozen=True, dict=True):
         return tuple(node.id for node in self.nodes)
 
     @property
+    def begins_empty(self) -> bool:
+        """Whether it owns no account at first, like a cluster that was added to a running bank."""
+        return self.last_account < self.first_account
+
+    @property
     def first_leader(self) -> NodeId:
         """The node that leads a new incarnation without an election."""
         return self.nodes[0].id
@@ -123,6 +128,11 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     @cached_property
     def cluster_by_id(self) -> dict[ClusterId, Cluster]:
         return {cluster.id: cluster for cluster in self.clusters}
+
+    def with_cluster(self, cluster: ClusterId, nodes: tuple[Node, ...]) -> Topology:
+        """This topology with a further cluster, which owns no account at first."""
+        added = Cluster(cluster, nodes, self.accounts + 1, self.accounts)
+        return msgspec.structs.replace(self, clusters=(*self.clusters, added))
 
     def home(self, account: AccountId) -> Cluster | None:
         """The cluster that owned ``account`` at first; None when there is no such account."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -21,6 +22,7 @@ from typing import IO, Any, Final, NamedTuple
 from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 
 from consensus.client.admin_client import AdminClient
+from consensus.client.operator import CALL_TIMEOUT_S
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import NodeId
@@ -80,6 +82,8 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
                     await _download(fleet, sources[cluster.id], file)
             about = _about(topology, cut)
             archive.writestr(ABOUT, json.dumps({"format": FORMAT, **about._asdict()}, indent=1))
+        with draft.open("rb") as written:
+            os.fsync(written.fileno())
         draft.replace(path)
     finally:
         draft.unlink(missing_ok=True)
@@ -100,7 +104,9 @@ def _source(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> NodeId:
     able = [
         node
         for node in cluster.members
-        if node in statuses and statuses[node]["role"] in ("follower", "leader")
+        if node in statuses
+        and statuses[node]["state"] == "up"
+        and statuses[node]["role"] in ("follower", "leader")
     ]
     if not able:
         raise BackupError(
@@ -156,13 +162,13 @@ async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
     """
     about = await asyncio.to_thread(read_about, path)
     _require_same(about, fleet.topology)
-    statuses = await fleet.statuses()
+    statuses = await fleet.statuses(timeout_s=CALL_TIMEOUT_S)
     silent = sorted(set(fleet.topology.nodes) - statuses.keys())
     if silent:
         raise BackupError(f"nodes {silent} do not reply; start them, since every node needs its part")
     incarnation = max(1 + max(status["incarnation"] for status in statuses.values()), int(time.time()))
     with ZipFile(path) as archive:
-        clusters = fleet.topology.clusters
+        clusters = [cluster for cluster in fleet.topology.clusters if str(cluster.id) in about.clusters]
         for number, cluster in enumerate(clusters, 1):
             report(f"The nodes of cluster {cluster.id} receive their state ({number} of {len(clusters)}).")
             with closing(archive.open(f"cluster-{cluster.id}")) as file:
@@ -186,14 +192,15 @@ async def _upload(
     fleet: AdminClient, cluster: Cluster, incarnation: int, index: int, rows: bytes, last: bool
 ) -> None:
     arguments = {"incarnation": incarnation, "index": index, "rows": rows, "last": last}
-    async with asyncio.TaskGroup() as group:
-        for node in cluster.members:
-            group.create_task(fleet.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments))
+    await asyncio.gather(
+        *(fleet.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments) for node in cluster.members)
+    )
 
 
 def _require_same(about: Backup, topology: Topology) -> None:
-    """The clusters must own the same ranges at first; how many nodes they have does not matter."""
-    if about.clusters != _ranges(topology) or about.balance != topology.initial_balance:
+    """The clusters must own the same ranges at first. Clusters that were added since then begin empty."""
+    has_all = about.clusters.items() <= _ranges(topology).items()
+    if not has_all or (about.accounts, about.balance) != (topology.accounts, topology.initial_balance):
         raise BackupError(
             f"the backup is of a bank with {about.accounts} accounts in {len(about.clusters)} clusters, "
             f"{about.balance} on each at first, and this bank has {topology.accounts} in "

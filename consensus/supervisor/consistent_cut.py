@@ -24,7 +24,7 @@ ROWS: Final = 2_500
 
 
 class CutError(Exception):
-    """There was no cut in time; the text names the clusters without one."""
+    """There is no cut; the text says why."""
 
 
 class AccountRow(NamedTuple):
@@ -55,6 +55,8 @@ class _NodeReport(NamedTuple):
     incarnation: int
     report: AuditReport
     node: NodeId
+    clusters: int
+    """How many the node's topology has; 0 from a node of the first release."""
 
 
 async def take_cut(
@@ -77,7 +79,8 @@ async def take_cut(
         timeout_s: limit for the whole call.
 
     Raises:
-        CutError: the cut took too long, or other cuts or resets have replaced each attempt.
+        CutError: the cut took too long, or other cuts or resets have replaced each attempt, or
+            ``topology`` lacks a cluster of the bank.
     """
     clusters = [cluster for cluster in topology.clusters if cluster.nodes]
     missing = [cluster.id for cluster in clusters]
@@ -109,6 +112,11 @@ async def _attempt(
         await before(number)
     missing[:] = [cluster.id for cluster in clusters]
     found = await asyncio.gather(*(_report(cluster, number, ask, nodes, missing) for cluster in clusters))
+    if (count := max(one.clusters for one in found)) > len(clusters):
+        raise CutError(
+            f"the bank has grown to {count} clusters, and this topology has {len(clusters)}; "
+            "start again with the new topology file"
+        )
     held = dict(zip((cluster.id for cluster in clusters), found, strict=True))
     incarnations = {one.incarnation for one in found}
     if len(incarnations) != 1:
@@ -149,7 +157,8 @@ async def _report(
                 continue
             if body["report"] is not None:
                 missing.remove(cluster.id)
-                return _NodeReport(int(body["incarnation"]), audit.from_document(body["report"]), node)
+                report = audit.from_document(body["report"])
+                return _NodeReport(int(body["incarnation"]), report, node, body.get("clusters", 0))
             if body["last"] > number:
                 raise _AttemptFailed
         await asyncio.sleep(POLL_S)

@@ -161,7 +161,7 @@ async def test_the_site_is_greeted_as_an_operator_and_commands_are_handed_on() -
             f"Bearer {SECRET}",
             "/ws/worker/",
             3,
-            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5"),
+            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=2),
             3,
             CommandReply(1, True, {}),
         ]

@@ -16,8 +16,10 @@ from consensus.client.bank import BankClient
 from consensus.client.formation import FormationError, form
 from consensus.client.rollout import RolloutError, rollout
 from consensus.protocol.topology import Limits, Topology
-from consensus.protocol.topology_keys import TopologyError
+from consensus.protocol.topology_file import with_ports
 from consensus.redistribution.mover import AccountMove, Mover
+from consensus.supervisor import backup, ports
+from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node.cluster import SECRET, Bank, topology
 
 WAIT_S = 60
@@ -46,11 +48,14 @@ async def service(bank: Bank, changed: Topology) -> AsyncIterator[None]:
 async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None:
     small = msgspec.structs.replace(topology(), init=True, limits=Limits())
     large = grown(small, ["127.0.0.1"] * 3)
+    large = with_ports(large, [*(node.port for node in small.nodes.values()), *ports.free_ports(3)])
     assert large.clusters[1].members == (4, 5, 6) and large.accounts == small.accounts
     bank, added = Bank(small, tmp_path / "old"), Bank(large, tmp_path / "new")
     bank.start()
     assert await form(small, SECRET)
     await bank.leader()
+    async with AdminClient(small, SECRET) as fleet:
+        await backup.save(fleet, tmp_path / "small.zip", lambda text: None)
     added.start(4, 5, 6)
     committed = 0
     done = asyncio.Event()
@@ -60,13 +65,13 @@ async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None
             async def load() -> None:
                 nonlocal committed
                 while not done.is_set():
-                    result = await client.transfer(1, 2, 0 + 1, deadline_s=WAIT_S)
+                    result = await client.transfer(1, 2, 1, deadline_s=WAIT_S)
                     back = await client.transfer(2, 1, 1, deadline_s=WAIT_S)
                     assert (result.outcome, back.outcome) == ("committed", "committed")
                     committed += 1
 
             assert await form(large, SECRET), "the new cluster is formed, and the old one stays"
-            assert not any(running.node.incarnation for running in added.nodes.values())
+            await fleet.wait_leaders([2], large.nodes, WAIT_S)
             async with asyncio.TaskGroup() as group, service(bank, large):
                 group.create_task(load())
                 reports: list[str] = []
@@ -82,9 +87,22 @@ async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None
                     assert await mover.run() == "done"
                 done.set()
             assert before > 0 and reports[0].startswith("node ") and len(reports) == 3
-        async with BankClient(large, SECRET) as client:
+            paid = await client.transfer(7, 8, 30, deadline_s=WAIT_S)
+            assert (paid.outcome, paid.clusters) == ("committed", (2, 1)), (
+                "the running client finds the cluster"
+            )
+            with pytest.raises(CutError, match="has grown to 2 clusters, and this topology has 1"):
+                await take_cut(small, fleet.ask_one, lambda cluster: cluster.members, timeout_s=WAIT_S)
+            assert not await form(large, SECRET)
+
+            await added.close()
+            added = Bank(large, tmp_path / "lost")
+            added.start(4, 5, 6)
+            with pytest.raises(FormationError, match="cluster 2 have no data, but the bank exists"):
+                await form(large, SECRET)
+            await backup.restore(fleet, tmp_path / "small.zip", reports.append)
             assert (await client.transfer(7, 8, 30, deadline_s=WAIT_S)).outcome == "committed"
-        assert not await form(large, SECRET)
+            assert client.owner_of(7) == 1
     finally:
         await bank.close()
         await added.close()
@@ -98,7 +116,9 @@ async def rollout_of(bank: Bank, fleet: AdminClient, reports: list[str]) -> None
         await rollout(old, reports.append, back_s=WAIT_S)
 
 
-async def test_a_node_that_does_not_come_back_ends_the_rollout(tmp_path: Path) -> None:
+async def test_a_node_that_does_not_come_back_ends_the_rollout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     bank = Bank(topology(), tmp_path)
     bank.start()
     try:
@@ -108,6 +128,7 @@ async def test_a_node_that_does_not_come_back_ends_the_rollout(tmp_path: Path) -
             with pytest.raises(RolloutError, match=r"has not come back within 0\.5 s, and no further node"):
                 await rollout(fleet, reports.append, back_s=0.5)
             assert len(reports) == 1
+            monkeypatch.setattr("consensus.client.rollout.ANSWER_S", 1.0)
             with pytest.raises(RolloutError, match=r"nodes \[\d\] do not vote"):
                 await rollout(fleet, reports.append)
             assert len(reports) == 1
@@ -134,6 +155,6 @@ async def test_a_cluster_that_lost_all_its_disks_is_not_formed_anew(tmp_path: Pa
         await bank.close()
 
 
-def test_only_a_bank_that_init_formed_grows() -> None:
-    with pytest.raises(TopologyError, match="init: must be true"):
-        grown(topology(), ["127.0.0.1"])
+def test_init_forms_the_added_cluster_of_a_bank_that_began_with_bootstrap() -> None:
+    before = msgspec.structs.replace(topology(), limits=Limits())
+    assert not before.init and grown(before, ["127.0.0.1"]).init

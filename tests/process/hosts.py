@@ -15,8 +15,7 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-from bankweb import program
-
+ROOT = Path(__file__).parents[2]
 BRIDGE = "bridge"
 ENTER = """
 mount --bind "$HOST_ROOT/etc" /etc && mount --bind "$HOST_ROOT/var" /var/lib && exec bash -c "$HOST_COMMAND"
@@ -32,15 +31,30 @@ target=${!#} host=${target#root@} host=${host%%:*}
 cp -r "${@:2:$#-2}" "$HOSTS/$host${target#*:}"
 """
 SYSTEMCTL = """#!/bin/bash
-# systemctl enable --now UNIT...: what systemd does with ExecStart
-for unit in "${@:3}"; do
-  name=${unit%.service} instance=
-  [[ $name == *@* ]] && instance=${name#*@} && name=${name%@*}@
-  command=$(sed -n 's/^ExecStart=//p' "/etc/systemd/system/$name.service")
-  setsid ${command//%i/$instance} </dev/null >"$HOST_ROOT/$unit.log" 2>&1 &
+# systemctl enable --now UNIT..., systemctl restart UNIT...
+for unit in "${@:2}"; do
+  [ "$unit" = --now ] && continue
+  if [ -f "$HOST_ROOT/$unit.pid" ]; then
+    pid=$(cat "$HOST_ROOT/$unit.pid")
+    kill -- "-$pid"
+    flock "$HOST_ROOT/$unit.lock" true
+  fi
+  setsid flock "$HOST_ROOT/$unit.lock" run-unit "$unit" </dev/null >>"$HOST_ROOT/$unit.log" 2>&1 &
   echo $! >"$HOST_ROOT/$unit.pid"
 done
 """
+RUN_UNIT = """#!/bin/bash
+# What systemd does with ExecStart, Restart=always, RestartSec=1 and RestartPreventExitStatus=2.
+name=$1 instance=
+[[ $name == *@* ]] && instance=${name#*@} && name=${name%@*}@
+while true; do
+  command=$(sed -n 's/^ExecStart=//p' "/etc/systemd/system/$name.service")
+  PYTHONPATH=$(realpath "$PYTHONPATH") ${command//%i/$instance}
+  [ $? = 2 ] && exit
+  sleep 1
+done
+"""
+PROGRAMS = {"paxos-bank": PAXOS_BANK, "scp": SCP, "systemctl": SYSTEMCTL, "run-unit": RUN_UNIT}
 
 
 def missing() -> str:
@@ -69,7 +83,7 @@ class Hosts:
 
     def __enter__(self) -> Hosts:
         self._programs.mkdir()
-        for name, text in (("paxos-bank", PAXOS_BANK), ("scp", SCP), ("systemctl", SYSTEMCTL)):
+        for name, text in PROGRAMS.items():
             (self._programs / name).write_text(text)
             (self._programs / name).chmod(0o755)
         try:
@@ -96,6 +110,13 @@ class Hosts:
             shutil.copytree("/etc", root / "etc", symlinks=True)
             (root / "etc" / "systemd" / "system").mkdir(parents=True, exist_ok=True)
             (root / "var").mkdir()
+            self.install(address, ROOT)
+
+    def install(self, address: str, checkout: Path) -> None:
+        """Processes that start on a host from now on run the code of ``checkout``."""
+        link = self.roots[address] / "program"
+        link.unlink(missing_ok=True)
+        link.symlink_to(checkout)
 
     def __exit__(self, *_: object) -> None:
         for address in self.roots:
@@ -112,7 +133,7 @@ class Hosts:
                 if not name.startswith(("PAXOS_", "DJANGO_"))
             },
             "PATH": f"{self._programs}:{os.environ['PATH']}",
-            "PYTHONPATH": str(Path(program.__file__).parents[1]),
+            "PYTHONPATH": str(self.roots[address] / "program"),
             "HOSTS": str(self.folder / "roots"),
             "HOST_ROOT": str(self.roots[address]),
             "HOST_COMMAND": command,
@@ -121,13 +142,10 @@ class Hosts:
             ("ip", "netns", "exec", self._namespace(address), "unshare", "--mount", "bash", "-c", ENTER),
             cwd=self.folder, env=environment, capture_output=True, text=True, check=False, timeout=timeout_s,
         )  # fmt: skip
-        assert done.returncode == 0, f"{command} on {address}: {done.stdout}{done.stderr}\n{self.logs()}"
+        assert done.returncode == 0, (
+            f"{command} on {address}: {done.stdout}{done.stderr}\nlogs are in {self.folder}"
+        )
         return done.stdout + done.stderr
-
-    def logs(self) -> str:
-        """The end of each log."""
-        files = sorted((self.folder / "roots").glob("*/*.log"))
-        return "\n".join(f"{file.parent.name} {file.name}: {file.read_text()[-500:]}" for file in files)
 
     def kill(self, address: str, unit: str = "*") -> None:
         """Kill the units of a host."""
@@ -146,15 +164,10 @@ class Hosts:
         return f"{self._prefix}-{address}"
 
 
-def commands(guide: Path) -> list[tuple[str, str]]:
-    """The shell commands of the guide's numbered sections, with the host that a comment names."""
-    numbered = re.split(r"^## ", guide.read_text(encoding="utf-8"), flags=re.MULTILINE)[1:]
-    blocks = [
-        block
-        for section in numbered
-        if section[0].isdigit()
-        for block in re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
-    ]
+def commands(guide: Path, section: str) -> list[tuple[str, str]]:
+    """The shell commands of a section of a guide, each with the host that its comment names."""
+    text = guide.read_text(encoding="utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0]
+    blocks = re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
     lines = [line.partition(" # on ") for block in blocks for line in block.splitlines()]
     return [(command.strip(), where.strip()) for command, _, where in lines]
 

@@ -1,90 +1,224 @@
-"""The guide for several hosts, command by command, in network namespaces. Then a host fails and returns."""
+"""The guides for several hosts and for operations, command by command, in network namespaces, under load.
+
+With ``pytest -s`` the tests print the longest time without a commit during each step.
+"""
 
 from __future__ import annotations
 
 import json
-import re
+import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
+import msgspec
 import pytest
 
-from tests.process.hosts import Hosts, commands, missing
+from consensus.protocol import topology_file
+from consensus.protocol.topology_hosts import generate_hosts, nodes_by_host
+from tests.process.hosts import ROOT, Hosts, commands, missing
 from tests.waiting import until_blocking
 
-GUIDE = Path(__file__).parents[2] / "docs" / "howto" / "hosts.md"
+pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
+
+GUIDE, OPERATIONS = ROOT / "docs" / "howto" / "hosts.md", ROOT / "docs" / "operations.md"
+FIRST, SECOND, THIRD, SPARE, DESK = ADDRESSES = [f"10.20.0.{number}" for number in (1, 2, 3, 4, 9)]
+"""The hosts of the guides, and the operator's computer."""
 INSTALLS = ("python3 -m venv", "/opt/paxos-bank/bin/pip", "ln -s")
-"""Commands that the tests replace: the hosts have this checkout."""
-TRANSFER = f"""{sys.executable} -c '
-from consensus.client import connect
-with connect("hosts/client", timeout_s=60) as bank: print(bank.transfer({{}}, 7000, amount=1).outcome)'"""
+"""Commands that the tests leave out: :meth:`Hosts.install` gives a host its program."""
+FIRST_RELEASE = "18038bd"
+PLAIN_FOLDERS = (
+    "for to in client 10.20.0.{1,2,3,4}; do mkdir -p hosts/$to; cp nodes.yaml secret hosts/$to; done"
+)
+"""In place of ``certificates``, for a bank without TLS."""
+RELEASED_UNIT = (
+    f"ExecStart=env PAXOS_BANK_SECRET=shared {sys.executable} -m consensus.node --node %i --data "
+    f"/var/lib/paxos-bank --config /etc/paxos-bank/nodes.yaml --control ws://{FIRST}:8000/ws/worker/"
+)
+WAIT_S = 90
 
 
-@pytest.mark.deep
-@pytest.mark.timeout(600)
-def test_a_bank_over_three_hosts_as_its_guide_says(tmp_path: Path) -> None:
-    reason = missing()
-    if reason:
-        pytest.skip(reason)
-    steps = commands(GUIDE)
-    addresses = sorted({address for _, address in steps if re.fullmatch(r"[\d.]+", address)})
-    assert len(addresses) == 3
-    first, second, third = addresses
-    with Hosts(addresses, tmp_path) as hosts:
-        for command, where in steps:
-            if command.startswith(INSTALLS):
-                continue
-            if "paxos-bank init" in command:
-                _wait_for_logs(hosts, "serving on", 9)
+class Operator:
+    """Follows the guides, and looks at the site."""
+
+    def __init__(self, hosts: Hosts) -> None:
+        self.hosts = hosts
+        self.has_tls = True
+        self._steps: list[tuple[str, float]] = []
+
+    def step(self, name: str) -> None:
+        self._steps.append((name, time.monotonic()))
+
+    def follow(self, guide: Path, section: str, on: tuple[str, ...] = (DESK,)) -> str:
+        """Run the commands of a section, those without a comment ``on`` these hosts. Returns their output."""
+        self.step(section)
+        output = ""
+        for command, where in commands(guide, section):
             if command.startswith("cat "):
-                until_blocking(lambda: "ok" in _site(hosts, first, "health/live/"), "the site", 200)
-            installs = command.startswith(("useradd", "mkdir", "cp "))
-            for address in addresses if where == "each host" or installs else [where or first]:
-                output = hosts.run(address, command)
-        token = output.strip()
+                self.wait_voting(9)
+            if command.startswith("paxos-bank certificates") and not self.has_tls:
+                self.hosts.run(DESK, PLAIN_FOLDERS)
+            elif not command.startswith(INSTALLS):
+                for address in (FIRST, SECOND, THIRD) if where == "each host" else (where,) if where else on:
+                    output += self.hosts.run(address, command)
+        return output
 
-        def states() -> dict[int, str]:
-            rows = json.loads(_site(hosts, first, "nodes/", token))["results"]
-            return {row["id"]: row["state"] for row in rows}
+    def rest(self, path: str, body: dict[str, Any] | None = None) -> Any:
+        """The site's answer; {} while the site is down."""
+        curl = 'curl -s -H "Authorization: Token $(cat /var/lib/paxos-bank/site/token 2>/dev/null)"'
+        curl += "" if body is None else f" --json '{json.dumps(body)}'"
+        scheme = "--cacert hosts/client/tls/ca.crt https" if self.has_tls else "http"
+        answer = self.hosts.run(FIRST, f"sleep 0.2; {curl} {scheme}://{FIRST}:8000/api/{path} || true")
+        return json.loads(answer or "{}")
 
-        until_blocking(lambda: set(states().values()) == {"up"}, "every node reports", 60)
-        assert "committed" in hosts.run(second, TRANSFER.format(1))
+    def wait_voting(self, count: int) -> None:
+        def voting() -> int:
+            rows = self.rest("nodes/").get("results", [])
+            return sum(row["state"] == "up" and row["role"] != "learner" for row in rows)
 
-        hosts.cut(third)
-        gone = {3: "down", 5: "down", 7: "down"}
-        _wait(lambda: gone.items() <= states().items(), "the site misses the nodes of the third host")
-        assert "committed" in hosts.run(second, TRANSFER.format(2))
-        hosts.cut(third, ends=True)
-        until_blocking(lambda: set(states().values()) == {"up"}, "its nodes are back", 60)
+        until_blocking(lambda: voting() == count, f"{count} nodes vote", WAIT_S)
 
-        hosts.kill(second, "paxos-bank-node@4")
-        hosts.run(second, "rm -r /var/lib/paxos-bank/node-4 && systemctl enable --now paxos-bank-node@4")
-        log = hosts.roots[second] / "paxos-bank-node@4.log"
-        until_blocking(lambda: "rebuilt" in log.read_text() or _role(hosts, first, token, 4), "it votes", 60)
+    def wait_log(self, address: str, unit: str, text: str) -> None:
+        log = self.hosts.roots[address] / f"{unit}.log"
+        until_blocking(lambda: log.exists() and text in log.read_text(), f"{log} has {text!r}", WAIT_S)
+
+    def balances(self) -> list[Any]:
+        audit = until_blocking(
+            lambda: (found := self.rest("audit/")).get("total") and found, "an audit", WAIT_S
+        )
+        assert audit["total"] == audit["expected"]
+        return list(audit["accounts"])
+
+    @contextmanager
+    def load(self) -> Iterator[dict[str, Any]]:
+        """Run the load meanwhile, and check its history. The dict then gets the result."""
+        program = f"{sys.executable} -m tests.process.checked_load hosts/client/nodes.yaml load.json"
+        self.hosts.run(DESK, f'setsid {program} &>"$HOST_ROOT/load.log" & echo $! >"$HOST_ROOT/load.pid"')
+        self.wait_log(DESK, "load", "the load runs")
+        self._steps.clear()
+        result: dict[str, Any] = {}
+        yield result
+        self.step("end")
+        self.hosts.run(DESK, 'kill "$(cat "$HOST_ROOT/load.pid")"')
+        self.wait_log(DESK, "load", "the history is judged")
+        result |= json.loads((self.hosts.folder / "load.json").read_text())
+        for (name, first), (_, last) in zip(self._steps, self._steps[1:], strict=False):
+            silence = max(end - begin for begin, end in result["gaps"] if begin < last and end > first)
+            print(f"{name}: {last - first:.1f} s, longest silence {silence * 1e3:.0f} ms")
+        print(result["outcomes"], "accounts by cluster:", result["accounts"])
+        assert result["anomalies"] == [] and result["outcomes"]["ok"] > 10_000
+
+    def replace_a_host(self) -> None:
+        """The third host is unplugged and replaced. Then it returns, with its processes still running."""
+        self.step("a host is lost")
+        self.hosts.cut(THIRD)
+        self.wait_voting(6)
+        self.follow(OPERATIONS, "Replace a host")
+        self.wait_voting(9)
+        self.step("the old host returns")
+        self.hosts.cut(THIRD, ends=True)
+        for node in (3, 5, 7):
+            self.wait_log(THIRD, f"paxos-bank-node@{node}", "another process has its id now")
+        self.wait_voting(9)
+
+    def add_a_cluster(self) -> None:
+        self.follow(OPERATIONS, "Add a cluster")
+        self.wait_voting(12)
+        self.step("a redistribution")
+        plan = self.rest("redistributions/", {"wait_s": 60})
+        assert plan["status"] == "running", plan
+        until_blocking(
+            lambda: self.rest(f"redistributions/{plan['id']}/")["status"] == "done", "the moves", 300
+        )
+
+    def back_up_and_pay(self) -> list[Any]:
+        """Make a backup, and a transfer that it lacks. Returns the balances of the backup."""
+        before = self.balances()
+        self.follow(OPERATIONS, "Back up")
+        assert (
+            self.rest("transactions/", {"sender": 5, "receiver": 7005, "amount": 1})["outcome"] == "committed"
+        )
+        assert self.balances() != before
+        return before
 
 
-def _role(hosts: Hosts, address: str, token: str, node: int) -> bool:
-    """Whether a node votes."""
-    row = json.loads(_site(hosts, address, f"nodes/{node}/", token))
-    return row["state"] == "up" and row["role"] in ("leader", "follower")
+@pytest.fixture
+def operator(tmp_path: Path) -> Iterator[Operator]:
+    if reason := missing():
+        pytest.skip(reason)
+    with Hosts(ADDRESSES, tmp_path) as hosts:
+        found = Operator(hosts)
+        found.follow(GUIDE, "1. Install on each host", on=(FIRST, SECOND, THIRD, SPARE))
+        yield found
 
 
-def _site(hosts: Hosts, address: str, path: str, token: str = "") -> str:
-    """What the site answers on ``address``, or why it does not."""
-    curl = f"curl -sS --cacert hosts/client/tls/ca.crt -H 'Authorization: Token {token}'"
-    return hosts.run(address, f"{curl} https://{address}:8000/api/{path} 2>&1 || true")
+def test_a_bank_over_three_hosts_as_its_guides_say(operator: Operator) -> None:
+    hosts = operator.hosts
+    operator.follow(GUIDE, "2. Plan the bank")
+    for section in ("3. Start the nodes", "4. Form the bank", "5. Start the site"):
+        operator.follow(GUIDE, section, on=(FIRST,))
+    with operator.load() as result:
+        operator.step("a node loses its disk")
+        hosts.kill(SECOND, "paxos-bank-node@4")
+        operator.wait_voting(8)
+        hosts.run(SECOND, "rm -r /var/lib/paxos-bank/node-4 && systemctl restart paxos-bank-node@4")
+        operator.wait_voting(9)
+        operator.replace_a_host()
+        operator.follow(OPERATIONS, "Back up")
+        operator.follow(OPERATIONS, "Upgrade")
+        operator.add_a_cluster()
+    assert result["accounts"]["4"] > 1_500
+
+    saved = operator.back_up_and_pay()
+    for address, node in ((FIRST, 1), (SECOND, 2)):
+        hosts.kill(address, f"paxos-bank-node@{node}")
+    for address, node in ((FIRST, 1), (SECOND, 2)):
+        hosts.run(address, f"rm -r /var/lib/paxos-bank/node-{node}; systemctl restart paxos-bank-node@{node}")
+    until_blocking(lambda: "lost their disks" in operator.rest("nodes/1/")["note"], "the reason", WAIT_S)
+    operator.follow(OPERATIONS, "Restore")
+    operator.wait_voting(12)
+    assert operator.balances() == saved
 
 
-def _wait_for_logs(hosts: Hosts, text: str, count: int) -> None:
-    """Wait until ``count`` units have logged ``text``."""
-    logs = (hosts.folder / "roots").glob
-    until_blocking(lambda: sum(text in log.read_text() for log in logs("*/*.log")) == count, text, 120)
+def test_a_bank_of_the_first_release_is_upgraded_and_goes_back_once(
+    operator: Operator, tmp_path: Path
+) -> None:
+    hosts, released = operator.hosts, tmp_path / "released"
+    released.mkdir()
+    archive = subprocess.check_output(("git", "archive", FIRST_RELEASE, "consensus"), cwd=ROOT)
+    subprocess.run(("tar", "-x"), input=archive, cwd=released, check=True)
+    topology = msgspec.structs.replace(generate_hosts([FIRST, SECOND, THIRD], tls=""), init=False)
+    (tmp_path / "nodes.yaml").write_text(topology_file.dump(topology))
+    (tmp_path / "secret").write_text("shared")
+    operator.has_tls = False
+    hosts.run(DESK, PLAIN_FOLDERS)
+    unit = "/etc/systemd/system/paxos-bank-node@.service"
+    for address, nodes in nodes_by_host(topology).items():
+        hosts.install(address, released)
+        hosts.run(address, f"cp nodes.yaml secret /etc/paxos-bank; echo {RELEASED_UNIT} --bootstrap >{unit}")
+        hosts.run(address, "systemctl restart " + " ".join(f"paxos-bank-node@{node}" for node in nodes))
+    hosts.run(FIRST, f"sed -i '/^ExecStart/s/$/ --host {FIRST}/' /etc/systemd/system/paxos-bank-site.service")
 
+    with operator.load() as result:
+        for program, name in ((ROOT, "from 0.1"), (released, "back to 0.1")):
+            operator.step(name)
+            for address in (FIRST, SECOND, THIRD, SPARE):
+                hosts.run(address, f"echo {RELEASED_UNIT} >{unit}")
+                hosts.install(address, program)
+            hosts.run(DESK, "paxos-bank rollout --topology nodes.yaml")
+        refused = hosts.run(DESK, "! paxos-bank backup early.zip --topology nodes.yaml")
+        assert "there is no command 'snapshot'" in refused
+        for address in (FIRST, SECOND, THIRD, SPARE):
+            hosts.install(address, ROOT)
+        operator.follow(OPERATIONS, "Upgrade")
+        operator.wait_voting(9)
+        operator.replace_a_host()
+        operator.add_a_cluster()
+    assert result["accounts"]["4"] > 1_500
 
-def _wait(condition: Callable[[], bool], what: str) -> None:
-    """As :func:`until_blocking`; prints the time that it took."""
-    started = time.monotonic()
-    until_blocking(condition, what, 60)
-    print(f"{time.monotonic() - started:.1f} s until {what}")
+    saved = operator.back_up_and_pay()
+    operator.follow(OPERATIONS, "Restore")
+    assert operator.balances() == saved

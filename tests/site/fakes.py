@@ -15,6 +15,7 @@ from consensus.client.results import ReadValues, TxResult, from_outcome
 from consensus.protocol import codec
 from consensus.protocol.messages.client import Level, Outcome
 from consensus.protocol.messages.control import (
+    FEATURE_LEVEL,
     PROTOCOL_VERSION,
     Command,
     CommandReply,
@@ -374,7 +375,16 @@ class FakeWorker:
     async def connect(self) -> None:
         connected, _ = await self.socket.connect(TIMEOUT_S)
         assert connected
-        await self.send(Hello(PROTOCOL_VERSION, Role.OPERATOR, self.node, 1, f"node {self.node}"))
+        await self.send(
+            Hello(
+                PROTOCOL_VERSION,
+                Role.OPERATOR,
+                self.node,
+                1,
+                f"node {self.node}",
+                feature_level=FEATURE_LEVEL,
+            )
+        )
         _, [welcome] = codec.decode_frame(await self.socket.receive_from(TIMEOUT_S))
         assert isinstance(welcome, Welcome)
         self._serving = asyncio.create_task(self._serve())

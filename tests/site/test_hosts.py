@@ -33,6 +33,7 @@ async def test_a_host_that_is_gone_is_named_with_the_way_back(
     assert shown(page, "1 6")
     assert "10.20.0.1 is gone" in page
     assert "systemctl restart paxos-bank-node@{1,6}" in page
+    assert "paxos-bank replace 1 6 --topology" in page
     assert not shown(page, "2 4")  # node 4 answers
 
 
@@ -48,6 +49,27 @@ async def test_nodes_that_wait_or_use_plain_sockets_are_named(
     page = (await site.get("/", token=None)).text
     assert "n2 had no data and found no bank" in page
     assert "Other machines reach n2 over plain sockets" in page
+
+
+async def test_a_node_of_an_earlier_release_is_named(site: Site, workers: dict[int, FakeWorker]) -> None:
+    await site.sign_in()
+    assert "An earlier release" not in (await site.get("/", token=None)).text
+    connections().nodes[2].feature_level = 1
+    assert "An earlier release runs on n2." in (await site.get("/", token=None)).text
+
+
+@pytest.mark.parametrize(
+    ("clusters", "remedy"), [(1, "topology of n2; copy the new file"), (3, "restart the site")]
+)
+async def test_no_accounts_move_until_site_and_nodes_have_the_same_clusters(
+    site: Site, workers: dict[int, FakeWorker], clusters: int, remedy: str
+) -> None:
+    await site.sign_in()
+    await until(lambda: connections().nodes[2].reports)
+    connections().nodes[2].status |= {"clusters": clusters}
+    assert remedy in (await site.get("/", token=None)).text
+    refused = await site.post("/api/redistributions/", {})
+    assert refused.status == 409 and remedy in refused.json["detail"]
 
 
 def test_while_a_page_is_open_silence_is_noticed_within_three_seconds(small_topology: None) -> None:

@@ -14,6 +14,8 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 2
+FEATURE_LEVEL = 2
+"""What this release understands (ADR 83). 1: the first release; 2: lives, backups and added clusters."""
 
 
 class Role(StrEnum):
@@ -25,7 +27,7 @@ class Role(StrEnum):
 
 
 class Place(Message):
-    """The life and address of a member that took the place of a lost machine."""
+    """The life and address of a member that was replaced or added."""
 
     node: NodeId
     life: int
@@ -37,6 +39,7 @@ class Hello(Message, tag=120):
     """First message of the process that opened the connection. The HTTP handshake carries the secret.
 
     ``lease``: whether a peer has leases on; None: unknown. ``place``: the sender's, if it is a replacement.
+    ``feature_level``: that of a node, see :data:`FEATURE_LEVEL`.
     """
 
     version: int
@@ -46,6 +49,7 @@ class Hello(Message, tag=120):
     name: str = ""
     lease: bool | None = None
     place: Place | None = None
+    feature_level: int = 1
 
 
 class Welcome(Message, tag=121):
@@ -53,6 +57,7 @@ class Welcome(Message, tag=121):
 
     ``takes_pongs``: whether the node reads idle messages in pongs. Nodes of the first release do not.
     ``places``: where replaced members are now. A later Welcome may name more.
+    ``added``: the members of clusters that began without accounts, which a client's topology may lack.
     """
 
     version: int
@@ -61,6 +66,7 @@ class Welcome(Message, tag=121):
     incarnation: int
     takes_pongs: bool = False
     places: tuple[Place, ...] = ()
+    added: dict[ClusterId, tuple[Place, ...]] = msgspec.field(default_factory=dict)
 
 
 class Command(Message, tag=122):
