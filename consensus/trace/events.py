@@ -393,3 +393,9 @@ class Numbering:
         """A copy of ``event`` with the next ``q``."""
         self.last += 1
         return {**event, "q": self.last}
+
+
+def node_names(header: dict[str, Any]) -> dict[int, str]:
+    """The names that a recording of another program gives its nodes; empty for a bank."""
+    clusters = header["topology"]["clusters"]
+    return {int(node): name for cluster in clusters for node, name in cluster.get("names", {}).items()}

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import TraceEvent
+from consensus.trace.events import TraceEvent, node_names
 from consensus.trace.narrate import narrate
 
 LANES: Final = 40
@@ -68,6 +68,7 @@ class _Writer:
         self._zero = int(header["t0"])
         self._topology = header["topology"]
         self._cluster = {node: c["id"] for c in self._topology["clusters"] for node in c["nodes"]}
+        self._names = node_names(header)
         self._now = max(self._zero, int(state["ts"]))
         self._lanes: dict[int, _Lanes] = {}
         self._named: set[tuple[int, int]] = set()
@@ -104,7 +105,7 @@ class _Writer:
             yield self._meta(cluster["id"], 0, "process_name", name=name)
             yield self._meta(cluster["id"], 0, "process_sort_index", sort_index=cluster["id"])
             for node in cluster["nodes"]:
-                yield from self._thread(node, 0, f"n{node}" if node else "site")
+                yield from self._thread(node, 0, self._name(node))
         for event in events:
             self._now = max(self._now, event["ts"])
             case = self._cases.get(event["k"])
@@ -119,6 +120,9 @@ class _Writer:
             yield from self._back(node, self._now)
 
     # --- rows ----------------------------------------------------------------------
+
+    def _name(self, node: int) -> str:
+        return self._names.get(node) or (f"n{node}" if node else "site")
 
     def _row(self, phase: str, node: int, lane: int, ts: int, name: str, **more: Any) -> Row:
         place = {"pid": self._cluster.get(node, 0), "tid": _thread_id(node, lane)}
@@ -138,7 +142,7 @@ class _Writer:
     def _slice(self, node: int, start: int, end: int, name: str, **more: Any) -> Iterator[Row]:
         """A slice for an activity that may overlap with others of the same node."""
         lane = 1 + self._lanes.setdefault(node, _Lanes()).place(start, end)
-        yield from self._thread(node, lane, f"n{node} work")
+        yield from self._thread(node, lane, f"{self._name(node)} work")
         yield self._row("X", node, lane, start, name, dur=max(1, end - start), **more)
 
     # --- cases ---------------------------------------------------------------------
@@ -208,10 +212,10 @@ class _Writer:
     def _message(self, event: TraceEvent) -> Iterator[Row]:
         sends = event["k"] == "msg.send"
         node, other = (event["n"], event["to"]) if sends else (event["to"], event["n"])
-        name = f"{event['m']} {'to' if sends else 'from'} n{other}"
+        name = f"{event['m']} {'to' if sends else 'from'} {self._name(other)}"
         args = {name: event[name] for name in ("s", "b", "tx", "bytes") if name in event}
         lane = LANES + 1
-        yield from self._thread(node, lane, f"n{node} messages")
+        yield from self._thread(node, lane, f"{self._name(node)} messages")
         yield self._row("X", node, lane, event["ts"], name, dur=MESSAGE_US, cat="msg", args=args)
         arrow = {"id": zlib.crc32(f"{event['mid']} {event.get('tx', '')}".encode()), "cat": "msg"}
         end = {} if sends else {"bp": "e"}

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import TraceError, TraceEvent
+from consensus.trace.events import TraceError, TraceEvent, node_names
 from consensus.trace.narrate import narrate
 
 EVENTS_MAX: Final = 50_000
@@ -35,8 +35,9 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
         raise TraceError(f"{len(taken)} events are too many for ShiViz; narrow it down to {EVENTS_MAX}")
     clocks: dict[str, dict[str, int]] = defaultdict(dict)
     sent: dict[str, dict[str, int]] = {}
+    names = node_names(header)
     for event in causally(taken):
-        host = host_of(event)
+        host = host_of(event, names)
         clock = clocks[host]
         if event["k"] == "msg.recv":
             for other, count in sent.get(_message(event), {}).items():
@@ -48,10 +49,10 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
         yield f"{words}\n{host} {json.dumps(clock)}\n"
 
 
-def host_of(event: TraceEvent) -> str:
+def host_of(event: TraceEvent, names: dict[int, str] | None = None) -> str:
     """The host of an event. For ``msg.recv``, that is the receiver, although ``n`` is the sender."""
     node = event["to"] if event["k"] == "msg.recv" else event.get("n", 0)
-    return f"n{node}" if node else "site"
+    return (names or {}).get(node) or (f"n{node}" if node else "site")
 
 
 def causally(events: list[TraceEvent]) -> Iterator[TraceEvent]:

@@ -35,7 +35,7 @@ def load(name: str) -> tuple[dict[str, Any], list[dict[str, Any]], list[tuple[in
 
 
 def test_there_are_fixtures() -> None:
-    assert NAMES == ["consensus", "experiments", "failover", "faults", "heat", "moves", "traffic"]
+    assert NAMES == ["consensus", "experiments", "failover", "faults", "heat", "moves", "named", "traffic"]
 
 
 @pytest.mark.parametrize("name", NAMES)
