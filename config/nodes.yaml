@@ -20,6 +20,7 @@ clusters:
     nodes:
       # id: unique in the whole file · host: name or address that others reach it at · port: 1-65535
       # listen: address to listen on if not host, such as "0.0.0.0" for all; may be left out
+      # life: how often the node was replaced by one with another disk; the command replace counts it
       - {id: 1, host: "127.0.0.1", port: 7101}
       - {id: 2, host: "127.0.0.1", port: 7102}
       - {id: 3, host: "127.0.0.1", port: 7103}

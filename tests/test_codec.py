@@ -147,7 +147,7 @@ def test_a_batch_comes_back_as_it_was(batch: Batch) -> None:
 
 def test_fields_left_out_at_the_end_take_their_defaults() -> None:
     hello = Hello(1, Role.PEER, 2, 3, "spare")
-    short = msgspec.msgpack.encode([120, *msgspec.to_builtins(hello)[1:-2]])
+    short = msgspec.msgpack.encode([120, *msgspec.to_builtins(hello)[1:5]])
     assert decode_frame(frame(0, [short], 1)) == (0, [Hello(1, Role.PEER, 2, 3)])
 
 

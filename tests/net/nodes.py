@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
@@ -15,7 +15,7 @@ from consensus.net.lamport import LamportClock
 from consensus.net.server import Server
 from consensus.net.wire import Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Place, Role
 from consensus.protocol.topology import Cluster, Node, Topology
 from tests.waiting import until
 
@@ -30,6 +30,13 @@ class Owner:
         self.clock = LamportClock()
         self.events: list[tuple[Any, ...]] = []
         self.wires: dict[str, Wire] = {}
+        self.places: tuple[Place, ...] = ()
+
+    def learn_places(self, places: Iterable[Place]) -> None:
+        self.places += tuple(places)
+
+    def life_of(self, node: int) -> int:
+        return max((place.life for place in self.places if place.node == node), default=0)
 
     def note(self, *event: Any) -> None:
         self.events.append(event)

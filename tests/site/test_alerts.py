@@ -8,11 +8,12 @@ import yaml
 
 from bankweb.orchestration.health import _BankCollector
 from consensus import project
+from tests.site.fakes import Site
 
 FUNCTIONS = {"sum", "count", "by", "increase"}
 
 
-async def test_every_figure_of_the_alerts_exists() -> None:
+async def test_every_figure_of_the_alerts_exists(site: Site) -> None:
     served = {
         family.name + ("_total" if family.type == "counter" else "") for family in _BankCollector().collect()
     }

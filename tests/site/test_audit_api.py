@@ -81,7 +81,7 @@ async def test_no_audit_without_a_cluster(site: Site, workers: Workers, monkeypa
     from consensus.supervisor import consistent_cut
 
     await _told()
-    monkeypatch.setattr(consistent_cut.take_cut, "__kwdefaults__", {"accounts": False, "timeout_s": 0.2})
+    monkeypatch.setitem(consistent_cut.take_cut.__kwdefaults__, "timeout_s", 0.2)
     for worker in workers.values():
         worker.hold(300)
     for number in (4, 5, 6):

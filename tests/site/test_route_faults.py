@@ -201,7 +201,7 @@ HARMLESS = {
     "recording-upload", "recording-rename", "step-record",
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel",
-    "sign-in", "sign-out", "cluster", "consensus-first", "consensus", "help",
+    "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
 }  # fmt: skip
 """Routes that change something, but nothing of the bank; and pages that answer a POST like a GET.
 

@@ -46,7 +46,7 @@ async def simulate(**options: Any) -> str:
 
 def following(page: Answer) -> str:
     """The address behind the button that lets the violation happen."""
-    button = re.search(r'id="step-go-on"\s+href="([^"]+)"', page.text)
+    button = re.search(r'id="step-go-on"[^>]+href="([^"]+)"', page.text)
     assert button is not None, page.text
     return html.unescape(button[1])
 
