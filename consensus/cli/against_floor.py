@@ -47,14 +47,14 @@ class Load(NamedTuple):
 LOADS: Final = (
     Load("one at a time", 1, p50_times=2.0),
     Load("intra", 50, share=0.6, p99_times=2.0),
-    Load("intra", 100, share=0.6, p99_times=2.0),
-    Load("intra", 300, share=0.45),
-    Load("intra", 1_000, share=0.25),
-    Load("20 % cross", 100, cross_pct=20.0, share=0.6),
+    Load("intra", 100, share=0.9, p99_times=2.0),
+    Load("intra", 300, share=0.75),
+    Load("intra", 1_000, share=0.5),
+    Load("20 % cross", 100, cross_pct=20.0, share=0.9),
     Load("20 % cross", 300, cross_pct=20.0, share=0.45),
     Load("80 % cross", 100, cross_pct=80.0, share=0.6),
-    Load("80 % cross", 300, cross_pct=80.0, share=0.45),
-    Load("reads", 100, read_pct=100.0, share=0.35),
+    Load("80 % cross", 300, cross_pct=80.0, share=0.65),
+    Load("reads", 100, read_pct=100.0, share=0.7),
     Load("5x5 nodes", 100, clusters=5, nodes=5, share=0.5),
 )
 """The loads and targets of ``make bench``."""
