@@ -78,6 +78,7 @@ async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: 
             bank.children[1].kill()
             bank.restart(2)
             assert (await client.transfer(1, 11, 5, deadline_s=WAIT_S)).outcome == "committed"
+            await fleet.wait([2, 3], lambda found: found[2]["applied"] == found[3]["applied"], WAIT_S)
             balances = await fleet.ask([2, 3], "accounts", ids=[1])
             assert {node: body["accounts"][0][1] for node, body in balances.items()} == {2: 85, 3: 85}
 
