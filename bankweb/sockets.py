@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any, Final
 
+from autobahn.exception import Disconnected
 from channels.generic.websocket import AsyncWebsocketConsumer
 
 from consensus.net.framing import binary_header
@@ -73,7 +75,9 @@ class Paced:
         async def paced(message: dict[str, Any]) -> None:
             if message["type"] == "websocket.send":
                 await outflow.free.wait()
-            await send(message)
+            # The other end has begun to close the connection; the consumer gets the disconnect next.
+            with suppress(Disconnected):
+                await send(message)
 
         await self._application({**scope, WRITE: outflow.write}, receive, paced)
 

@@ -103,9 +103,9 @@ class Control:
         )
         wire.send(codec.encode(hello))
         wire.flush()  # a hello must be alone in its frame
-        self._connection.accepted()
 
     def _frame(self, incarnation: int, messages: list[Any]) -> None:
+        self._connection.accepted()
         wire = self._connection.wire
         if wire is not None:
             self._owner.operator_frame(wire, [one for one in messages if isinstance(one, Command)])

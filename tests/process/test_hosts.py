@@ -128,7 +128,7 @@ class Operator:
         self.follow(OPERATIONS, "Add a cluster")
         self.wait_voting(12)
         self.step("a redistribution")
-        plan = self.rest("redistributions/", {"wait_s": 60})
+        plan = self.rest("redistributions/", {"wait_s": 60, "dry_run": False})
         assert plan["status"] == "running", plan
         until_blocking(
             lambda: self.rest(f"redistributions/{plan['id']}/")["status"] == "done", "the moves", 300
