@@ -9,11 +9,15 @@ import sys
 import time
 import urllib.request
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from autobahn.exception import Disconnected
 from websockets.sync.client import connect
 
+from bankweb.sockets import Paced
 from tests.site.endless import MESSAGES, PIECE
 
 TIMEOUT_S = 60
@@ -54,3 +58,15 @@ def test_messages_wait_for_a_reader_that_does_not_read(port: int) -> None:
         assert (state, sent < MESSAGES) == ("waits", True), "what the system's buffers take, and no more"
         received = sum(len(message) for message in client)
     assert received == MESSAGES * len(PIECE)
+
+
+async def test_a_message_to_a_closing_socket_is_dropped() -> None:
+    """Daphne raises between the peer's close frame and the disconnect message."""
+    daphne = AsyncMock(side_effect=Disconnected("Attempt to send on a closed protocol"))
+
+    async def application(scope, receive, send) -> None:
+        for _ in range(2):
+            await send({"type": "websocket.send", "bytes": b"status"})
+
+    await Paced(application)({}, None, partial(daphne, Mock()))
+    assert daphne.await_count == 2
