@@ -114,6 +114,7 @@ class NodeConnections:
         """Add a connection whose hello was accepted; an older one of the same node is closed."""
         view = self.nodes[connection.node]
         old, view.connection = view.connection, connection
+        view.status.pop("role", None)  # it may be another process, whose first report is still to come
         view.pulse.beat(self.listening.seconds())
         if old is not None:
             old.commands.fail(_away(old.node))

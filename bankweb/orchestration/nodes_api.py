@@ -75,6 +75,7 @@ class NodeDetail(BankView):
                 **row,
                 "slots": {name: row[name] for name in ("watermark", "applied", "proposed", "checkpoint")},
                 "counters": status.get("counters") or {},
+                "note": status.get("note") or "",
                 "hash_slot": at.get("slot"),
                 "state_hash": at.get("hash") or None,
             }

@@ -44,6 +44,7 @@ class Node(Body):
 class NodeDetail(Node):
     slots: Annotated[Document, about("watermark, applied, proposed, checkpoint.")]
     counters: Annotated[Document, about("Counters since their last reset.")]
+    note: Annotated[str, about("Why a learner does not vote yet; otherwise empty.")]
     hash_slot: Annotated[int | None, about("Slot that state_hash belongs to.")]
     state_hash: Annotated[str | None, about("Null: the node has none for the slot.")]
 

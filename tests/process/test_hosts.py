@@ -38,6 +38,15 @@ RELEASED_UNIT = (
     f"ExecStart=env PAXOS_BANK_SECRET=shared {sys.executable} -m consensus.node --node %i --data "
     f"/var/lib/paxos-bank --config /etc/paxos-bank/nodes.yaml --control ws://{FIRST}:8000/ws/worker/"
 )
+FULL_DISK = """
+set -e
+disk=/var/lib/paxos-bank/node-4
+mount -t tmpfs -o size=100m none $disk
+fallocate --length 99M $disk/other
+systemctl restart paxos-bank-node@4
+until grep -q "the disk is full" "$HOST_ROOT/paxos-bank-node@4.log"; do sleep 0.1; done
+rm $disk/other
+"""
 WAIT_S = 90
 
 
@@ -77,7 +86,7 @@ class Operator:
     def wait_voting(self, count: int) -> None:
         def voting() -> int:
             rows = self.rest("nodes/").get("results", [])
-            return sum(row["state"] == "up" and row["role"] != "learner" for row in rows)
+            return sum(row["state"] == "up" and row["role"] in ("leader", "follower") for row in rows)
 
         until_blocking(lambda: voting() == count, f"{count} nodes vote", WAIT_S)
 
@@ -161,10 +170,10 @@ def test_a_bank_over_three_hosts_as_its_guides_say(operator: Operator) -> None:
     for section in ("3. Start the nodes", "4. Form the bank", "5. Start the site"):
         operator.follow(GUIDE, section, on=(FIRST,))
     with operator.load() as result:
-        operator.step("a node loses its disk")
+        operator.step("a node loses its disk, and the next one is full")
         hosts.kill(SECOND, "paxos-bank-node@4")
         operator.wait_voting(8)
-        hosts.run(SECOND, "rm -r /var/lib/paxos-bank/node-4 && systemctl restart paxos-bank-node@4")
+        hosts.run(SECOND, FULL_DISK)
         operator.wait_voting(9)
         operator.replace_a_host()
         operator.follow(OPERATIONS, "Back up")
@@ -172,12 +181,19 @@ def test_a_bank_over_three_hosts_as_its_guides_say(operator: Operator) -> None:
         operator.add_a_cluster()
     assert result["accounts"]["4"] > 1_500
 
+    hosts.kill(FIRST, "paxos-bank-node@1")
+    hosts.kill(SECOND, "paxos-bank-node@2")
+    assert operator.rest("audit/")["code"] == "unavailable"
+    hosts.run(FIRST, "systemctl restart paxos-bank-node@1")
+
     saved = operator.back_up_and_pay()
     for address, node in ((FIRST, 1), (SECOND, 2)):
         hosts.kill(address, f"paxos-bank-node@{node}")
     for address, node in ((FIRST, 1), (SECOND, 2)):
         hosts.run(address, f"rm -r /var/lib/paxos-bank/node-{node}; systemctl restart paxos-bank-node@{node}")
-    until_blocking(lambda: "lost their disks" in operator.rest("nodes/1/")["note"], "the reason", WAIT_S)
+    until_blocking(
+        lambda: "lost their disks" in operator.rest("nodes/1/").get("note", ""), "the reason", WAIT_S
+    )
     operator.follow(OPERATIONS, "Restore")
     operator.wait_voting(12)
     assert operator.balances() == saved

@@ -7,6 +7,7 @@ import pytest
 from bankweb.orchestration import hosts, processes
 from bankweb.orchestration.liveness import PATIENT_S, SILENT_S, WATCHED_SILENT_S, Pulse
 from bankweb.orchestration.node_connections import IDLE_HZ, LIVE_HZ, NodeConnections, connections
+from bankweb.orchestration.nodes import node_row
 from bankweb.rest.problems import Problem
 from consensus.protocol.topology_hosts import generate_hosts
 from tests.site.fakes import FakeWorker, Site, until
@@ -49,6 +50,18 @@ async def test_nodes_that_wait_or_use_plain_sockets_are_named(
     page = (await site.get("/", token=None)).text
     assert "n2 had no data and found no bank" in page
     assert "Other machines reach n2 over plain sockets" in page
+
+
+async def test_a_restarted_node_does_not_inherit_its_role(site: Site, workers: dict[int, FakeWorker]) -> None:
+    await until(lambda: node_row(1)["role"] == "leader")
+    await workers[1].close()
+    workers[1] = FakeWorker(site.application, 1, leader=2)
+    workers[1].status |= {"role": "learner", "note": "catching up to slot 9"}
+    await workers[1].connect()
+    await until(lambda: node_row(1)["state"] == "up")
+    assert node_row(1)["role"] == ""
+    asked = (await site.get("/api/nodes/1/")).json
+    assert (asked["role"], asked["note"]) == ("learner", "catching up to slot 9")
 
 
 async def test_a_node_of_an_earlier_release_is_named(site: Site, workers: dict[int, FakeWorker]) -> None:
