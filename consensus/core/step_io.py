@@ -42,7 +42,7 @@ class Receive(msgspec.Struct, frozen=True, gc=False):
     """Messages of one frame from another node of the cluster, in order.
 
     ``arrived_us``: when they arrived, if they had to wait; 0: now.
-    ``life``: the sender's, see ``core/paxos/lives.py``.
+    ``life``: the sender's life, see ``core/paxos/lives.py``.
     """
 
     sender: NodeId
@@ -149,7 +149,7 @@ class Append(msgspec.Struct, frozen=True, gc=False):
 class Send(msgspec.Struct, frozen=True, gc=False):
     """A message to nodes ``to``, to be sent once the journal is synced up to ``after``.
 
-    ``is_idle``: it only shows that the sender is alive, so a receiver may process it when it has other work.
+    ``is_idle``: it only shows that the sender is alive, so a receiver may defer it until it next wakes up.
     """
 
     to: tuple[NodeId, ...]

@@ -1,9 +1,9 @@
 """A consistent cut over all clusters, to count the bank's money while it runs.
 
-After Chandy and Lamport, Distributed Snapshots (1985), with log entries as markers. AUDIT(k) is an entry of
-each cluster's log. Messages between clusters carry the sender's k, and a cluster that receives a higher k
-than its own logs AUDIT(k) before it handles the message. So no cluster's cut contains effects of anything
-after another's cut, and the reports alone show the money in flight (:func:`total`).
+Based on Chandy and Lamport, Distributed Snapshots (1985), with log entries as markers. AUDIT(k) is an entry
+of each cluster's log. Messages between clusters carry the sender's k, and a cluster that receives a higher k
+than its own logs AUDIT(k) before it handles the message. So no cluster's cut contains the effect of an event
+that followed another cluster's cut, and the reports alone show the money in flight (:func:`total`).
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class AuditReport(msgspec.Struct, frozen=True):
     balances: int
     prepared: list[PreparedPart]
     committed: list[bytes]
-    """Transactions that this cluster committed as coordinator and not all participants acknowledged."""
+    """Transactions committed here as coordinator that some participant has not acknowledged yet."""
     leaving: list[LeavingPart] = []
     arrived: list[ArrivedPart] = []
 
@@ -64,7 +64,7 @@ class AuditReport(msgspec.Struct, frozen=True):
 class AccountCut:
     """Every account of one cluster at its cut. Balances include the deltas of prepared transactions.
 
-    ``flat``: account, balance, version of each account, by account. ``held``: delta and key of the prepared
+    ``flat``: account, balance, version of each account, sorted by id. ``held``: delta and key of the prepared
     transaction that locks an account. ``arriving``: source, batch, account, balance, version of each account
     that is installed here but not owned yet.
     """

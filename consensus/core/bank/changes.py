@@ -1,7 +1,8 @@
 """Tracks changed rows of a table whose rows are mostly short-lived.
 
-A transaction across clusters has rows in several tables for a few milliseconds. Hash and checkpoint read the
-changes only every thousand slots or less often, so rows that were added and deleted in between are left out.
+A transaction across clusters has rows in several tables for a few milliseconds. Hashing and checkpointing
+read the changes only every thousand slots or less often, so rows that were added and deleted in between are
+left out.
 """
 
 from __future__ import annotations

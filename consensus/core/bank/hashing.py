@@ -1,4 +1,4 @@
-"""Incremental hash of a state: an update costs as much as the changed parts.
+"""Incremental hash of a state: the cost of an update depends only on the changed parts.
 
 Every part of the state (64 neighbouring accounts, one session, one view, the meta row) has a digest. The hash
 is the digest of their sum modulo 2**128 (AdHash: Bellare and Micciancio, A New Paradigm for Collision-Free
@@ -34,5 +34,5 @@ class StateHash:
         parts[part] = after
 
     def digest(self) -> bytes:
-        """16 bytes over all parts."""
+        """The 16-byte hash of all parts."""
         return blake2b(self._sum.to_bytes(16, "big"), digest_size=16).digest()

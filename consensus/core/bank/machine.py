@@ -48,7 +48,7 @@ from consensus.protocol.types import (
 
 HASH_EVERY_SLOTS = 1_000
 LARGE_ACCOUNTS = 20_000
-"""Every further 20,000 accounts of the bank lengthen the interval by :data:`HASH_EVERY_SLOTS`."""
+"""Every 20,000 accounts in the bank lengthen the hash interval by :data:`HASH_EVERY_SLOTS`."""
 LARGE_MAX = 10
 HASHES_KEPT = 32
 AUDITS_KEPT = 8
@@ -84,7 +84,7 @@ class Machine:
         self.account_cuts: dict[int, AccountCut] = {}
         """Accounts at the last few of these cuts."""
         self.hashes: dict[Slot, bytes] = {}
-        """State hashes at recent multiples of :data:`HASH_EVERY_SLOTS`; in a large bank, at fewer of them."""
+        """State hashes at recent multiples of :data:`HASH_EVERY_SLOTS`; a large bank hashes less often."""
 
     def apply(self, slot: Slot, batch: Batch) -> list[Result]:
         """Apply the batch of ``slot``, which must be the next one. Returns the results of its entries."""
@@ -134,12 +134,12 @@ class Machine:
                     refused.append((number, Refusal.SESSION_EXPIRED))
                     index += 1
                     continue
-                ran = self._run(item, slot, index, ballot)
-                if isinstance(ran, Refusal):
-                    refused.append((number, ran))
+                run_result = self._run(item, slot, index, ballot)
+                if isinstance(run_result, Refusal):
+                    refused.append((number, run_result))
                     index += 1
                     continue
-                outcomes[number] = outcome = ran
+                outcomes[number] = outcome = run_result
             numbers.append(number)
             answered.append(outcome)
             index += 1
@@ -176,8 +176,8 @@ class Machine:
                 return Refusal.WRONG_OWNER
             else:
                 missing = True
-        taken = state.moves.migrating
-        if taken and any(account_id in taken for account_id in legs[::2]):
+        migrating_ids = state.moves.migrating
+        if migrating_ids and any(account_id in migrating_ids for account_id in legs[::2]):
             # Store no outcome now, not even an abort: it would not migrate with its payer.
             return Refusal.MIGRATING
         if missing:
@@ -204,9 +204,9 @@ class Machine:
         return Outcome(Status.COMMITTED, slot, index, ballot, tuple(after), (), payer)
 
     def _pay(self, legs: tuple[int, ...], slot: Slot, index: int, ballot: Ballot) -> Outcome | None:
-        """Fast path of :meth:`_run`, in a third of its time: one account pays another.
+        """Fast path of :meth:`_run` for a simple transfer; three times as fast.
 
-        None if it does not commit at once; :meth:`_run` then finds the reason.
+        Returns None if the transfer cannot commit at once; :meth:`_run` then finds the reason.
         """
         payer_id, debit, payee_id, credit = legs
         state = self.state
@@ -219,8 +219,8 @@ class Machine:
         locks = state.cross.locks
         if locks and (payer_id in locks or payee_id in locks):
             return None
-        taken = state.moves.migrating
-        if taken and (payer_id in taken or payee_id in taken):
+        migrating_ids = state.moves.migrating
+        if migrating_ids and (payer_id in migrating_ids or payee_id in migrating_ids):
             return None
         left = payer.balance + debit
         got = payee.balance + credit

@@ -1,9 +1,9 @@
 """Effects of the migration entries at the source and at the destination of a batch.
 
-The source's log decides: the first of MoveFlip and MoveRollback counts. The source owns the accounts until it
-applies the flip. Then no cluster may change them until the destination applies MoveActivate, which it logs
-only after a flip. So every (account, epoch) has at most one owner. In between, an audit counts the batch's
-money by the source's flip (``bank.audit``).
+The source's log decides: MoveFlip or MoveRollback, whichever comes first, wins. The source owns the accounts
+until it applies the flip. Then no cluster may change them until the destination applies MoveActivate, which
+it logs only after a flip. So every (account, epoch) has at most one owner. In between, an audit counts the
+batch's money as recorded by the source's flip (``bank.audit``).
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ MoveEntry = (
 
 
 class BatchStarted(NamedTuple):
-    """A part of a plan has a batch, made now or by an earlier entry."""
+    """The batch for a part of a plan was created, by this entry or an earlier one."""
 
     plan: bytes
     part: int
@@ -168,13 +168,13 @@ class MigrationRules:
     def _merge(self, slot: Slot, moved: MovedSession, opened: bool) -> None:
         """Merge outcomes from the source into a session, so that their transactions do not run again here.
 
-        ``opened``: whether a session that this adds counts as opened.
+        ``opened``: whether a newly added session counts as opened.
         """
         sessions = self.state.sessions
         session = sessions.get(moved.id)
         outcomes = unpack(moved.outcomes)
         if not outcomes:
-            # It has only ``settled_below``: store that if it is higher, but evict no session for it.
+            # Only ``settled_below`` was sent: store it if it is higher, but evict no session for it.
             known = session is not None and session.settled_below >= moved.settled_below
             if known or (session is None and len(sessions) >= SESSIONS_MAX):
                 return
@@ -228,10 +228,10 @@ def accounts_of(state: BankState, number: int) -> list[MovedAccount]:
 
 
 def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) -> list[list[MovedSession]]:
-    """Sessions with the outcomes that the batch's accounts paid, in chunks of about ``bytes_max``.
+    """Sessions with the outcomes whose payer is in the batch, in chunks of about ``bytes_max``.
 
     Sessions without such outcomes are included for their ``settled_below``: a late duplicate of a settled
-    transaction may reach the new owner. Those last used before slot ``since`` are left out, because the
+    transaction may reach the new owner. They are left out if last used before slot ``since``, because the
     destination has them already.
 
     No outcome is added while the batch is migrating, since its accounts refuse transactions and aborts. Some

@@ -13,7 +13,7 @@ from consensus.protocol.types import AccountId, ClusterId, Slot
 
 MOVE_TABLES: Final = ("batches", "parts", "incoming", "moves_below", "forwards")
 PARTS_KEPT: Final = 4_096
-"""Parts of plans whose result is stored. A planner has few under way and asks again within seconds."""
+"""Number of plan parts whose result is stored. A planner runs few at once and retries within seconds."""
 NUMBER_BYTES: Final = 8
 Part = tuple[bytes, int]
 """Plan, and number of the part in it."""
@@ -204,7 +204,7 @@ def move_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
 
 
 def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
-    """The current row; its values are None if there is none."""
+    """The current row for ``key``; its values are None if it does not exist."""
     values: tuple[int | bytes, ...] | None = None
     if isinstance(key, bytes):
         if table == "parts":
@@ -228,7 +228,7 @@ def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
 
 
 def restore_move(moves: MigrationState, row: Row) -> None:
-    """Restore a row. :meth:`MigrationState.index` must follow the last one.
+    """Restore a row. Call :meth:`MigrationState.index` after the last row.
 
     Raises:
         ValueError: the row is not one that :func:`move_row` makes.

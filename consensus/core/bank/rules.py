@@ -18,7 +18,7 @@ ITEM_INTEGERS_MAX: Final = 5 * LEGS_MAX
 
 
 def fits(item: Item) -> bool:
-    """Whether a transaction is no longer than a well-formed one may be."""
+    """Whether a transaction is within the size limit of a well-formed one."""
     return len(item.legs) + len(item.conditions) <= ITEM_INTEGERS_MAX
 
 
@@ -30,10 +30,10 @@ def coordinator_of(legs: tuple[int, ...], homes: tuple[ClusterId, ...]) -> Clust
 
 
 def well_formed(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
-    """Whether a transaction is well formed, apart from the state of its accounts.
+    """Whether a transaction is well formed, regardless of the state of its accounts.
 
-    2–16 legs on distinct accounts, deltas within ±AMOUNT_MAX that sum to zero, conditions in triples of known
-    kind on accounts of the legs.
+    It needs 2–16 legs on distinct accounts, with deltas within ±AMOUNT_MAX that sum to zero. Each condition
+    must be a triple of a known kind that refers to one of these accounts.
     """
     size = len(legs)
     if size == 4 and not conditions:

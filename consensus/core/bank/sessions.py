@@ -19,7 +19,7 @@ _outcomes = msgspec.msgpack.Decoder(dict[int, Outcome])
 class Session:
     """Outcomes of one client's transactions, by number.
 
-    ``opened``: whether the client has opened the session in this cluster. One that exists only because
+    ``opened``: whether the client has opened the session in this cluster. A session that exists only because
     accounts migrated here accepts no transactions: it may have run some before an eviction dropped their
     outcomes (ADR 25).
     """
@@ -60,7 +60,7 @@ class Session:
         return _encoder.encode(dict(sorted(self.outcomes.items())))
 
     def columns(self) -> tuple[int, int, bytes]:
-        """Values of the session's row. ``used_slot`` is stored negative if the session is not opened."""
+        """Values of the session's row. ``used_slot`` is stored negated if the session is not opened."""
         return self.settled_below, self.used_slot if self.opened else -self.used_slot, self.pack()
 
     @classmethod

@@ -21,7 +21,7 @@ from consensus.protocol.types import AccountId, SessionId, Slot
 
 VIEWS_MAX: Final = 1_000
 META: Final = ("slot", "accounts_total", "epoch", "views_total", "audit")
-"""Attributes of the state with a meta row each."""
+"""State attributes that are stored as rows of the meta table."""
 _ACCOUNT = Packing("<4q")
 _encode = msgspec.msgpack.Encoder().encode
 _view_decoder = msgspec.msgpack.Decoder(NewView)
@@ -72,7 +72,7 @@ class BankState:
         self.dirty_sessions: set[SessionId] = set()
         self.dirty_views: list[View] = []
         self.dirty_rows: set[tuple[str, int | bytes]] = set()
-        """(table, key) of changed rows about transactions across clusters and migrations."""
+        """(table, key) of changed rows in the two-phase-commit and migration tables."""
         self.captures: list[StateCapture] = []
         self._hash = StateHash()
 
@@ -151,19 +151,19 @@ class BankState:
         self._hash.put(("v", view.number), _encode(_view_row(view)))
 
     def longest_idle(self) -> SessionId:
-        """The session to evict next: the one with the lowest id among those last used in the lowest slot.
+        """The session to evict next: the least recently used one, by slot.
 
-        Ids decide within a slot, because the order of use within a slot is not stored.
+        The lowest id breaks a tie, because the order of use within a slot is not stored.
         """
         sessions = iter(self.sessions.values())
         first = next(sessions)
-        as_long = takewhile(lambda session: session.used_slot == first.used_slot, sessions)
-        return min([first.id, *[session.id for session in as_long]])
+        equally_idle = takewhile(lambda session: session.used_slot == first.used_slot, sessions)
+        return min([first.id, *[session.id for session in equally_idle]])
 
     # --- rows ------------------------------------------------------------
 
     def capture(self, everything: bool) -> StateCapture:
-        """Capture the rows at this slot: all, or those changed since the last capture of changes."""
+        """Capture the rows at this slot: all, or those changed since the last incremental capture."""
         return StateCapture(self, everything)
 
     @classmethod
@@ -189,7 +189,7 @@ class BankState:
                 if not isinstance(number, int):
                     raise StateError(f"the meta row {name} is not a number")
                 setattr(state, name, number)
-            named = meta["hash"]
+            stored_hash = meta["hash"]
         except KeyError as error:
             raise StateError(f"the meta row {error} is missing") from error
         state.views = deque(sorted(state.views, key=lambda view: view.number), maxlen=VIEWS_MAX)
@@ -201,7 +201,7 @@ class BankState:
         state.moves.touched.update(move_keys(state.moves))
         for view in state.views:
             state._hash.put(("v", view.number), _encode(_view_row(view)))
-        if state.digest() != named:
+        if state.digest() != stored_hash:
             raise StateError(f"the state at slot {state.slot} does not have the hash it was stored with")
         state.dirty_accounts.clear()
         state.dirty_sessions.clear()

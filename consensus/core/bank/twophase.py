@@ -73,7 +73,7 @@ class TwoPhase:
             elif not session.accepts(item.number):
                 answer.refused.append((item.number, Refusal.SESSION_EXPIRED))
             elif tx in self.state.cross.unfinished:
-                # An earlier attempt was cancelled (MOVED). The next may start once participants confirmed.
+                # An earlier attempt was cancelled (MOVED). The next may start once that is acknowledged.
                 answer.refused.append((item.number, Refusal.MIGRATING))
             else:
                 self._cross_item(slot, index, ballot, tx, item, session, answer, result, aborted)
@@ -94,15 +94,17 @@ class TwoPhase:
     ) -> None:
         state = self.state
         legs, conditions = local_part(item, self.own)
-        proper = well_formed(item.legs, item.conditions) and len(item.homes) == len(item.legs) // 2
-        after = self._apply_one(legs, conditions) if proper else None
+        is_valid = well_formed(item.legs, item.conditions) and len(item.homes) == len(item.legs) // 2
+        after = self._apply_one(legs, conditions) if is_valid else None
         if after is None:
             status: int = Status.INVALID
             held: list[Account] = []
-            if proper:
+            if is_valid:
                 found = self._accounts_of(legs)
-                taken = state.moves.migrating
-                if found is None or (taken and any(account in taken for account in legs[::2])):
+                migrating_ids = state.moves.migrating
+                if found is None or (
+                    migrating_ids and any(account in migrating_ids for account in legs[::2])
+                ):
                     # The payer migrated after this entry was proposed. Participants have their prepares
                     # already, so cancel the attempt there; the client tries again.
                     reason = Refusal.WRONG_OWNER if found is None else Refusal.MIGRATING
@@ -202,7 +204,7 @@ class TwoPhase:
     # --- participant -------------------------------------------------------------------
 
     def part_prepare(self, slot: Slot, index: int, ballot: Ballot, entry: PartPrepare) -> PartPrepared:
-        """Apply P at a participant. Only this makes a yes vote; a no vote changes nothing."""
+        """Apply P at a participant. Only this entry produces a yes vote; a no vote changes nothing."""
         cross = self.state.cross
         cross.pass_below(entry.coordinator, entry.finished_below)
         below = cross.finished_below.get(entry.coordinator, 0)
@@ -261,8 +263,8 @@ class TwoPhase:
         """
         state = self.state
         held = self._accounts_of(row.legs)
-        taken = state.moves.migrating
-        if held is None or (taken and _any_in(taken, held)):
+        migrating_ids = state.moves.migrating
+        if held is None or (migrating_ids and _any_in(migrating_ids, held)):
             result.votes.append(moved_vote(state, row))
             return None
         status: int = Status.COMMITTED
@@ -372,7 +374,7 @@ class TwoPhase:
 
 
 def _any_in(accounts: Container[AccountId], held: list[Account]) -> bool:
-    for account in held:  # noqa: SIM110  (a generator costs more than the one account there mostly is)
+    for account in held:  # noqa: SIM110  (faster than a generator for the usual single account)
         if account.id in accounts:
             return True
     return False

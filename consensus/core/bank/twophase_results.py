@@ -12,14 +12,14 @@ from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
 
 
 class CrossPrepared(NamedTuple):
-    """Result of a CrossPrepare: transactions that now wait for votes, and those that met a lock."""
+    """Result of a CrossPrepare: transactions that now wait for votes, and those blocked by a lock."""
 
     prepared: list[TxId]
     locked: list[tuple[SessionId, CrossItem]]
 
 
 class PartPrepared(NamedTuple):
-    """Result of a PartPrepare: votes to send, and rows that met a lock."""
+    """Result of a PartPrepare: votes to send, and rows blocked by a lock."""
 
     coordinator: ClusterId
     votes: list[VoteRow]
@@ -36,7 +36,7 @@ class Decided(NamedTuple):
 class PartDecided(NamedTuple):
     """Result of a PartDecide: decisions to acknowledge, and accounts whose locks are released.
 
-    ``stale``: decisions without effect, about an attempt that was followed by the one now prepared.
+    ``stale``: decisions that were ignored because a later attempt is prepared.
     """
 
     coordinator: ClusterId

@@ -33,7 +33,7 @@ def cross_keys(cross: TwoPhaseState) -> Iterator[tuple[str, int | bytes]]:
 
 
 def cross_row(cross: TwoPhaseState, table: str, key: int | bytes) -> Row:
-    """The current row; its values are None if there is none."""
+    """The current row for ``key``; its values are None if it does not exist."""
     if isinstance(key, int):
         return _undo_row(cross, key) if table == "undo" else _below_row(cross, key)
     return _ROW_OF_TX[table](cross, tx_of_key(key))
@@ -83,7 +83,7 @@ def _below_row(cross: TwoPhaseState, cluster: ClusterId) -> Row:
 
 
 def restore_cross(cross: TwoPhaseState, row: Row) -> None:
-    """Restore a row. :meth:`TwoPhaseState.index` must follow the last one.
+    """Restore a row. Call :meth:`TwoPhaseState.index` after the last row.
 
     Raises:
         ValueError: the row is not one that :func:`cross_row` makes.

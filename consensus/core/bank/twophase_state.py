@@ -37,9 +37,9 @@ def others_of(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, 
 
 
 class Prepared(msgspec.Struct, array_like=True, gc=False):
-    """A transaction between its P and its decision, in one of its clusters.
+    """A transaction between its prepare entry and its decision, in one of its clusters.
 
-    ``legs``: those in this cluster (account, delta, …); ``after``: their (version, balance, …) after a
+    ``legs``: the legs in this cluster (account, delta, …); ``after``: their (version, balance, …) after a
     commit.
     """
 
@@ -113,7 +113,7 @@ class TwoPhaseState:
         self._by_number: dict[ClusterId, list[tuple[Slot, TxId]]] = {}
         self._coordinating: list[tuple[Slot, TxId]] = []
         """Heap of coordinated transactions. It may still have some that have ended."""
-        self._tidied_at = OPEN_TIDIED_MIN
+        self._cleanup_size = OPEN_TIDIED_MIN
 
     # --- prepared ------------------------------------------------------------------
 
@@ -150,14 +150,14 @@ class TwoPhaseState:
         self.unfinished[tx] = unfinished
 
     def coordinate(self, tx: TxId, attempt_slot: Slot) -> None:
-        """Add ``tx``, which is now prepared, or decided without having been, to the open transactions."""
-        open_ones = self._coordinating
-        heappush(open_ones, (attempt_slot, tx))
-        if len(open_ones) >= self._tidied_at:
+        """Add ``tx`` to the open transactions, once it is prepared or was decided without a prepare."""
+        open_txs = self._coordinating
+        heappush(open_txs, (attempt_slot, tx))
+        if len(open_txs) >= self._cleanup_size:
             # A leader drops ended transactions in own_finished_below, which followers never call.
-            open_ones[:] = [one for one in open_ones if self._is_open(one[1])]
-            heapify(open_ones)
-            self._tidied_at = max(OPEN_TIDIED_MIN, 2 * len(open_ones))
+            open_txs[:] = [one for one in open_txs if self._is_open(one[1])]
+            heapify(open_txs)
+            self._cleanup_size = max(OPEN_TIDIED_MIN, 2 * len(open_txs))
 
     def _is_open(self, tx: TxId) -> bool:
         return tx in self.unfinished or tx in self.prepared
@@ -168,19 +168,19 @@ class TwoPhaseState:
 
     def own_finished_below(self, next_slot: Slot) -> Slot:
         """The lowest attempt slot of an open transaction; ``next_slot`` if none is open."""
-        open_ones = self._coordinating
-        while open_ones and not self._is_open(open_ones[0][1]):
-            heappop(open_ones)
-        return min(open_ones[0][0], next_slot) if open_ones else next_slot
+        open_txs = self._coordinating
+        while open_txs and not self._is_open(open_txs[0][1]):
+            heappop(open_txs)
+        return min(open_txs[0][0], next_slot) if open_txs else next_slot
 
     # --- at a participant ----------------------------------------------------------------
 
     def is_over(self, tx: TxId, coordinator: ClusterId, attempt_slot: Slot) -> bool:
-        """Whether this attempt, or a later one of the same coordinator, was decided here.
+        """Whether this attempt, or a later one by the same coordinator, was decided here.
 
-        A commit ends every attempt, even one of another coordinator or with a higher slot from a deposed
-        leader. Slots of different coordinators cannot be compared. There may be several, since the payer may
-        migrate.
+        A commit ends every attempt, even an attempt by another coordinator, or one with a higher slot from a
+        deposed leader. A transaction can have several coordinators, since its payer may migrate, and their
+        slots cannot be compared.
         """
         finished = self.finished.get(tx)
         if finished is None:
@@ -207,7 +207,7 @@ class TwoPhaseState:
         while heap and heap[0][0] < below:
             tx = heappop(heap)[1]
             finished = self.finished.get(tx)
-            # The decision stored now may be that of a later attempt.
+            # The decision stored now may belong to a later attempt.
             if finished is not None and finished.coordinator == coordinator and finished.attempt_slot < below:
                 del self.finished[tx]
                 self.finished_changes.drop(tx)

@@ -1,7 +1,7 @@
 """Migration at the leader of the destination cluster: logs the source's messages and reports progress.
 
 The source decides. Installed accounts become owned here only by its flip, and are dropped only by its
-rollback. The destination asks if it waits too long for either.
+rollback. The destination queries the source when the decision is overdue.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Destination:
         self._in_log: dict[BatchId, int] = {}
         """Batches with an entry queued or in flight, and the chunk in it."""
         self._behind: dict[BatchId, int] = {}
-        """Batches whose first chunk follows right after their MoveReserve, and that chunk."""
+        """Number of the first chunk, for batches where it is queued right behind the MoveReserve."""
         self._doubts: dict[BatchId, int] = {}
         """When to ask the source about each batch that is neither active nor dropped."""
 
@@ -102,7 +102,7 @@ class Destination:
         return batch[1] < self._state().moves.moves_below.get(batch[0], 0)
 
     def _propose_entry(self, batch: BatchId, entry: Entry, chunk: int = NO_CHUNK) -> None:
-        """Propose one entry per batch at a time. The source repeats messages that this drops."""
+        """Propose one entry per batch at a time. Other messages are dropped; the source resends them."""
         if batch not in self._in_log and self._propose(entry):
             self._in_log[batch] = chunk
 
@@ -135,16 +135,16 @@ class Destination:
     def on_timer(self) -> None:
         """Ask the source about overdue batches."""
         now = self._ctx.now_us
-        asks: dict[ClusterId, list[int]] = {}
+        overdue: dict[ClusterId, list[int]] = {}
         steps = self._state().moves.step
         for batch, ask_us in list(self._doubts.items()):
             if steps(batch) not in OPEN_STEPS:
                 del self._doubts[batch]
             elif now >= ask_us:
                 self._doubts[batch] = now + self._ctx.resend_us
-                asks.setdefault(batch[0], []).append(batch[1])
+                overdue.setdefault(batch[0], []).append(batch[1])
         own = self._ctx.cluster.id
-        for source, numbers in asks.items():
+        for source, numbers in overdue.items():
             message = MoveResolve(own, source, numbers, self._state().audit)
             self._groups.send(source, message, everyone=True)
 

@@ -34,10 +34,10 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot
 
 ACCOUNTS_MAX: Final = 64
-"""Accounts in one batch at most: all are unavailable meanwhile, and the batch must fit into an entry."""
+"""Maximum accounts per batch: all are unavailable while they migrate, and must fit into one entry."""
 UNAVAILABLE_KEPT: Final = 1_024
 OPEN_MAX: Final = 64
-"""Batches that a source migrates at the same time."""
+"""Maximum number of batches that a source migrates at the same time."""
 FLIP_WITHIN_US: Final = 300_000
 """A batch that is not flipped within this time is rolled back, so that its accounts are available again."""
 
@@ -45,7 +45,7 @@ FLIP_WITHIN_US: Final = 300_000
 Chunk = tuple[list[MovedAccount], list[MovedSession]]
 CHUNKS: Final = 1 << 12
 NODES: Final = 1 << 16
-"""Upper bounds of a batch's chunks and of node ids: they make chunk numbers unique over all leaderships."""
+"""Bounds on chunks per batch and on node ids, used to make chunk numbers unique across leaderships."""
 
 
 class OutgoingBatch:
@@ -209,7 +209,7 @@ class Source:
                 self._send(number, outgoing)
 
     def _contents(self, number: int, since: Slot) -> list[Chunk]:
-        """The batch in chunks: sessions with outcomes, and in the last (mostly the only) chunk accounts."""
+        """Split the batch into chunks of sessions; the last (usually the only) one also has the accounts."""
         state = self._state()
         sessions = sessions_of(state, number, self._ctx.limits.batch_bytes // 4, since) or [[]]
         return [*(([], part) for part in sessions[:-1]), (accounts_of(state, number), sessions[-1])]
@@ -234,7 +234,7 @@ class Source:
             del self._outgoing[number]
 
     def on_resolve(self, message: MoveResolve) -> None:
-        """Answer a destination in doubt. A batch that is not under way here any more is over.
+        """Answer a destination in doubt. A batch that is no longer in progress here has finished.
 
         If this log has no such batch yet, this leader is deposed and its successor has started the batch. The
         batch may be flipped already, so only the successor may answer.
@@ -256,7 +256,7 @@ class Source:
         batches = self._state().moves.batches
         for number, outgoing in list(self._outgoing.items()):
             if number not in batches:
-                # An earlier leader of this cluster proposed its end.
+                # An earlier leader of this cluster proposed the batch's MoveFinish.
                 del self._outgoing[number]
             elif outgoing.phase == Phase.MIGRATING and now >= outgoing.deadline_us and not outgoing.deciding:
                 outgoing.deciding = self._propose(RollbackEntry(number))

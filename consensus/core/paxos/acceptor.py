@@ -21,13 +21,13 @@ from consensus.protocol.messages.records import AcceptedValue, ChosenValue, Prom
 from consensus.protocol.types import KEPT_PREFIX, Ballot, NodeId, Position, Slot
 
 AHEAD_SLOTS_MAX = 4_096
-"""An acceptor accepts values up to this many slots above its watermark; it fetches later ones as chosen."""
+"""An acceptor accepts values up to this many slots above its watermark; it fetches later ones once chosen."""
 WATERMARK_RECORD_SLOTS = 256
 """The watermark gets a journal record once it has moved this far since it was last recorded."""
 
 
 class Acceptor:
-    """Acceptor of one node. ``promised`` never decreases, not even over a restart."""
+    """Acceptor of one node. ``promised`` never decreases, not even across a restart."""
 
     def __init__(self, ctx: Context, log: Log, promised: Ballot, learner: bool) -> None:
         self.ctx = ctx
@@ -37,9 +37,9 @@ class Acceptor:
         self.leader: NodeId = 0
         """The leader that this node follows; 0 if there is none."""
         self.proposed: dict[Slot, tuple[Ballot, bytes]] = {}
-        """Values proposed to a learner. A leader's watermark marks them as chosen; it accepts none."""
+        """Values proposed to a learner. A leader's watermark marks them as chosen; none is accepted."""
         self.durable_watermark: Slot = log.watermark
-        """The watermark that journal records may name. It stays while an installed state is not durable."""
+        """The watermark to write in journal records. Frozen until an installed state is durable."""
         self.installing = False
         self.no_promise_before_us = 0
         """With leases, the acceptor gives no promise before this time (:meth:`defer_promises`)."""
@@ -60,11 +60,11 @@ class Acceptor:
         return self.ctx.persist(Promised(ballot))
 
     def defer_promises(self) -> None:
-        """With leases, give no promise for the least election timeout from now.
+        """With leases, give no promise for the minimum election timeout from now.
 
-        Called when a heartbeat is acknowledged: its leader answers lease reads by its clock for a part of
-        that time. Called at a start as well, since the process before may have acknowledged one just before
-        it ended.
+        Called when a heartbeat is acknowledged: its leader answers lease reads based on its clock for part of
+        that time. Also called at startup, since the previous process may have acknowledged a heartbeat just
+        before it exited.
         """
         if self.ctx.lease_us:
             self.no_promise_before_us = self.ctx.now_us + self.ctx.election_min_us
@@ -90,9 +90,9 @@ class Acceptor:
     def promise_parts(self, above: Slot) -> list[Promise]:
         """The Promise message for the current ballot, in parts of about half a frame.
 
-        It carries every accepted value above this node's watermark. Of the chosen values between ``above``
-        and the watermark it carries those that the log still holds and one frame has room for; the candidate
-        fetches the others.
+        It carries every accepted value above this node's watermark. It also carries the chosen values between
+        ``above`` and the watermark, if the log still holds them and they fit into one frame; the candidate
+        fetches the rest.
         """
         log = self.log
         groups: list[list[SlotValue]] = [[]]
@@ -133,7 +133,7 @@ class Acceptor:
             return True
         if slot > log.watermark + AHEAD_SLOTS_MAX:
             if ballot > self.promised:
-                # This node fetches what the ballot has chosen, so it must accept no lower one any more.
+                # This node will fetch values chosen in this ballot, so it must reject lower ballots.
                 self.promise(ballot)
             return True
         if slot <= log.floor:
@@ -171,8 +171,8 @@ class Acceptor:
     def on_watermark(self, ballot: Ballot, watermark: Slot) -> bool:
         """The leader of ``ballot`` reports ``watermark``. Returns whether the log has every value up to it.
 
-        A value counts as chosen only if it was accepted in this ballot. One of a lower ballot may differ from
-        the chosen value, if the later Accept was lost, so it must be fetched.
+        A value counts as chosen only if it was accepted in this ballot. A value from a lower ballot may
+        differ from the chosen value, if the later Accept was lost, so it must be fetched.
         """
         log = self.log
         slot = log.watermark + 1

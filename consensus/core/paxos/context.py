@@ -14,7 +14,7 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import KEPT_PREFIX, NodeId, Position, SessionId, Slot, majority
 
 LEASE_SHARE: Final = 0.6
-"""A lease lasts this share of the least election timeout, so that clocks may differ by the rest."""
+"""Lease duration as a fraction of the minimum election timeout; the rest is a margin for clock drift."""
 SAMPLE_RUN: Final = 4
 """Consecutive transactions of a session that are sampled together; a power of two."""
 _SAMPLE_RUN_BITS: Final = SAMPLE_RUN.bit_length() - 1
@@ -57,7 +57,7 @@ class Context:
         """Duration of a lease, counted from when its heartbeat was sent; 0: leases are off."""
         self.now_us = 0
         self.waited_us = 0
-        """For how long the message that is processed has waited here. Timeouts count from its arrival."""
+        """How long the current message has waited here. Timeouts count from its arrival."""
         self.out = Outputs()
         self.position: Position = 0
         self.synced: Position = 0
@@ -68,7 +68,7 @@ class Context:
         self.trace_all_slots = True
         """At trace level 1, trace every slot, not only those whose Accept is marked as traced."""
         self.outcomes_applied = 0
-        """Outcomes applied since the process started, of which the sample is a share."""
+        """Outcomes applied since the process started; determines the sampling rate."""
         self.counters: dict[str, float] = dict.fromkeys(COUNTERS, 0)
         self._seed = seed & _MASK
         self.first_nonce = _mix(self._seed ^ 0x5851F42D4C957F2D) >> 2
@@ -104,7 +104,7 @@ class Context:
     def sampled(self, session: SessionId, numbers: Sequence[int]) -> list[int]:
         """Indexes in ``numbers`` of the traced transactions of ``session``.
 
-        As :meth:`traces_tx`, but fast for many at once, of which hardly any is traced.
+        As :meth:`traces_tx`, but fast for many transactions when few of them are traced.
         """
         rest = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
         if session.startswith(KEPT_PREFIX) or (self.trace_level > 0 and not rest):
@@ -151,11 +151,11 @@ class Context:
 
 
 def in_sample(session: SessionId, number: int, every: int) -> bool:
-    """Whether a transaction is in the sample of every ``every``-th one, a power of two.
+    """Whether a transaction is in the 1-in-``every`` sample; ``every`` is a power of two.
 
-    Runs of :data:`SAMPLE_RUN` consecutive transactions of a session are sampled together: they mostly share a
-    slot, whose messages are then traced once for all of them. Each session starts at another offset. All
-    nodes select the same transactions, and a larger sample contains every smaller one.
+    Runs of :data:`SAMPLE_RUN` consecutive transactions of a session are sampled together: they usually share
+    a slot, whose messages are then traced once for all of them. Each session starts at a different offset.
+    All nodes select the same transactions, and a larger sample contains every smaller one.
     """
     return not (crc32(session) + number) & ((every << _SAMPLE_RUN_BITS) - SAMPLE_RUN)
 

@@ -52,7 +52,7 @@ class Election:
         """When the last valid message of another leader arrived."""
         self._last_leader: NodeId = 0
         self._silent_since_us = self.leader_seen_us
-        """For the trace: the same, or when this node stopped leading; then ``_last_leader`` is 0."""
+        """For the trace: ``leader_seen_us``, or when this node stepped down (then ``_last_leader`` is 0)."""
         self.target: Slot = 0
         """The watermark that a candidate must reach before it leads; ``source`` has every slot up to it."""
         self.source: NodeId = 0
@@ -67,19 +67,19 @@ class Election:
     # --- timers --------------------------------------------------------------
 
     def restart_timer(self, extra_us: int = 0) -> None:
-        """Draw a new election timeout and wait for it, plus ``extra_us``, before campaigning."""
+        """Pick a new random election timeout and wait for it, plus ``extra_us``, before campaigning."""
         self.quorum.reset()
         self.phase = Phase.IDLE
         self._timeout_us = self.ctx.election_timeout_us()
         self.deadline_us = max(self.ctx.now_us + self._timeout_us + extra_us, self._held_until_us)
 
     def stopped_leading(self) -> None:
-        """This node led until now."""
+        """Restart the election timer after this node has stepped down."""
         self._last_leader, self._silent_since_us = 0, self.ctx.now_us
         self.restart_timer()
 
     def hold(self, span_us: int) -> None:
-        """Do not campaign for ``span_us`` from now; 0 ends that."""
+        """Do not campaign for ``span_us`` from now; 0 lifts the hold."""
         self._held_until_us = self.ctx.now_us + span_us
         self.restart_timer()
 
@@ -127,7 +127,7 @@ class Election:
     # --- pre-vote --------------------------------------------------------------
 
     def on_prevote(self, sender: NodeId, message: PreVote) -> None:
-        """Grant the pre-vote unless this node has promised a higher ballot or still receives its leader."""
+        """Grant the pre-vote unless this node has promised a higher ballot or still has a live leader."""
         if self.acceptor.learner:
             return
         ctx = self.ctx

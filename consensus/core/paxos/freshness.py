@@ -18,11 +18,11 @@ from consensus.protocol.messages.paxos import Heartbeat
 from consensus.protocol.types import BALLOT_NONE, Slot
 
 NOTED_MAX: Final = 512
-"""Acknowledgements and heartbeats kept; older ones prove less than these."""
+"""Number of acknowledgements and heartbeats kept; older ones would only give weaker bounds."""
 
 
 class Freshness:
-    """Age bound of one follower's state. It is not stored.
+    """Age bound of one follower's state. It is not persisted.
 
     Attributes:
         since_us: a state at ``slot`` or later has every transaction whose outcome clients received before

@@ -44,13 +44,13 @@ class IndexQueries:
         """Lower bound of the time at which the first read expires."""
 
     def add(self, read: Any, until_us: int) -> None:
-        """Add a read. :meth:`send_query` must follow."""
+        """Add a read. Call :meth:`send_query` afterwards."""
         self.count += 1
         self._waiting.append(PendingRead(until_us, read))
         self._until_us = min(self._until_us, until_us)
 
     def send_query(self, leader: NodeId) -> None:
-        """Send a query for waiting reads, unless one is under way; repeat that one when it is due."""
+        """Send a query for waiting reads, or resend the outstanding query if it has timed out."""
         ctx = self._ctx
         if self._nonce:
             if not self._queried:
@@ -80,7 +80,7 @@ class IndexQueries:
         """Reads whose index is applied."""
         done: list[Any] = []
         while self._known and self._known[0][0] <= applied:
-            done.extend(asker.read for asker in self._known.popleft()[1])
+            done.extend(pending.read for pending in self._known.popleft()[1])
         self.count -= len(done)
         return done
 
@@ -91,18 +91,18 @@ class IndexQueries:
             return []
         over: list[Any] = []
         for reads in (self._waiting, self._queried, *(reads for _, reads in self._known)):
-            over.extend(asker.read for asker in reads if asker.until_us <= now)
-            reads[:] = [asker for asker in reads if asker.until_us > now]
+            over.extend(pending.read for pending in reads if pending.until_us <= now)
+            reads[:] = [pending for pending in reads if pending.until_us > now]
         self._known = deque((index, reads) for index, reads in self._known if reads)
         self.count -= len(over)
         left = [self._waiting, self._queried, *(reads for _, reads in self._known)]
-        self._until_us = min((asker.until_us for reads in left for asker in reads), default=FAR_US)
+        self._until_us = min((pending.until_us for reads in left for pending in reads), default=FAR_US)
         return over
 
     def drain(self) -> list[Any]:
         """Remove and return all reads."""
         parts = [*(reads for _, reads in self._known), self._queried, self._waiting]
-        left = [asker.read for reads in parts for asker in reads]
+        left = [pending.read for reads in parts for pending in reads]
         self.count = 0
         self._known.clear()
         self._queried, self._waiting = [], []
@@ -111,5 +111,5 @@ class IndexQueries:
         return left
 
     def wake_us(self) -> int:
-        """When the next expiry or repetition is due."""
+        """When the next expiry or retransmission is due."""
         return min(self._until_us, self._sent_us + self._ctx.resend_us) if self._nonce else self._until_us

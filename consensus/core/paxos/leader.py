@@ -16,11 +16,11 @@ from consensus.protocol.messages.paxos import Accept, Accepted, Commit, Heartbea
 from consensus.protocol.types import Ballot, NodeId, Position, Slot
 
 ASK_EVERY: Final = 3
-"""Heartbeats ask for acknowledgements at intervals of this many, which saves much of the idle cost. If a
-majority has been silent for as long, every heartbeat does.
+"""One in this many heartbeats requests acknowledgements, which saves much of the idle cost. If no majority
+has responded for that long, every heartbeat requests them.
 """
 ROUNDS_NOTED_MAX: Final = 512
-"""Unconfirmed rounds kept; a leader without a majority steps down long before there are as many."""
+"""Maximum unconfirmed rounds kept; a leader without a majority steps down long before reaching it."""
 
 
 class Proposal:
@@ -38,7 +38,7 @@ class Proposal:
 
 
 class Peer:
-    """A follower's state by its last messages."""
+    """A follower's state according to its latest messages."""
 
     __slots__ = ("applied", "mark", "round", "seen_us", "watermark")
 
@@ -69,8 +69,8 @@ class Leader:
         self.confirmed_slot: Slot = 0
         self.heartbeat_us = ctx.now_us
         self._upkeep_us = ctx.now_us
-        """When to check majority and disk, and to repeat lost Accepts, at the latest."""
-        self._excused = False
+        """Deadline for the next check of the majority and the disk, and for resending lost Accepts."""
+        self._step_down_deferred = False
         self.commit_us = 0
         """When to send the watermark to followers; 0 if they have it."""
         self.view_slot: Slot = 0
@@ -108,7 +108,7 @@ class Leader:
         self._own.append((position, slot, ctx.now_us))
         if ctx.others:
             ctx.send(ctx.others, Accept(self.ballot, slot, watermark, value, traced))
-            # Followers take it for a heartbeat that asks for nothing.
+            # Followers treat an Accept as a heartbeat that needs no acknowledgement.
             self.heartbeat_us = min(ctx.now_us + ctx.heartbeat_us, max(self._ask_us, self.heartbeat_us))
         ctx.counters["proposals_made"] += 1
         return slot
@@ -166,9 +166,8 @@ class Leader:
         is_idle = not ask and watermark == self._announced
         self._announced = watermark
         self.commit_us = 0
-        # The next multiple of the interval: all leaders of a machine then send at the same moments, their
-        # processes and those of their followers find each other's code in the processor's caches, and the
-        # processor sleeps in between.
+        # Align to the next multiple of the interval, so that all leaders on a machine send at the same time.
+        # Leaders and followers then run with warm CPU caches, and the CPU sleeps in between.
         self.heartbeat_us = (ctx.now_us // ctx.heartbeat_us + 1) * ctx.heartbeat_us
         if ask:
             self._ask_us = self.heartbeat_us - ctx.heartbeat_us + self._ask_every_us
@@ -186,7 +185,7 @@ class Leader:
         """Marks of the newest acknowledgements, by member (see :mod:`consensus.core.paxos.freshness`).
 
         Empty until this leader's view is chosen: values that an earlier leader had chosen may be above the
-        watermark until then, and followers would take an old state for a recent one.
+        watermark until then, and followers would mistake an old state for a recent one.
         """
         if self.acceptor.log.watermark < self.view_slot:
             return ()
@@ -205,7 +204,7 @@ class Leader:
         peer = self.peers.get(sender)
         if peer is None or message.ballot != self.ballot or message.round > self.round:
             return False
-        before_us = min(peer.seen_us, self.ctx.now_us)  # later while the first leader waits for this member
+        before_us = min(peer.seen_us, self.ctx.now_us)  # may be in the future: see wait_for_others
         seen_us = max(self.ctx.now_us - self.ctx.waited_us, before_us)
         late_us = seen_us - before_us - (ASK_EVERY + 1) * self.ctx.heartbeat_us
         if late_us > 0:
@@ -236,7 +235,7 @@ class Leader:
     def lease_until_us(self) -> int:
         """End of the lease by this node's clock: no other leader can be elected before; 0: no lease.
 
-        A majority acknowledged a heartbeat, and gives no promise for the least election timeout after that.
+        A majority acknowledged a heartbeat, and gives no promise for the minimum election timeout after that.
         The lease is shorter, and counts from the earlier time at which the heartbeat was sent.
         """
         if not self.ctx.lease_us or self.confirmed_us is None:
@@ -246,17 +245,17 @@ class Leader:
     def on_timer(self, is_late: bool = False) -> bool:
         """Send what is due. Returns False if this leader must step down.
 
-        ``is_late``: this process stood still. Answers may wait in its socket buffers, so it steps down at the
-        next timer at the earliest.
+        ``is_late``: this process was stalled. Answers may be waiting in its socket buffers, so it steps down
+        at the next timer at the earliest.
         """
         ctx = self.ctx
         now = ctx.now_us
-        # This has its own deadline: reads and proposals postpone the next heartbeat.
+        # Upkeep has its own deadline: reads and proposals postpone the next heartbeat.
         upkeep = now >= self._upkeep_us or now >= self.heartbeat_us
         if upkeep:
             self._upkeep_us = now + ASK_EVERY * ctx.heartbeat_us
-            self._excused = is_late and not self._excused
-            if not self._excused and (lost := self._reason_to_step_down()):
+            self._step_down_deferred = is_late and not self._step_down_deferred
+            if not self._step_down_deferred and (lost := self._reason_to_step_down()):
                 ctx.event("timer.fire", name=lost)
                 return False
         if now >= self.heartbeat_us:
@@ -307,7 +306,7 @@ class Leader:
         self.heartbeat_us = self._upkeep_us = self.ctx.now_us
 
     def wait_for_others(self, span_us: int) -> None:
-        """Count the silence of the other members from ``span_us`` later."""
+        """Give the other members a grace period of ``span_us`` before they can count as silent."""
         for peer in self.peers.values():
             peer.seen_us = self.ctx.now_us + span_us
 

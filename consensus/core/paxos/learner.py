@@ -13,7 +13,7 @@ learner it does not vote until three conditions hold:
    may have accepted before the loss lies at or below that slot, and is decided. (A heartbeat from before the
    loss could name a lower slot.)
 
-Each process draws a new nonce for its queries, so answers to an earlier process do not count.
+Each process picks a new random nonce for its queries, so answers to an earlier process do not count.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""The lives of the members: which process of a member counts after the member was replaced.
+"""Member lives (generation numbers), which fence off the old process after a member is replaced.
 
 A machine that is lost for good gets a replacement: an empty node with the same id and a higher *life*, which
 joins as a learner. Meanwhile the old process may still run, or return later with its disk, and its votes must
-not count beside those of the replacement. So a node records the life durably before it answers the learner,
-and from then on ignores messages of lower lives. A learner votes only after every other member has answered
-it (see ``learner``), so none of them counts the old process by then.
+not count in addition to those of the replacement. So a node records the life durably before it answers the
+learner, and from then on ignores messages of lower lives. A learner votes only after every other member has
+answered it (see ``learner``), so none of them counts the old process by then.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Lives:
         return life >= known
 
     def adopt(self, others: Mapping[NodeId, int]) -> bool:
-        """Record what another member knows. False if it knows of a replacement of this very node."""
+        """Merge the lives reported by another member. False if this node itself has been replaced."""
         own = self.own
         if others.get(self.ctx.me, 0) > own:
             return False

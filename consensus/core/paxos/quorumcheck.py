@@ -1,6 +1,6 @@
-"""Detects that a node without a leader does not reach a majority, so that clients need not wait for one.
+"""Detects that a leaderless node cannot reach a majority, so that clients need not wait for a leader.
 
-Clients wait for an election, which takes some hundred milliseconds. Without a majority there will be no
+Clients wait for an election, which takes a few hundred milliseconds. Without a majority there will be no
 leader, so the node reports that instead. Every member that is up and reachable answers a campaign, whether or
 not it grants its vote.
 """
@@ -13,17 +13,17 @@ from consensus.core.paxos.context import Context
 from consensus.protocol.types import NodeId
 
 ELECTIONS: Final = 3
-"""A majority counts as missing after this many maximal election timeouts."""
+"""A majority counts as missing after this many maximum election timeouts."""
 
 
 class QuorumCheck:
-    """Members in reach of one node. ``answered``: those that sent any message since the last campaign."""
+    """Tracks reachable members. ``answered``: members that sent any message since the last campaign."""
 
     def __init__(self, ctx: Context) -> None:
         self.answered: set[NodeId] = set()
         self._ctx = ctx
         self._since_us: int | None = None
-        """Start of the first in the current series of campaigns without a majority; None: no campaign."""
+        """When the current series of campaigns without a majority began; None if there was no campaign."""
         self._members: tuple[NodeId, ...] = ()
 
     def reset(self) -> None:
@@ -44,7 +44,7 @@ class QuorumCheck:
 
     @property
     def minority(self) -> tuple[NodeId, ...]:
-        """This node and the members in reach, if they have been too few for longer than an election takes."""
+        """The reachable members and this node, if they have been a minority for longer than an election."""
         if self._since_us is None or not self._members:
             return ()
         lasted_us = self._ctx.now_us - self._since_us

@@ -7,7 +7,7 @@ from typing import Final
 from consensus.protocol.types import Slot
 
 TRACED_MAX: Final = 256
-"""Above this many, all are dropped: a state transfer skips slots, which are then never applied here."""
+"""The set is cleared at this size: a state transfer skips slots, which are then never applied here."""
 
 
 class TracedSlots:
@@ -33,7 +33,7 @@ class TracedSlots:
         return wanted
 
     def applied(self, slot: Slot) -> bool:
-        """Whether ``slot``, which was just applied, is traced; it is not any more."""
+        """Stop tracing ``slot``, which was just applied. Returns whether it was traced."""
         if slot not in self._slots:
             return False
         self._slots.discard(slot)

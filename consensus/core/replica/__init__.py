@@ -1,1 +1,1 @@
-"""The only door to the core: ``Replica.step(now_us, input) -> Outputs``, without any I/O."""
+"""The only entry point to the core: ``Replica.step(now_us, input) -> Outputs``, without any I/O."""

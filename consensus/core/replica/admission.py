@@ -42,13 +42,13 @@ from consensus.protocol.types import (
 )
 
 RETRY_MS: Final = {Refusal.OVERLOADED: 20, Refusal.MIGRATING: 5, Refusal.WRONG_OWNER: 5}
-"""Delays that refusals ask clients to wait, in ms. A migration takes some milliseconds."""
+"""Retry delay sent with each kind of refusal, in ms. A migration takes a few milliseconds."""
 
 NUMBER_MAX = 10**18
 """Upper bound of transaction numbers; fits the integers of the state's tables."""
 NO_PAYERS: Final[Mapping[int, AccountId]] = {}
 RESOLVE_MAX = 1_000
-"""Transactions in one Resolve entry, and in one reply to it."""
+"""Maximum transactions in one Resolve entry, and in one reply to it."""
 
 
 class ItemWait:
@@ -73,7 +73,7 @@ class Admission:
         self.waiting = waiting
         self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._open: dict[SessionId, set[int]] = {}
-        """Transaction numbers that wait, are queued or in flight: a duplicate of one is not proposed."""
+        """Transaction numbers that are waiting, queued or in flight. Duplicates are not proposed."""
         self._connections: dict[SessionId, int] = {}
         self._sessions_of: dict[int, set[SessionId]] = {}
 
@@ -193,7 +193,7 @@ class Admission:
         return None if self.waiting.enter(waiter) else Refusal.OVERLOADED
 
     def _homes(self, state: BankState, item: Item) -> tuple[int, ...]:
-        """Cluster of each leg. An unknown account counts as this cluster's, whose log then reports it."""
+        """Cluster of each leg. An unknown account counts as local, so applying the entry reports it."""
         own = self.ctx.cluster.id
         homes: list[int] = []
         for account in item.legs[::2]:
@@ -233,7 +233,7 @@ class Admission:
             self._refuse(connection, session, [number], Refusal.OVERLOADED)
 
     def requeue(self, state: BankState, session: SessionId, item: Item | CrossItem) -> None:
-        """Queue a transaction again whose entry met a lock and had no effect."""
+        """Requeue a transaction whose entry was blocked by a lock and had no effect."""
         if isinstance(item, CrossItem):
             item = Item(item.number, item.legs, item.conditions, item.age_us)
         fresh: list[Item] = []
@@ -261,7 +261,7 @@ class Admission:
             self._refuse(connection, message.session, [], Refusal.OVERLOADED)
 
     def resolve(self, state: BankState, connection: int, message: ResolveRequest) -> None:
-        """Reply with stored outcomes, refuse open transactions as ``in_doubt``, abort the rest by the log."""
+        """Reply with stored outcomes, refuse open transactions as ``in_doubt``, log aborts for the rest."""
         if len(message.session) != SESSION_BYTES:
             self._refuse(connection, message.session, message.numbers, Refusal.UNSUPPORTED)
             return
@@ -358,7 +358,7 @@ class Admission:
                     if (asked := items.get(number)) is not None:
                         hints = self.shards.hints(asked.legs[::2])
                     else:
-                        # A Resolve may name thousands, each with its own refusal: keep those short.
+                        # A Resolve may name thousands of transactions: keep each refusal short.
                         hints = self.shards.hints((payers.get(number, 0),), further=0)
                 self._refuse(
                     connection, session, [] if number == NO_NUMBER else [number], reason, owners=hints

@@ -19,7 +19,7 @@ APPLY_SLOTS_MAX: Final = 64
 
 
 class Work(NamedTuple):
-    """A leader's decoded proposal, kept until it is applied: saves decoding, and times its transactions."""
+    """A leader's proposal, kept until it is applied to avoid decoding it and to time its transactions."""
 
     batch: Batch
     groups: list[Group]
@@ -83,8 +83,8 @@ class Applier:
     def renew(self) -> None:
         """Replace a damaged checkpoint by a full one once the node has caught up.
 
-        An earlier one would not be complete: the journal may begin after slots that only the damaged
-        checkpoint covered.
+        A checkpoint taken earlier would not be complete: the journal may begin after slots that only the
+        damaged checkpoint covered.
         """
         replica = self._replica
         if not replica.learner.checkpoint_damaged or self._checkpointing or replica.acceptor.installing:

@@ -284,7 +284,7 @@ class GroupDispatch:
     def _is_handled_here(
         self, sender: NodeId, cluster: ClusterId, message: TxnMessage | MigrationMessage
     ) -> bool:
-        """Whether this node handles the message. Else forward it to the leader, unless it was forwarded."""
+        """Whether this node handles the message. If not, forward it to the leader (one hop at most)."""
         r = self._r
         if r.established:
             r.groups.note_leader(cluster, sender)
@@ -298,7 +298,7 @@ class GroupDispatch:
 
 
 class MigrationDispatch(GroupDispatch):
-    """Migration: messages of the source go to :class:`Destination`, those of the destination to `Source`."""
+    """Routes the source's messages to :class:`Destination`, and the destination's to :class:`Source`."""
 
     def on_reserve(self, sender: NodeId, message: MoveReserve) -> None:
         if self._is_handled_here(sender, message.source, message):

@@ -65,9 +65,9 @@ def accounts(
 ) -> dict[str, Any]:
     """Rows ``[id, balance, version, epoch]`` of this replica's applied state.
 
-    With ``ids``, these accounts without missing ones. Else up to ``limit`` accounts above ``after``,
-    ascending; ``changed`` leaves out those with version 0. ``next`` is the ``after`` of the following page,
-    or None.
+    With ``ids``, returns these accounts, skipping missing ones. Otherwise returns up to ``limit`` accounts
+    above ``after``, ascending; ``changed`` leaves out those with version 0. ``next`` is the ``after`` of the
+    following page, or None.
     """
     state = replica.machine.state
     if ids is not None:
@@ -203,9 +203,9 @@ def wal(replica: Replica) -> dict[str, Any]:
 def ends(replica: Replica, txs: list[str]) -> dict[str, Any]:
     """Outcomes of transactions across clusters in this replica's applied state.
 
-    ``finished``: transactions in which this cluster was a participant, newest first, as far as it stores
-    them. ``known``: those of ``txs`` that this cluster coordinated and decided; ``number`` is the attempt's
-    while a participant may not have applied the decision, then None.
+    ``finished``: transactions in which this cluster was a participant, newest first, if they are still
+    stored. ``known``: the transactions in ``txs`` that this cluster coordinated and decided; ``number`` is
+    the attempt slot until all participants have acknowledged the decision, then None.
     """
     state = replica.machine.state
     cross = state.cross

@@ -23,11 +23,11 @@ STEPS: Final = {
     Step.DROPPED: "dropped",
 }
 MAP_MAX: Final = 2_000
-"""Rows of the shard map in one answer."""
+"""Maximum rows of the shard map in one answer."""
 
 
 def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
-    """Progress of one part of a plan at this source, by the applied state.
+    """Progress of one part of a plan at this source, according to the applied state.
 
     ``phase`` is "unknown" before its entry is applied. ``over``: the destination has activated or dropped the
     batch. ``out_ms``: how long its accounts were unavailable; None if another leader started the batch.
@@ -73,7 +73,7 @@ def batches(replica: Replica) -> dict[str, Any]:
 
 
 def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
-    """Moved accounts by this node's shard map, in rows account, cluster, epoch; ``next`` as elsewhere."""
+    """A page of this node's shard map, as rows (account, cluster, epoch); ``next`` is the next ``after``."""
     rows = replica.shards.rows(after, limit)
     following = rows[-1][0] if len(rows) == limit else None
     return {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": following}

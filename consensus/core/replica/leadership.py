@@ -30,9 +30,9 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import Ballot, NodeId
 
 EARLY_MAX: Final = 2_000
-"""Request frames that a new leader keeps until its view is established."""
+"""Maximum request frames that a new leader buffers until its view is established."""
 TRACED_SLOTS_MAX: Final = 32
-"""How many of the slots that a new leader proposes again the trace lists, lowest first."""
+"""Maximum number of re-proposed slots that a new leader lists in the trace, lowest first."""
 FAR_US: Final = 1 << 62
 
 
@@ -49,7 +49,7 @@ class Leadership(Parts):
         self._clients: set[int] = set()
 
     def on_elected(self, won: Elected | None) -> None:
-        """A majority promised: propose values again that may be chosen, then a NEW-VIEW entry."""
+        """A majority promised: re-propose values that may have been chosen, then a NEW-VIEW entry."""
         if won is None or won.ballot != self.acceptor.promised:
             return
         self.ctx.counters["elections_won"] += 1
@@ -73,7 +73,7 @@ class Leadership(Parts):
         )
 
     def _lead(self, ballot: Ballot, **why: Any) -> Leader:
-        # Refuse reads that waited, as a follower's, for another leader's index.
+        # Refuse reads queued while this node was a follower: they wait for another leader's index.
         self.reads.clear(self.ctx.me)
         leader = self.leader = Leader(self.ctx, self.acceptor, ballot)
         self.election.deadline_us = FAR_US
@@ -127,7 +127,7 @@ class Leadership(Parts):
         self.ctx.out.replies.extend(ReplyTo(connection, leads) for connection in sorted(self._clients))
 
     def _leads_message(self) -> Leads:
-        """The current leader, or the members in reach where they are too few to elect one."""
+        """The current leader, or the reachable members if they are too few to elect one."""
         leader = self.acceptor.leader
         minority = () if leader else self.election.quorum.minority
         return Leads(self.ctx.cluster.id, self.acceptor.promised, leader, minority)
@@ -177,7 +177,7 @@ class Leadership(Parts):
                     self.coordinator.begin(entry.session, item, slot)
 
     def _establish(self) -> None:
-        """The view is applied: resume open transactions and migrations, then serve the kept requests."""
+        """The view is applied: resume open transactions and migrations, then serve buffered requests."""
         self.established = True
         self.coordinator.adopt()
         self.participant.adopt()

@@ -39,7 +39,7 @@ class Parts:
         leader: this node's leadership; None while it does not lead.
         established: whether this leadership has applied its view and resumed open transactions.
         checkpoint: slot of the last durable checkpoint.
-        damage: the damage that recovery found, in words; empty if there is none.
+        damage: a description of the damage that recovery found; empty if there is none.
     """
 
     def __init__(

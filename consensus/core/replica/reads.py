@@ -3,7 +3,7 @@
 * linearizable: the leader, after a heartbeat round that started later than the read (``paxos.readindex``); a
   follower, once it has applied the slots that the leader names (``paxos.indexquery``).
 * lease: the leader, at once while its lease holds; else as linearizable.
-* bounded: any replica whose state is provably young enough (``paxos.freshness``).
+* bounded: any replica whose state is provably recent enough (``paxos.freshness``).
 * ryw: any replica whose versions are at least those that the client has seen.
 * eventual: any replica, at once.
 

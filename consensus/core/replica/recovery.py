@@ -26,7 +26,7 @@ class Rebuilt(NamedTuple):
     promised: Ballot
     learner: bool
     damage: str
-    """Damage that was found, in words; empty if there is none."""
+    """A description of the damage found; empty if there is none."""
     lives: dict[NodeId, int]
     """The lives of the members that were replaced."""
 

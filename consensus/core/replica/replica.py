@@ -34,8 +34,8 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 
 FRESH_GRACE_US: Final = 3_000_000
-"""Followers of a new incarnation wait this much longer for its first leader before they campaign, and that
-leader for them before it steps down: their processes are starting."""
+"""Startup grace period in a new incarnation. Followers wait this much longer before they campaign, and the
+first leader waits this much longer before it steps down."""
 
 
 class Replica(Leadership):
@@ -151,7 +151,7 @@ class Replica(Leadership):
                 self.learner.on_timer()
         elif now >= self.election.deadline_us:
             if self.wake_at_us and late_us > self.ctx.heartbeat_us:
-                # This process was paused: heartbeats may wait in its socket buffers.
+                # This process was paused: heartbeats may be waiting in its socket buffers.
                 self.election.restart_timer()
             else:
                 self.on_elected(self.election.on_timer())

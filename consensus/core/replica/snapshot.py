@@ -1,8 +1,8 @@
 """The state of this cluster just before an audit cut, for a backup of the whole bank.
 
-States of several clusters fit together if none contains an effect whose cause another one lacks. Messages
+States of several clusters are consistent if none contains an effect whose cause another one lacks. Messages
 between clusters carry the sender's last audit cut, and a cluster logs that cut before it handles the message
-(``core/bank/audit.py``). So the states just before the slots of the same cut fit together. Messages between
+(``core/bank/audit.py``). So the states just before the slots of the same cut are consistent. Messages between
 them are missing, like messages that a network lost, and are sent again.
 """
 
@@ -16,7 +16,7 @@ from consensus.protocol.messages.entries import Audit, Batch
 from consensus.protocol.messages.paxos import StateChunk
 
 IDLE_US: Final = 60_000_000
-"""An unfinished backup that reads nothing for this long is given up. Until then it costs memory."""
+"""An unfinished backup that reads nothing for this long is abandoned. Until then it costs memory."""
 
 
 class Snapshot:
@@ -29,7 +29,7 @@ class Snapshot:
         self._sending: Sending | None = None
 
     def expect(self, number: int, now_us: int) -> None:
-        """Capture the state before audit cut ``number``. An earlier capture is dropped. 0: only that."""
+        """Capture the state before audit cut ``number`` (0: none), dropping any earlier capture."""
         self._drop()
         self.number = number
         self._expected_us = now_us
@@ -45,7 +45,7 @@ class Snapshot:
             self._drop()
 
     def chunk(self, index: int, now_us: int) -> StateChunk | None:
-        """Chunk ``index``, counted from 0, or the last one once more. None: there is no capture (yet)."""
+        """Chunk ``index``, counted from 0, or the previous chunk again. None: there is no capture (yet)."""
         sending = self._sending
         if sending is None:
             return None

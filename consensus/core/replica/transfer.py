@@ -1,7 +1,7 @@
 """State transfer: a node whose missing slots are truncated everywhere receives a whole state, in chunks.
 
 The sender captures its applied state and encodes it as a stream of blocks (u32 length, rows), cut into chunks
-of bounded size. The receiver checks the state's hash before it installs the state. Promises are no part of a
+of bounded size. The receiver checks the state's hash before it installs the state. Promises are not part of a
 state, so a transfer never lowers one.
 """
 
@@ -16,7 +16,7 @@ from consensus.protocol.types import NodeId, Slot
 BLOCK_ROWS = 500
 CHUNK_STREAM_BYTES = 48 << 10
 SENDS_MAX = 2
-"""Transfers that a node sends at a time."""
+"""Maximum transfers that a node sends at a time."""
 SEND_IDLE_US = 5_000_000
 TRIES_MAX = 10
 """After this many unanswered requests for a chunk the transfer restarts from another node."""
@@ -116,7 +116,7 @@ class Transfer:
         self.begin(others[(index + 1) % len(others)])
 
     def _start_over(self) -> None:
-        """Restart; the second time after a pause, or two nodes without a state would query each other."""
+        """Restart. A repeated restart waits first, or two nodes without a state would loop on requests."""
         if not self._restarted:
             self.begin(self._source)
             self._restarted = True

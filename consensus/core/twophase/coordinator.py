@@ -1,8 +1,8 @@
 """Two-phase commit at the leader of the coordinating cluster: prepares, votes, decisions.
 
-This state is volatile; the log has the durable part (P, then C or A). A new leader rebuilds it from the
-applied state: it sends prepares of undecided transactions again, with a new deadline, and unacknowledged
-decisions.
+This state is volatile; the log has the durable part (P for prepare, then C for commit or A for abort). A new
+leader rebuilds it from the applied state: it resends unacknowledged decisions, and the prepares of undecided
+transactions with a new deadline.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
 
 ROWS_MAX: Final = 512
-"""Rows in one message."""
+"""Maximum rows in one message."""
 UNKNOWN_LEG: Final = (-1, -1)
-"""Stands for version and balance of a leg whose cluster did not report them."""
+"""Placeholder for the version and balance of a leg whose cluster did not report them."""
 
 
 class OpenTx:
@@ -69,8 +69,8 @@ class Unacked:
 class Coordinator:
     """Open transactions of one leadership.
 
-    ``decide`` and ``finish`` queue entries for the log: a decision, and that all participants acknowledged
-    one.
+    ``decide`` queues a decision for the log. ``finish`` queues the record that all participants have
+    acknowledged a decision.
     """
 
     def __init__(
@@ -92,7 +92,7 @@ class Coordinator:
         self._open: dict[TxId, OpenTx] = {}
         self._unacked: dict[TxId, Unacked] = {}
         self._due_us = 0
-        """Nothing is due for repetition or abort before this time."""
+        """No retransmission or abort is due before this time."""
         self._prepares: dict[tuple[ClusterId, bool], list[PrepareRow]] = {}
         self._decisions: dict[tuple[ClusterId, bool], list[DecisionRow]] = {}
 

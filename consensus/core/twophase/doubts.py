@@ -3,9 +3,9 @@
 An attempt's number is the slot of its prepare entry, and only that slot can prepare it. So once the log is
 applied up to there, the state shows whether the transaction is prepared, its decision is not acknowledged
 yet, or the attempt is over. If a participant still asks about an attempt that is over, its prepare was late
-(delayed, or sent by a leader that did not know of its deposition), or the prepare entry had no effect. It
-then aborts its part. Even a leader that does not know of its deposition answers this correctly, since applied
-entries are final. The *transaction* may still commit in a later attempt.
+(delayed, or sent by a deposed leader), or the prepare entry had no effect. The participant then aborts its
+part. Even a leader that has been deposed without noticing answers this correctly, since applied entries are
+final. The *transaction* may still commit in a later attempt.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Doubts:
                 decisions.append(DecisionRow(row.session, row.number, row.attempt_slot, commit))
         if ahead:
             # A deposed leader assigned this slot to an entry that was not chosen. Propose entries until the
-            # log has passed it; it is ahead by at most the window of slots in flight.
+            # log has passed it; the slot is ahead by at most the window of slots in flight.
             self._advance()
         own = self._ctx.cluster.id
         state = self._state()

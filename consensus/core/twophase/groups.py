@@ -1,4 +1,4 @@
-"""Sends messages to a cluster: to its leader, as far as this node knows it."""
+"""Sends messages to the last known leader of a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two-phase commit at the leader of a participating cluster: votes, acknowledgements, doubts.
+"""Two-phase commit at the leader of a participating cluster: votes, acknowledgements, decision queries.
 
 A yes vote is sent only after its entry is applied, so every later leader gives the same vote. A participant
 never decides by timeout: it asks the coordinating cluster until it gets the decision.
@@ -68,7 +68,7 @@ class Participant:
         self._doubts: dict[TxId, int] = {}
         """When to ask for the decision of each prepared transaction."""
         self._due_us = 0
-        """No question is due before this time."""
+        """No decision query is due before this time."""
         self._votes: dict[ClusterId, list[VoteRow]] = {}
         self._acks: dict[ClusterId, list[TxRow]] = {}
         self._asks: dict[ClusterId, list[TxRow]] = {}
@@ -152,7 +152,7 @@ class Participant:
             self._trace(vote)
 
     def on_prepared(self, result: PartPrepared) -> None:
-        """A prepare entry is applied: send its votes. Rows that met a lock start again."""
+        """A prepare entry is applied: send its votes. Rows blocked by a lock are retried."""
         acquired = 0
         ask_us = self._ctx.now_us + self._doubt_us
         for vote in result.votes:
@@ -245,7 +245,7 @@ class Participant:
         if now < self._due_us:
             return
         prepared = self._state().cross.prepared
-        # Questions about transactions that are prepared or adopted later are due later.
+        # Queries about transactions that are prepared or adopted later are due later.
         due_us = now + min(self._ctx.resend_us, self._doubt_us)
         for tx, ask_us in self._doubts.items():
             if now < ask_us:
@@ -265,7 +265,7 @@ class Participant:
         return bool(self._doubts)
 
     def flush(self) -> None:
-        """Send the votes, acknowledgements and questions of this step."""
+        """Send the votes, acknowledgements and decision queries of this step."""
         if not (self._votes or self._acks or self._asks):
             return
         own = self._ctx.cluster.id
@@ -276,9 +276,11 @@ class Participant:
         for coordinator, acks in self._acks.items():
             for i in range(0, len(acks), ROWS_MAX):
                 self._groups.send(coordinator, TxAck(own, acks[i : i + ROWS_MAX], audit))
-        for coordinator, asks in self._asks.items():
-            for i in range(0, len(asks), ROWS_MAX):
-                self._groups.send(coordinator, TxResolve(own, asks[i : i + ROWS_MAX], audit), everyone=True)
+        for coordinator, queries in self._asks.items():
+            for i in range(0, len(queries), ROWS_MAX):
+                self._groups.send(
+                    coordinator, TxResolve(own, queries[i : i + ROWS_MAX], audit), everyone=True
+                )
         self._votes = {}
         self._acks = {}
         self._asks = {}

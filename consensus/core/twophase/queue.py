@@ -32,13 +32,13 @@ from consensus.protocol.topology import Limits
 from consensus.protocol.types import ClusterId, SessionId, Slot
 
 CONTROL_MAX: Final = 4_096
-"""Control entries (neither transactions nor decisions) that the queue holds at most."""
+"""Maximum number of queued control entries (entries other than transactions and decisions)."""
 
 ROW_BYTES: Final = 32
 INTEGER_BYTES: Final = 9
 """Upper bounds of the encoded size of a row, and of each of its integers."""
 LATER_SHARE: Final = 4
-"""One part in this many of a batch is reserved for entries after the transactions, if any wait."""
+"""1/LATER_SHARE of a batch is reserved for prepares and control entries, if any are waiting."""
 
 
 def resolve_numbers_max(batch_bytes: int) -> int:

@@ -5,9 +5,9 @@ leader has queued or proposed (``claims``). Other transactions wait in a queue p
 accounts are free and they are first in each queue, or until the lock wait expires.
 
 Queues are ordered by age: the arrival of a transaction's first attempt. A prepare from another coordinator
-holds locks there while it waits here. To avoid deadlock it gives way, that is, it aborts, where an older
-transaction is ahead that may come to wait for it (wait-die; Rosenkrantz, Stearns and Lewis, System Level
-Concurrency Control for Distributed Database Systems, 1978).
+holds locks there while it waits here. To avoid deadlock it gives way (aborts) if it is behind an older
+transaction, which might later wait for it (wait-die; Rosenkrantz, Stearns and Lewis, System Level Concurrency
+Control for Distributed Database Systems, 1978).
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class Waiting:
     def free(self, accounts: Iterable[AccountId]) -> bool:
         """Whether none of ``accounts`` is locked, claimed, or waited for."""
         locks, claims, queues = self._locks(), self.claims, self._queues
-        for account in accounts:  # noqa: SIM110  (a generator costs more than the one account there mostly is)
+        for account in accounts:  # noqa: SIM110  (faster than a generator for the usual single account)
             if account in locks or account in claims or account in queues:
                 return False
         return True
