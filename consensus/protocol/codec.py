@@ -1,8 +1,8 @@
 """Encodes and decodes frames and batches. Every input gives messages or a :class:`CodecError`.
 
 A frame is one binary websocket message: ``[incarnation, [message, …], lamport]``. ``lamport`` is the sender's
-logical clock (Lamport 1978); senders without one leave it out. Each message is encoded once and frames join
-the bytes, even if it goes to several peers or waits for a sync.
+logical clock (Lamport 1978); senders without one leave it out. Each message is encoded only once, even if it
+goes to several peers or waits for a sync; frames concatenate the encoded bytes.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CHUNK_BYTES = 1 << 16
 LAMPORT_MAX = 1 << 53
 """Bound of Lamport clocks: JavaScript holds such integers exactly, and no node reaches this value."""
 MESSAGES_MAX = 16_384
-"""Messages in one frame."""
+"""Maximum messages in one frame."""
 
 AnyMessage = PaxosMessage | TxnMessage | MigrationMessage | ClientRequest | ClientReply | ControlMessage
 
@@ -42,7 +42,7 @@ class _Frame(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 _frame = msgspec.msgpack.Decoder(_Frame)
 _batch = msgspec.msgpack.Decoder(Batch)
 _UNDECODABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OverflowError)
-"""Exceptions of the decoders. Text that is not UTF-8 raises no :class:`msgspec.DecodeError`."""
+"""Exceptions of the decoders. Invalid UTF-8 does not raise :class:`msgspec.DecodeError`."""
 
 
 class CodecError(ValueError):

@@ -1,7 +1,7 @@
-"""Every fault that can be caused on purpose, declared once.
+"""Every fault that can be injected, declared once.
 
 Nodes, REST, pages, scenarios, ``manage.py verify`` and the simulator take names, arguments, bounds and
-sentences from here. A new fault of links is a field of :class:`LinkFault`, and its effect in
+descriptions from here. To add a link fault, add a field to :class:`LinkFault` and implement its effect in
 ``consensus/node/faults.py``.
 """
 
@@ -13,7 +13,7 @@ import msgspec
 
 PROCESS, NODE, LINK, DISK, CLOCK = "process", "node", "link", "disk", "clock"
 SITE, NETWORK = "site", "network"
-"""What a fault hits. A node that is hit keeps its process; ``site`` is the site's process or its database."""
+"""Fault targets. A ``node`` fault leaves the process running; ``site`` is the site's process or database."""
 BY_HAND, SCENARIO, VERIFY, SIMULATION = "by hand", "scenario", "verify", "simulation"
 """Where a fault can be caused. By hand: on the pages, over REST and by operator commands."""
 SPAN_MS_MAX: Final = 60_000.0
@@ -28,9 +28,9 @@ def _argument(
     Args:
         label: the button that causes the fault.
         about: what happens, as a sentence.
-        state: a link under the fault, after "link 1 → 2"; ``{}`` stands for the value.
+        state: describes the faulty link; shown after "link 1 → 2"; ``{}`` stands for the value.
         usual: the value that forms suggest and ``verify`` uses.
-        most: upper bound. 1 marks a share, which people read and type in percent.
+        most: upper bound. 1 marks a fraction, which is displayed and entered as a percentage.
     """
     extra = {"state": state, "usual": usual}
     bounds: dict[str, Any] = {} if most is None else {"ge": 0, "le": most}
@@ -50,7 +50,7 @@ class LinkFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @classmethod
     def usual(cls, name: str) -> LinkFault:
-        """The fault with one field set, to the value that :func:`_argument` declares as usual."""
+        """The fault with one field set, to the ``usual`` value declared with :func:`_argument`."""
         (argument,) = (argument for argument in LINK_ARGUMENTS if argument.name == name)
         field: dict[str, Any] = {name: argument.usual if argument.most else True}
         return cls(**field)
@@ -82,7 +82,7 @@ class Argument(NamedTuple):
 
     @property
     def scale(self) -> int:
-        """Factor between the value and the number that people read."""
+        """Factor that converts the value to the displayed number."""
         return 100 if self.most == 1 else 1
 
     @property
@@ -95,7 +95,7 @@ class Argument(NamedTuple):
 
     @property
     def unit(self) -> str:
-        """What follows the number: ``ms``, ``% of messages``."""
+        """The text after the number: ``ms``, ``% of messages``."""
         return self.state.partition("{}")[2].strip()
 
 
@@ -122,11 +122,11 @@ class Fault(NamedTuple):
     """A kind of fault.
 
     Attributes:
-        name: as commands, REST, scenario files and schedules of the simulator write it.
-        hits: what it hits.
+        name: the name used in commands, REST, scenario files and simulator schedules.
+        hits: the kind of target.
         where: where it can be caused.
         about: what happens, as a sentence.
-        ended_by: the action that ends it, where people or scenarios do that.
+        ended_by: the action that ends the fault, if users or scenarios end it.
     """
 
     name: str
@@ -179,10 +179,10 @@ FAULTS: Final = (
     Fault("database", SITE, (VERIFY,), "The site's database is locked, or cannot write to its disk."),
     Fault("network", NETWORK, (VERIFY,), "The kernel drops packets: all, or those of a cluster or a node."),
 )
-"""The simulator picks kinds by index, so another order changes the runs of its seeds."""
+"""The simulator picks kinds by index, so reordering them changes the run that each seed produces."""
 BY_NAME: Final = {fault.name: fault for fault in FAULTS}
 
 
 def names(where: str, *hits: str) -> tuple[str, ...]:
-    """Names of the faults that can be caused at ``where``; with ``hits``, of those that hit one of these."""
+    """Names of the faults that can be caused at ``where``; ``hits``, if given, filters them by target."""
     return tuple(fault.name for fault in FAULTS if where in fault.where and (not hits or fault.hits in hits))

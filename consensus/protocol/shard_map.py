@@ -15,8 +15,8 @@ FURTHER: Final = 200
 class ShardMap:
     """Owner of each account, for a node, a client or a planner.
 
-    An account belongs to the cluster whose range holds it until it moves. Its epoch counts its moves: of two
-    claims about one account the one with the higher epoch is right, so claims may arrive in any order.
+    An account belongs to the cluster whose range holds it until it moves. Its epoch counts its moves: if two
+    claims about an account conflict, the higher epoch wins, so claims may arrive in any order.
 
     Attributes:
         epochs: epoch of each account that is known to have moved; read-only outside this class.
@@ -32,7 +32,7 @@ class ShardMap:
         self._moved: dict[AccountId, ClusterId] = {}
         self.epochs: dict[AccountId, int] = {}
         self._order: list[AccountId] = []
-        """Accounts that have moved, as they were learnt; :meth:`hints` goes through them in turn."""
+        """Accounts that have moved, in the order learnt; :meth:`hints` cycles through them."""
         self._next = 0
 
     def add_cluster(self, cluster: ClusterId) -> None:
@@ -40,7 +40,7 @@ class ShardMap:
         self._clusters.add(cluster)
 
     def owner(self, account: AccountId) -> ClusterId | None:
-        """The cluster that owns ``account`` by this map; None when there is no such account."""
+        """The cluster that owns ``account`` according to this map; None when there is no such account."""
         moved = self._moved.get(account)
         if moved is not None:
             return moved
@@ -52,7 +52,7 @@ class ShardMap:
         return set(self._moved.values())
 
     def epoch(self, account: AccountId) -> int:
-        """How often ``account`` has moved by this map."""
+        """How often ``account`` has moved according to this map."""
         return self.epochs.get(account, 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
@@ -73,10 +73,10 @@ class ShardMap:
         return changed
 
     def hints(self, accounts: Iterable[AccountId], further: int = FURTHER) -> tuple[int, ...]:
-        """The claims that a ``wrong_owner`` refusal carries: about those of ``accounts`` that have moved.
+        """Ownership claims for a ``wrong_owner`` refusal: one for each moved account in ``accounts``.
 
-        The next ``further`` other moved accounts follow, in turn from call to call: a client that has missed
-        one move has mostly missed more, and need not be refused for each of them.
+        Up to ``further`` other moved accounts are appended, round-robin across calls. A client that has
+        missed one move has usually missed more, and this saves it a refusal for each.
         """
         first = self._next if self._next < len(self._order) else 0
         others = self._order[first : first + further]

@@ -55,7 +55,7 @@ class Cluster(msgspec.Struct, frozen=True, dict=True):
 
 
 class Timings(msgspec.Struct, frozen=True):
-    """Milliseconds."""
+    """Timeouts and intervals, in milliseconds."""
 
     heartbeat_ms: float = 25
     election_min_ms: float = 100
@@ -66,7 +66,7 @@ class Timings(msgspec.Struct, frozen=True):
     commit_delay_ms: float = 15
     """How long a leader without further proposals waits before it sends the watermark to followers.
 
-    The next proposal or heartbeat carries it for nothing.
+    The next proposal or heartbeat carries the watermark at no extra cost.
     """
     lock_wait_ms: float = 100
     twopc_ms: float = 500
@@ -88,7 +88,7 @@ class Limits(msgspec.Struct, frozen=True):
     retain_slots: int = 4_096
     """Chosen slots that stay in memory below the checkpoint, for followers that lag."""
     retain_bytes: int = 4 << 20
-    """Upper bound of those slots' bytes."""
+    """Maximum total size of the retained slots."""
     segment_bytes: int = 8 << 20
     peer_queue_bytes: int = 8 << 20
     """Unsent bytes for one peer or client, above which its connection is closed."""
@@ -104,7 +104,7 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     lease: bool = False
     """Whether leaders answer ``lease`` reads by their clock alone; must be the same on all nodes."""
     init: bool = False
-    """Whether the command ``init`` forms the bank, and no node begins one by itself."""
+    """Whether nodes wait for the ``init`` command instead of bootstrapping the bank themselves."""
     sites: tuple[str, ...] = ()
     """URLs of the sites that every node reports to."""
 
@@ -118,7 +118,7 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def tls(self) -> str:
-        """The folder of the certificates; empty for plain sockets. All nodes have the same."""
+        """The folder of the certificates; empty for plain sockets. It is the same for all nodes."""
         return self.clusters[0].nodes[0].tls
 
     @cached_property

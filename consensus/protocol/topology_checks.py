@@ -42,7 +42,7 @@ def validate(topology: Topology) -> None:
 
 
 def warnings(topology: Topology) -> list[str]:
-    """Valid settings that are mostly mistakes, one line each."""
+    """Valid settings that are usually mistakes, one line each."""
     found = [
         f"clusters[{index}].nodes: {len(cluster.nodes)} nodes survive no more failures than "
         f"{len(cluster.nodes) - 1} would, since a majority is {len(cluster.nodes) // 2 + 1}"
@@ -142,7 +142,7 @@ def _check_settings(settings: Timings | Limits, keys: dict[str, Key], prefix: st
 
 
 def _check_timings(timings: Timings) -> None:
-    """Each timeout must exceed those that run within it (docs/protocol.md, "Timing")."""
+    """Each timeout must exceed the timeouts nested in it (docs/protocol.md, "Timing")."""
     if timings.election_min_ms <= 3 * timings.heartbeat_ms:
         raise TopologyError(
             f"timings.election_min_ms: must exceed 3 heartbeats ({3 * timings.heartbeat_ms:g}), "

@@ -49,7 +49,7 @@ __all__ = [
 
 
 class _StrictLoader(yaml.SafeLoader):
-    """Refuses duplicate keys, of which plain YAML silently uses the last."""
+    """Refuses duplicate keys; the default loader silently keeps the last one."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
         seen: set[Any] = set()
@@ -323,7 +323,7 @@ def dump(topology: Topology) -> str:
 
 
 def _dump_hosts(topology: Topology) -> list[str]:
-    """The keys for several hosts, which other files leave out."""
+    """The keys of a multi-host topology; omitted when they are not set."""
     lines: list[str] = []
     if topology.init:
         lines += [f"# {table.INIT_COMMENT}", "init: true", ""]

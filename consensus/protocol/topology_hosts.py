@@ -1,4 +1,4 @@
-"""Topologies over several hosts: the nodes of each cluster run on different ones."""
+"""Multi-host topologies: the nodes of each cluster run on different hosts."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ def generate_hosts(
 ) -> Topology:
     """A topology over ``hosts``, for a bank that the command ``init`` forms.
 
-    The first leaders are on different hosts, too. Each node has a port of its own, so two names of one host
-    do no harm.
+    The first leaders are on different hosts, too. Each node has a unique port, so two names may refer to the
+    same host.
 
     Args:
         hosts: names or addresses that nodes, sites and clients reach the hosts at.
@@ -54,7 +54,7 @@ def generate_hosts(
         if host in hosts[:index]:
             raise TopologyError(f"hosts: {host} is named twice")
     plain = generate(clusters, nodes, accounts, balance, hosts[0], base_port)
-    # The first nodes of so many clusters are on different hosts; the next ones start one host further.
+    # ``period`` clusters in a row start on different hosts; each later group is shifted by one host.
     period = len(hosts) // math.gcd(nodes, len(hosts))
     placed = []
     for index, cluster in enumerate(plain.clusters):
@@ -80,7 +80,7 @@ def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:
 
 
 def fingerprint(topology: Topology) -> str:
-    """Equal for topologies with the same members, addresses and accounts."""
+    """A hash that is equal for topologies with the same members, addresses and accounts."""
     parts = [
         (cluster.id, cluster.first_account, cluster.last_account, node.id, node.host, node.port)
         for cluster in topology.clusters

@@ -14,7 +14,7 @@ ID_MAX: Final = 65_535
 PORT_MAX: Final = 65_535
 BASE_PORT: Final = 7101
 MANY_NODES: Final = 15
-"""Above this many nodes, which mostly share a machine, :func:`generate` doubles the election timeouts."""
+"""Above this many nodes, which usually share a machine, :func:`generate` doubles the election timeouts."""
 
 
 class TopologyError(ValueError):
@@ -22,7 +22,7 @@ class TopologyError(ValueError):
 
 
 class Key(NamedTuple):
-    """A key's comment, and its least and greatest value."""
+    """A key's comment, and its minimum and maximum value."""
 
     comment: str
     least: float

@@ -11,7 +11,7 @@ AccountId = int
 Slot = int
 """Position in a cluster's log. Slot 0 is the genesis state; the first entry is slot 1."""
 Position = int
-"""Number of journal records appended by this process. Messages wait until theirs is synced."""
+"""Number of journal records appended by this process. A message waits until its position is synced."""
 SessionId = bytes
 """16 bytes chosen by the client: random, except for :data:`KEPT_PREFIX` and :data:`AMBIENT_PREFIX`."""
 
@@ -29,7 +29,7 @@ AMBIENT_PREFIX: Final = b"ambi"
 OPEN_NUMBERS_MAX: Final = 16_384
 """Transaction numbers that a session may use at or above its ``settled_below``."""
 SESSIONS_MAX: Final = 100_000
-"""Sessions that a cluster stores; opening one more evicts the one idle for longest."""
+"""Maximum sessions per cluster; opening one more evicts the least recently used."""
 
 
 class Ballot(NamedTuple):
@@ -69,7 +69,7 @@ def parse_tx_id(text: str) -> TxId:
 
 
 class TransferError(ValueError):
-    """The values are no valid transfer. ``field`` is the wrong one, ``detail`` says what it must be."""
+    """The values are not a valid transfer. ``field`` names the bad value, ``detail`` says what it must be."""
 
     def __init__(self, field: str, detail: str) -> None:
         super().__init__(f"{field}: {detail}")

@@ -52,12 +52,13 @@ class Level(IntEnum):
 class Outcome(Message):
     """Result of an applied transaction. It is stored in the session and never changes.
 
-    ``legs`` is flat: version and balance of each leg's account, in leg order, after a commit; for an abort,
-    as they were; empty if an account is unknown. ``index`` is the position among the transactions of the
-    slot, ``ballot`` the one in which the batch was first proposed. For a transaction across clusters, slot,
-    index and ballot are those of the coordinator's decision, and ``parts`` has, flat, each participant's
-    prepare entry: cluster, slot, index, round and node of the ballot. ``payer`` is the account of the first
-    debited leg (0: unknown). Its owner stores the outcome, which moves with the account.
+    ``legs`` is flat: version and balance of each leg's account, in leg order. These are the new values for a
+    commit, and the unchanged ones for an abort. It is empty if an account is unknown. ``index`` is the
+    position among the transactions of the slot, and ``ballot`` is the ballot in which the batch was first
+    proposed. For a transaction across clusters, slot, index and ballot are those of the coordinator's
+    decision, and ``parts`` is a flat list with each participant's prepare entry: cluster, slot, index, round
+    and node of the ballot. ``payer`` is the account of the first debited leg (0: unknown). Its owner stores
+    the outcome, which moves with the account.
     """
 
     status: int
@@ -70,7 +71,7 @@ class Outcome(Message):
 
 
 class Open(Message, tag=80):
-    """Open a session in the node's cluster. An open session stays as it is."""
+    """Open a session in the node's cluster. No effect if it is already open."""
 
     session: SessionId
 
@@ -103,7 +104,7 @@ class Replies(Message, tag=83):
 class Refused(Message, tag=84):
     """The node refused transactions ``numbers``; if empty, all open ones of the session.
 
-    ``owners``: flat triples account, cluster, epoch of moved accounts, by the node's shard map.
+    ``owners``: flat triples account, cluster, epoch of moved accounts, from the node's shard map.
     """
 
     session: SessionId
@@ -117,9 +118,9 @@ class Refused(Message, tag=84):
 class ReadItem(Message):
     """One read of one or more accounts of this cluster.
 
-    ``bound``: for BOUNDED, the greatest age in ms. ``versions``: for RYW, the least version of each account,
-    in the same order; one that the account never had is refused as VERSION_UNKNOWN. ``wait_ms``: how long the
-    node may wait before it answers (0: as long as two-phase commit waits for votes).
+    ``bound``: for BOUNDED, the maximum age in ms. ``versions``: for RYW, the minimum version of each account,
+    in the same order; a version that the account never had is refused as VERSION_UNKNOWN. ``wait_ms``: how
+    long the node may wait before it answers (0: as long as two-phase commit waits for votes).
     """
 
     request: int
@@ -174,7 +175,7 @@ class WhoLeads(Message, tag=90):
 class Leads(Message, tag=91):
     """The leader of a cluster; 0: none known. Nodes also send it to their clients when the leader changes.
 
-    ``minority``: the node and the members in its reach, if they have been fewer than a majority for longer
+    ``minority``: the node and the members it can reach, if they have been fewer than a majority for longer
     than an election takes; else empty.
     """
 

@@ -15,7 +15,7 @@ from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 2
 FEATURE_LEVEL = 2
-"""What this release understands (ADR 83). 1: the first release; 2: lives, backups and added clusters."""
+"""The features of this release (ADR 83). 1: the first release; 2: lives, backups and added clusters."""
 
 
 class Role(StrEnum):
@@ -38,8 +38,9 @@ class Place(Message):
 class Hello(Message, tag=120):
     """First message of the process that opened the connection. The HTTP handshake carries the secret.
 
-    ``lease``: whether a peer has leases on; None: unknown. ``place``: the sender's, if it is a replacement.
-    ``feature_level``: that of a node, see :data:`FEATURE_LEVEL`.
+    ``lease``: whether a peer has leases on; None: unknown. ``place``: the sender's life and address, if it is
+    a replacement.
+    ``feature_level``: the sending node's level, see :data:`FEATURE_LEVEL`.
     """
 
     version: int

@@ -1,4 +1,4 @@
-"""Log entries. Their numbers are independent of those of messages.
+"""Log entries. They are numbered independently of messages.
 
 A slot's value is an encoded :class:`Batch`. A batch without entries is a no-op. The meaning of an entry
 number is fixed forever (docs/protocol.md, "Log entries"): a changed entry gets a new number.
@@ -34,7 +34,7 @@ class Condition:
 
 
 class OpenSession(Message, tag=1):
-    """Open a session. An open session stays as it is."""
+    """Open a session. No effect if it is already open."""
 
     session: SessionId
 
@@ -103,7 +103,7 @@ class CrossItem(Message):
 
 
 class CrossPrepare(Message, tag=7):
-    """P at the coordinator: locks the local accounts and applies their deltas until the decision."""
+    """Prepare (P) at the coordinator: locks local accounts and applies their deltas until the decision."""
 
     session: SessionId
     settled_below: int
@@ -111,7 +111,7 @@ class CrossPrepare(Message, tag=7):
 
 
 class PartPrepare(Message, tag=8):
-    """P at a participant, for the coordinator's TxPrepare."""
+    """Prepare (P) at a participant, for the coordinator's TxPrepare."""
 
     coordinator: ClusterId
     finished_below: Slot
@@ -129,13 +129,13 @@ class DecideRow(Message):
 
 
 class Decide(Message, tag=9):
-    """C or A at the coordinator. The first one in the log counts; later ones are no-ops."""
+    """Commit (C) or abort (A) at the coordinator. The first one in the log counts; later ones are no-ops."""
 
     rows: list[DecideRow]
 
 
 class PartDecide(Message, tag=10):
-    """C or A at a participant, for the coordinator's TxDecision."""
+    """Commit (C) or abort (A) at a participant, for the coordinator's TxDecision."""
 
     coordinator: ClusterId
     finished_below: Slot
@@ -155,7 +155,7 @@ class Audit(Message, tag=12):
 
 
 class MovePrepare(Message, tag=13):
-    """At the source: start to migrate those of ``accounts`` that it owns and that are free, as one batch.
+    """At the source: start migrating the ``accounts`` that are owned here and free, as one batch.
 
     (``plan``, ``part``) identifies the request: a repeated one returns the existing batch.
     """
@@ -175,10 +175,10 @@ class MoveReserve(Message, tag=14):
 
 
 class MoveInstall(Message, tag=21):
-    """At the destination: a chunk of the batch: sessions with outcomes; the last chunk also has the accounts.
+    """At the destination: install a chunk of sessions with outcomes; the last chunk also has the accounts.
 
     The destination does not own the accounts yet. Until the last chunk the batch stays reserved. A session
-    that this adds does not count as opened (ADR 25).
+    added by this entry does not count as opened (ADR 25).
     """
 
     source: ClusterId
@@ -253,7 +253,7 @@ Entry = (
 class Batch(Message):
     """The value of one slot.
 
-    ``ballot`` is the one in which the batch was first proposed, also when a later leader proposes it again.
+    ``ballot`` is the one in which the batch was first proposed, even when a later leader proposes it again.
     ``stamp_us`` is the first leader's wall clock.
     """
 

@@ -23,7 +23,7 @@ class MovedAccount(Message):
 class MovedSession(Message):
     """Outcomes of transactions whose payer is in the batch, packed as in a session's row.
 
-    So a client's retry finds them at the new owner.
+    They move with the payer, so that a client's retry finds them at the new owner.
     """
 
     id: SessionId
@@ -105,7 +105,7 @@ class MoveResolve(Message, tag=66):
 
 
 class MapNews(Message, tag=67):
-    """New owners of accounts, as flat triples account, cluster, epoch. The higher epoch is right."""
+    """New owners of accounts, as flat triples account, cluster, epoch. The higher epoch wins."""
 
     cluster: ClusterId
     rows: tuple[int, ...]

@@ -106,9 +106,9 @@ class Heartbeat(Message, tag=10):
     """The leader's heartbeat, with a round number.
 
     ``confirmed``: the highest round that a majority has acknowledged; ``last``: the highest slot that the
-    leader has proposed. Followers acknowledge the heartbeat only with ``ask``. ``echoes``: mark of the newest
-    acknowledgement from each member, in the cluster's order (0: none); empty until the leader's view is
-    chosen. ``urgent``: reads wait for the acknowledgement.
+    leader has proposed. Followers acknowledge the heartbeat only if ``ask`` is set. ``echoes``: mark of the
+    newest acknowledgement from each member, in the cluster's order (0: none); empty until the leader's view
+    is chosen. ``urgent``: reads wait for the acknowledgement.
     """
 
     ballot: Ballot
@@ -154,7 +154,7 @@ class Chosen(Message, tag=13):
 
 
 class StateRequest(Message, tag=14):
-    """Asks for chunk ``index`` of the state at ``slot``; 0: of the current state."""
+    """Asks for chunk ``index`` of the state at ``slot``; slot 0 means the current state."""
 
     slot: Slot
     index: int
@@ -202,7 +202,7 @@ class IndexQuery(Message, tag=18):
 
 
 class IndexReply(Message, tag=19):
-    """``index``: the leader's watermark when the query arrived. It has confirmed since that it leads."""
+    """``index``: the leader's watermark when the query arrived. Sent after confirming its leadership."""
 
     nonce: int
     index: Slot

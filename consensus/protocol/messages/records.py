@@ -12,7 +12,7 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 
 
 class SegmentHead(Message, tag=1):
-    """First record of each segment: repeats what is still needed of older, deleted segments.
+    """First record of each segment: repeats the state still needed from older, deleted segments.
 
     ``lives``: the life of each member that was replaced.
     """
@@ -54,7 +54,7 @@ class Watermark(Message, tag=5):
     """The log has every slot up to ``slot``, and they are chosen. No message waits for this record.
 
     ``checkpoint`` above 0: the node has installed another node's state, whose checkpoint at or above that
-    slot is durable. If that checkpoint is lost, so is the watermark's meaning: lower slots may hold values
+    slot is durable. If that checkpoint is lost, the watermark is invalid: lower slots may hold values
     that were accepted but never chosen.
     """
 

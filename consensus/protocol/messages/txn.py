@@ -46,7 +46,7 @@ the client retries under the same TxId, and the next attempt goes to the new own
 class VoteRow(Message):
     """A participant's vote: ``status`` 0 is yes, else the reason for no.
 
-    ``legs``: version and balance of each local leg, after a commit for a yes.
+    ``legs``: version and balance of each local leg; for a yes vote, the values after a commit.
     """
 
     session: SessionId
@@ -96,7 +96,7 @@ class TxAck(Message, tag=43):
 
 
 class TxResolve(Message, tag=44):
-    """From a participant's leader: asks the coordinator for the decisions on these."""
+    """From a participant's leader: asks the coordinator for the decisions on these transactions."""
 
     participant: ClusterId
     rows: list[TxRow]
