@@ -1,1 +1,1 @@
-"""Websocket shells around the core, with bounded queues."""
+"""Websocket transport for the core, with bounded queues."""

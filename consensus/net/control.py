@@ -30,7 +30,7 @@ WORKER_PATH: Final = "/ws/worker/"
 
 
 class ControlOwner(Protocol):
-    """The node, as its connection to the site uses it."""
+    """The interface that the site connection needs from the node."""
 
     incarnation: int
 
@@ -42,7 +42,7 @@ class ControlOwner(Protocol):
 
 
 def parse_url(url: str, certificates: str = "") -> Target:
-    """Parse ``ws://host:port/path`` (or ``wss``). ``certificates``: their folder, if the bank has any.
+    """Parse ``ws://host:port/path`` (or ``wss``). ``certificates``: the certificate folder, if any.
 
     Raises:
         ValueError: the URL is invalid; the text says why.

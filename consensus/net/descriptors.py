@@ -1,4 +1,4 @@
-"""The limit of file descriptors: each connection and each open file takes one."""
+"""The file descriptor limit: each connection and each open file takes one."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def raise_limit() -> int:
             try:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
             except (OSError, ValueError):
-                continue  # the kernel allows less by now: try the next value, or keep the present limit
+                continue  # the kernel's maximum is lower: try the next value, or keep the present limit
     return limit()
 
 

@@ -18,7 +18,7 @@ from consensus.protocol import codec
 from consensus.protocol.messages.control import Role
 
 ROLE_HEADER: Final = "Paxos-Bank-Role"
-"""A header of the handshake with the role that the hello will name, for a node that has too many clients."""
+"""Handshake header with the role, so that a node at its client limit can still accept other roles."""
 _quiet = logging.getLogger("consensus.net.wire.protocol")
 _quiet.setLevel(logging.WARNING)
 
@@ -47,7 +47,7 @@ async def dial(
 
     Raises:
         OSError: the address refuses connections, or the connection broke.
-        DialError: the handshake was refused, or the certificate; the text has the reason.
+        DialError: the handshake or the certificate was rejected; the message gives the reason.
     """
     scheme = "ws" if tls is None else "wss"
     name = f"[{host}]" if ":" in host else host

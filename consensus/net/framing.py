@@ -12,7 +12,7 @@ from typing import Final
 
 try:
     from websockets.speedups import apply_mask
-except ImportError:  # a platform without the compiled part
+except ImportError:  # a platform without the C extension
     from websockets.utils import apply_mask
 
 BINARY: Final = 0x82
@@ -20,7 +20,7 @@ BINARY: Final = 0x82
 PONG: Final = 0x8A
 """First byte of an unsolicited pong, which "serves as a unidirectional heartbeat" (5.5.3)."""
 CONTROL_BYTES_MAX: Final = 125
-"""Most that a control frame carries."""
+"""Maximum payload of a control frame."""
 _MASKED: Final = 0x80
 _KEYS_POOL: Final = 1_024
 

@@ -28,7 +28,7 @@ longer."""
 
 
 class PeersOwner(Protocol):
-    """The node, as its peer connections use it."""
+    """The interface that the peer connections need from the node."""
 
     incarnation: int
     clock: LamportClock
@@ -43,7 +43,7 @@ class PeersOwner(Protocol):
         """Members were replaced, and are at these addresses now."""
 
     def was_replaced(self, reason: str) -> None:
-        """Another node refuses this process, because another one has its id now."""
+        """Another node refuses this process, because a replacement has its id now."""
 
     def peer_connected(self, node: NodeId, name: str, wire: Wire) -> None:
         """Messages to ``node`` leave on ``wire`` from now on; ``name`` identifies this connection."""
@@ -57,10 +57,10 @@ class Peers:
         others: the nodes to dial.
         secret: the cluster secret.
         owner: the node.
-        counters: gets ``connections_overloaded``.
+        counters: used to count ``connections_overloaded``.
         queue_bytes_max: limit of the bytes that wait to be sent to one peer.
-        lease: whether this node uses leases; the hello contains that.
-        place: the place of this node, if it is a replacement.
+        lease: whether this node uses leases; sent in the hello.
+        place: the life and address of this node, if it is a replacement.
     """
 
     def __init__(

@@ -44,7 +44,7 @@ class Reconnecting:
         back_off_s: minimum and maximum time from the start of one attempt to the start of the next.
         queue_bytes_max: limit of the bytes that wait to be sent.
         role: the role that the hello will name.
-        dial_timeout_s: limit of an attempt; None for :data:`DIAL_TIMEOUT_S`.
+        dial_timeout_s: timeout of one attempt; None for :data:`DIAL_TIMEOUT_S`.
         on_failure: called when an attempt to connect has failed, after :attr:`failure` was set.
         log_level: level at which failures and recoveries are logged.
 
@@ -136,7 +136,7 @@ class Reconnecting:
             if self.failure != self._logged_failure:
                 self._logged_failure = self.failure
                 _log.log(self._log_level, "no connection to %s: %s", self._target.name, self.failure)
-            # The time of the attempt counts: one that timed out is followed by the next without a pause.
+            # The attempt's duration counts towards the back-off, so a timeout is retried immediately.
             pause = max(wait, REFUSED_WAIT_S) if self._refused else wait
             await asyncio.sleep(started + pause * random.uniform(0.5, 1.0) - loop.time())
             wait = min(wait * 2, most)

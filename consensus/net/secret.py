@@ -8,7 +8,7 @@ from typing import Final
 
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
 SECRET_FILE: Final = "secret"
-"""The file beside the topology, unless the variable is set."""
+"""Name of the secret file next to the topology file; used unless the environment variable is set."""
 
 
 class SecretMissingError(Exception):

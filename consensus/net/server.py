@@ -45,7 +45,7 @@ from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import NodeId
 
 CONNECTIONS_MAX: Final = 10_000
-"""Maximum number of client connections, if there are enough file descriptors: each takes some 10 KB."""
+"""Maximum number of client connections, if there are enough file descriptors: each takes about 10 KB."""
 OWN_DESCRIPTORS: Final = 192
 """Descriptors reserved for the journal, checkpoints, logs, and connections that are being accepted."""
 PEER_DESCRIPTORS: Final = 8
@@ -54,7 +54,7 @@ OPERATORS_MAX: Final = 16
 """Connections reserved for operators, in addition to those of clients."""
 HELLO_TIMEOUT_S: Final = 5.0
 TLS_TIMEOUT_S: Final = 4.0
-"""Limit of a TLS handshake. A connection whose hello is late has finished it, or never will."""
+"""Timeout of a TLS handshake. Shorter than the hello timeout, so TLS has succeeded or failed by then."""
 _MALFORMED: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
 _FROM_OTHER_CLUSTER: Final = frozenset((*get_args(TxnMessage), *get_args(MigrationMessage)))
 _FROM_MEMBER: Final = frozenset(get_args(PaxosMessage)) | _FROM_OTHER_CLUSTER
@@ -70,7 +70,7 @@ _log = logging.getLogger(__name__)
 
 
 class ServerOwner(Protocol):
-    """The node, as its server uses it."""
+    """The interface that the server needs from the node."""
 
     incarnation: int
     clock: LamportClock
@@ -89,7 +89,7 @@ class ServerOwner(Protocol):
 
     @property
     def places(self) -> tuple[Place, ...]:
-        """The places of all members that were replaced."""
+        """The lives and addresses of all members that were replaced."""
 
     def peer_frame(self, node: NodeId, incarnation: int, messages: list[Any]) -> None: ...
 
@@ -110,12 +110,12 @@ class Server:
         topology: its nodes are the peers; only members of this node's cluster may send Paxos messages.
         secret: the cluster secret.
         owner: the node.
-        counters: gets ``connections_refused``, ``connections_overloaded`` and ``frames_malformed``.
+        counters: used to count ``connections_refused``, ``connections_overloaded`` and ``frames_malformed``.
         queue_bytes_max: limit of the bytes that wait to be sent on one connection.
 
     Attributes:
         clients: client connections by number. Always the same dict.
-        peers: connections that other nodes dialled, with the names that they gave them.
+        peers: connections that other nodes dialled, each with the name from its hello.
         silent: whether the node simulates a disconnection. Then it answers no hello of a peer or client
             until :meth:`resume`.
     """
@@ -210,7 +210,7 @@ class Server:
                 wire.send(welcome)
 
     def announce_places(self) -> None:
-        """Send the places of replaced members on every connection, so that clients find them."""
+        """Send the addresses of replaced members on every connection, so that clients find them."""
         welcome = self._welcome()
         for wire in self._wires:
             if wire not in self._deadlines and wire not in self._held:
@@ -223,7 +223,7 @@ class Server:
             wire.send(self._welcome())
 
     def check_alive(self) -> None:
-        """End silent connections, and use renewed certificates for new ones."""
+        """Close silent connections, and use renewed certificates for new ones."""
         if self._certificate is not None:
             try:
                 if self._certificate.refresh():
@@ -357,7 +357,7 @@ class Server:
             before = self.peers.get(hello.node)
             if before is not None:
                 if before[1].life != wire.life:
-                    before[1].on_frame = _ignore  # frames of the replaced process must not count as its own
+                    before[1].on_frame = _ignore  # ignore further frames from the replaced process
                 before[1].close(NORMAL, "there is a newer connection")
             self.peers[hello.node] = (hello.name, wire)
             wire.clock = self._owner.clock

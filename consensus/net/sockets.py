@@ -57,7 +57,7 @@ async def connect(host: str, port: int) -> socket.socket:
 
 
 async def _attempt(host: str, port: int, number: int) -> socket.socket:
-    """Try the addresses in turn. Each attempt starts with another one, since the first may be unreachable."""
+    """Try the addresses in turn. Each attempt starts at a different one, as some may be unreachable."""
     loop = asyncio.get_running_loop()
     addresses = await _look_up(host, port)
     first = number % len(addresses)

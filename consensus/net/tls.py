@@ -1,6 +1,6 @@
-"""TLS between the hosts of a bank, with certificates of its own authority.
+"""TLS between the hosts of a bank, with certificates from the bank's own CA.
 
-The end that listens proves its name with a certificate. The end that dials checks that, and then sends the
+The server proves its identity with a certificate. The client verifies it and then sends the
 shared secret, so the secret travels only inside TLS, and only to hosts of this bank. ``paxos-bank
 certificates`` makes the files.
 """
@@ -34,7 +34,7 @@ class ServerCertificate:
     """The TLS context of a listening node, which uses renewed files without a restart.
 
     Raises:
-        CertificateError: a file is missing, cannot be read, or does not fit the others.
+        CertificateError: a file is missing, cannot be read, or does not match the others.
     """
 
     def __init__(self, folder: str) -> None:
@@ -45,7 +45,7 @@ class ServerCertificate:
         self.refresh()
 
     def refresh(self) -> bool:
-        """Load the files if they have changed; returns whether they had. Errors as for the class."""
+        """Load the files if they have changed; returns whether they had. May raise CertificateError."""
         certificate, key = self._folder / CERTIFICATE_FILE, self._folder / KEY_FILE
         changed_ns = max(_modified_ns(certificate), _modified_ns(key))
         if changed_ns == self._changed_ns:
@@ -80,7 +80,7 @@ def _client_context(path: Path, modified_ns: int) -> ssl.SSLContext:
 
 
 def site_context(folder: str) -> ssl.SSLContext:
-    """The context for dialling a site: public authorities count, too, since a proxy may stand before it."""
+    """The context for dialling a site. It also trusts public CAs, since the site may be behind a proxy."""
     context = ssl.create_default_context()
     if folder:
         path = Path(folder) / CA_FILE

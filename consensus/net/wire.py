@@ -35,14 +35,14 @@ _HIGH_WATER_BYTES: Final = 1 << 18
 ALIVE_CHECK_S: Final = 10.0
 _SILENT_CHECKS_MAX: Final = 3
 NETWORK_CHECK_S: Final = 0.5
-"""Interval of checks for acknowledgements while messages are sent."""
+"""Interval between checks for TCP acknowledgements while messages are being sent."""
 _QUIET_CHECKS_MAX: Final = 10
-"""The checks stop after this number without a message sent, since no acknowledgement is outstanding then."""
+"""Checking stops after this many checks with nothing sent, since no acknowledgement is outstanding."""
 _CLOSE_TIMEOUT_S: Final = 1.0
 _TLS_HELLO: Final = b"\x16\x03"
-"""How a TLS connection begins. No HTTP request or response does."""
+"""The first bytes of a TLS connection. No HTTP request or response starts with them."""
 _BEATS_MAX: Final = 64
-"""Idle messages that may wait; further ones are dropped."""
+"""Maximum number of buffered idle messages; further ones are dropped."""
 
 OnFrame = Callable[[int, list[Any]], None]
 """(incarnation, messages) of one frame."""
@@ -57,7 +57,7 @@ class Wire(asyncio.Protocol):
     """One end of a connection, on the dialling or the listening side.
 
     Attributes:
-        incarnation: stamped on frames that leave.
+        incarnation: stamped on outgoing frames.
         on_frame: called with every frame; may be replaced at any time.
         on_lost: called when the connection has ended.
         on_open: called when the websocket handshake is done.
@@ -77,7 +77,7 @@ class Wire(asyncio.Protocol):
     ) -> None:
         self.incarnation = 0
         self.clock: LamportClock | None = None
-        """Stamps frames that leave and is advanced by those that arrive; None unless both ends are nodes."""
+        """Stamps outgoing frames and is advanced by incoming ones; None unless both ends are nodes."""
         self.on_frame = on_frame
         self.on_lost = on_lost
         self.on_open: Callable[[], None] | None = None
@@ -115,7 +115,7 @@ class Wire(asyncio.Protocol):
         self._beats: list[tuple[bytes, int, int, float]] = []
         """Idle messages that are not processed yet: data, start and end of the masked frame, arrival."""
         self.beat_s = 0.0
-        """When the idle message that is processed arrived (``time.monotonic``); 0 during other messages."""
+        """Arrival time of the current idle message (``time.monotonic``); 0 during other messages."""
         self._abort: asyncio.TimerHandle | None = None
         self._network_check: asyncio.TimerHandle | None = None
         self._socket: Any = None
@@ -167,7 +167,8 @@ class Wire(asyncio.Protocol):
     def send_idle(self, message: bytes) -> None:
         """Send a message that the other end may process late, see :meth:`process_idle`.
 
-        It leaves at once in a pong, unless others wait or the other end does not read pongs.
+        It is sent immediately in a pong, unless other messages are queued or the other end does not read
+        pongs.
         """
         if not self.takes_pongs or self._masker is None or not self.open or self._queue or self._paused:
             self.send_urgent(message)
@@ -347,8 +348,8 @@ class Wire(asyncio.Protocol):
     def process_idle(self) -> bool:
         """Process the idle messages that have arrived. Returns whether there were any.
 
-        They wait for the next message, or for a call of this method. A process that wakes up finds its code
-        and data in no cache, so what it does not do then saves most of the cost of an idle cluster.
+        They are deferred until the next message arrives or this method is called. A process wakes up with
+        cold CPU caches, so deferring this work saves most of the cost of an idle cluster.
         """
         if not self._beats:
             return False
@@ -380,7 +381,7 @@ class Wire(asyncio.Protocol):
             self._note_end()
 
     def _refuse_tls(self) -> None:
-        """Answer a TLS client at once: it would wait for an answer, and this end for the end of a line."""
+        """Reject a TLS client at once, or it would wait for a reply while this end waits for an HTTP line."""
         assert self._transport is not None
         _log.warning("refused a connection from %s: it uses TLS, and this end does not", self.peer)
         self._transport.write(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
@@ -469,7 +470,7 @@ class Wire(asyncio.Protocol):
 
 
 def __getattr__(name: str) -> Any:
-    """Programs of the first release find ``dial`` here; :mod:`consensus.net.dial` imports this module."""
+    """Export ``dial`` as in the first release; lazily, as :mod:`consensus.net.dial` imports this module."""
     if name == "dial":
         return import_module("consensus.net.dial").dial
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
