@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> int:
         return _end(EXIT_DISK, str(error))
     except OSError as error:
         me = topology.nodes[args.node]
-        if error.errno and not isinstance(error, socket.gaierror):  # its numbers are not those of errno
+        if error.errno and not isinstance(error, socket.gaierror):  # its codes are not errno values
             reason = os.strerror(error.errno).lower()
         else:
             reason = error.strerror or str(error)

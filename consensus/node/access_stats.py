@@ -31,7 +31,7 @@ ROWS_MAX: Final = 8_192
 SHIFT: Final = 32
 
 Position = tuple[int, int, int]
-"""The numbers of transactions with two legs, of those with more legs, and of reads, since the start."""
+"""Counts since startup: (two-leg transactions, transactions with more legs, reads)."""
 
 
 class Ring:

@@ -32,14 +32,14 @@ _NEVER: Final = float("inf")
 _FAR_US: Final = 1 << 61
 """A replica whose next deadline is later than this needs no timer."""
 _MOVE_TIMER_US: Final = 80_000
-"""A timer that would fire too early is set anew this long before: a follower's next message comes earlier."""
+"""Re-arm a stale timer once it is this close to firing; followers get messages more often than that."""
 _URGENT: Final = frozenset((Heartbeat, HeartbeatAck))
 
 _log = logging.getLogger(__name__)
 
 
 class Host(Protocol):
-    """The node, as its engine uses it."""
+    """The interface that the engine needs from the node."""
 
     def transmit(
         self, to: tuple[NodeId, ...], data: bytes, urgent: bool = False, is_idle: bool = False
@@ -166,19 +166,19 @@ class Engine:
         wake_us = replica.wake_at_us
         if wake_us <= now_us:
             host.end_turn_soon()
-        elif wake_us < self._timer_us or self._fires_in_vain(wake_us, now_us):
+        elif wake_us < self._timer_us or self._timer_is_stale(wake_us, now_us):
             self._arm(wake_us, now_us)
 
-    def _fires_in_vain(self, wake_us: int, now_us: int) -> bool:
+    def _timer_is_stale(self, wake_us: int, now_us: int) -> bool:
         """Whether the timer would fire soon although the deadline has moved.
 
-        That happens for nearly every message. Setting the timer each time would cost too much under load, and
-        a process that wakes up for nothing costs more than setting it now and then.
+        Nearly every message moves the deadline. Re-arming the timer each time would cost too much under load,
+        but re-arming it occasionally is cheaper than a needless wakeup.
         """
         return self._timer_us - now_us < min(_MOVE_TIMER_US, (wake_us - now_us) * 3 // 4)
 
     def wake_if_due(self) -> None:
-        """Step the replica if its next deadline has passed, with the idle messages that may move it."""
+        """Step the replica if its deadline has passed. Idle messages go first, as they may postpone it."""
         if self.replica.wake_at_us <= read_us():
             self._host.process_idle()
             self.step(Wake())
@@ -238,7 +238,7 @@ class Engine:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_us = wake_us
-        # The loop counts whole milliseconds from the last one. A timer that fires early would fire twice.
+        # Round up: the loop's clock truncates to milliseconds, and a timer that fires early fires twice.
         wait_ms = max(1, -(-wake_us // 1_000) - now_us // 1_000)
         self._timer = self._loop.call_later(wait_ms / 1e3, self._on_timer)
 

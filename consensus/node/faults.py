@@ -31,7 +31,7 @@ class Faults:
         self._random = random.Random()
 
     def set_link(self, to: NodeId, fault: LinkFault) -> None:
-        """Replace the fault of a link; one without effect heals it."""
+        """Replace the fault of a link; a default ``LinkFault()`` heals the link."""
         if fault == LinkFault():
             self.links.pop(to, None)
         else:

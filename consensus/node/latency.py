@@ -14,8 +14,7 @@ from consensus.trace.events import hist_bound_us, hist_index
 class Latencies:
     """Measures one transaction per connection at a time, which costs almost nothing.
 
-    When a reply to the measured transaction (or its refusal) has left, the first one of the next frame is
-    measured.
+    Once the measured transaction is answered or refused, the first transaction of the next frame is measured.
     """
 
     def __init__(self) -> None:
@@ -30,7 +29,7 @@ class Latencies:
             self._followed[connection] = (message.session, message.items[0].number, now_us)
 
     def replied(self, connection: int, message: Replies, now_us: int) -> int:
-        """Replies leave. Returns the bucket of the measured transaction if it is among them, else -1."""
+        """Handle outgoing replies. Returns the measured transaction's bucket if it is included, else -1."""
         followed = self._followed.get(connection)
         if followed is None or followed[0] != message.session or followed[1] not in message.numbers:
             return -1
@@ -42,7 +41,7 @@ class Latencies:
         return bucket
 
     def refused(self, connection: int, message: Refused) -> None:
-        """A refusal leaves: stop measuring a refused transaction, since another node may answer it."""
+        """Stop measuring a transaction that is being refused, since another node may answer it."""
         followed = self._followed.get(connection)
         if followed is not None and followed[0] == message.session and followed[1] in message.numbers:
             del self._followed[connection]

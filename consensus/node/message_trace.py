@@ -25,13 +25,13 @@ _CROSS: Final = {
 _CROSS_KINDS: Final = frozenset(_CROSS.values())
 _RARE_TAGS: Final = ELECTION_TAGS | _CROSS.keys()
 _RARE_KINDS: Final = ELECTION_KINDS | _CROSS_KINDS
-"""Messages that are inspected one by one, also in heavy traffic."""
+"""Messages that are inspected one by one, even in heavy traffic."""
 _HEARTBEATS: Final = bytes(tag for tag, name in _NAME_BY_TAG.items() if name == "heartbeat")
 _cross_message: Final = msgspec.msgpack.Decoder(txn.TxnMessage)
 
 
 class MessageTrace:
-    """Counts messages, and records those of elections, traced slots and kept transactions; at level 2, all.
+    """Counts messages, and records them for elections, traced slots and kept transactions (level 2: all).
 
     Args:
         node: this node.
@@ -71,7 +71,7 @@ class MessageTrace:
         return not any(tags.translate(None, _HEARTBEATS) for tags in self._tags.values())
 
     def take_counts(self) -> dict[str, dict[str, int]]:
-        """The messages sent since the last call: link to counts by name."""
+        """Counts of the messages sent since the last call, by link and message name."""
         links: dict[str, dict[str, int]] = {}
         for to, tags in self._tags.items():
             by_name: Counter[str] = Counter()
@@ -82,7 +82,7 @@ class MessageTrace:
         return links
 
     def sent(self, to: NodeId, connection: str, messages: list[bytes], first: int) -> None:
-        """A frame left for ``to``. ``first``: the index of its first message on ``connection``."""
+        """A frame was sent to ``to``. ``first``: the index of its first message on ``connection``."""
         tags = bytes([message[1] for message in messages])
         if self.level >= 1:
             self._tags.setdefault(to, bytearray()).extend(tags)

@@ -1,6 +1,6 @@
 """The commands that operators and the site send to a node: names, arguments and replies.
 
-A node also executes them while it simulates a failure. Every reply is a JSON-like document; a refusal is
+A node executes them even while it simulates a failure. Every reply is a JSON-like document; a refusal is
 ``{"error": sentence}`` with ``ok`` false. docs/protocol.md describes them under "Operator commands".
 """
 
@@ -25,7 +25,7 @@ from consensus.protocol.messages.control import Command, CommandReply
 from consensus.protocol.types import NodeId
 
 HOLD_MS_MAX: Final = 60_000
-"""Limit of a suspension of elections, in case the operator that started it is gone."""
+"""Maximum time to suspend elections, in case the operator never resumes them."""
 
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
 _log = logging.getLogger(__name__)
@@ -242,7 +242,7 @@ class CommandHandler:
         self._node.set_link(args.to, args.fault)
 
     def _nemesis(self, args: Tampering, wire: Wire) -> None:
-        """Simulate faults of the disk or the wall clock, if the process was started for that."""
+        """Simulate faults of the disk or the wall clock, if the process was started with them enabled."""
         done = args.disk is None or self._node.break_disk(args.disk, args.span_ms)
         done = done and (args.skew_ms is None or self._node.skew_clock(args.skew_ms))
         if not done:

@@ -88,7 +88,7 @@ class OperatorActions:
         return self.topology.init and self.incarnation == UNKNOWN
 
     def formation(self) -> dict[str, Any]:
-        """What the command ``init`` has to know of a node before it forms the bank."""
+        """The node status that the ``init`` command needs before it forms the bank."""
         return {
             "waits": self.waits_for_formation,
             "incarnation": self.incarnation,
@@ -100,7 +100,8 @@ class OperatorActions:
     def allow_formation(self, process: str) -> None:
         """Record that no member had any data, so that this node may vote as soon as the bank begins.
 
-        ``process``: the one that :meth:`formation` named. Another one may have lost its disk since then.
+        ``process``: the process name from :meth:`formation`. A node restarted since then may have lost its
+        disk.
         """
         if not self.waits_for_formation:
             raise CommandError("this node belongs to a bank already")
@@ -112,7 +113,7 @@ class OperatorActions:
             raise CommandError(str(error)) from error
 
     def form(self, incarnation: int) -> None:
-        """Begin the bank or an added cluster, after :meth:`allow_formation` of all its nodes."""
+        """Form the bank or an added cluster, after :meth:`allow_formation` has run on all its nodes."""
         if self.waits_for_formation:
             if not self._folder.may_begin():
                 raise CommandError("not every node is known to be empty")
@@ -155,7 +156,7 @@ class OperatorActions:
         }
 
     def break_disk(self, kind: str, span_ms: float) -> bool:
-        """Simulate a disk fault (:class:`BreakableFiles`). False if the process was not started for that."""
+        """Simulate a disk fault (:class:`BreakableFiles`). False if such faults are not enabled."""
         files = self._folder.files
         if not isinstance(files, BreakableFiles):
             return False
@@ -163,7 +164,7 @@ class OperatorActions:
         return True
 
     def skew_clock(self, offset_ms: float) -> bool:
-        """Shift the wall clock by ``offset_ms``. False if the process was not started for that."""
+        """Shift the wall clock by ``offset_ms``. False if clock faults are not enabled."""
         if not isinstance(self._folder.files, BreakableFiles):
             return False
         self._skew_us = int(offset_ms * 1_000)
@@ -193,13 +194,13 @@ class OperatorActions:
     def recover(self) -> None:
         """End :meth:`fail` (command R of a test set)."""
         if self.faults.failed:
-            self.process_idle()  # this drops those that arrived meanwhile
+            self.process_idle()  # drops the idle messages that arrived meanwhile
             self.faults.failed = False
             self._engine.step(Thaw())
             self._server.resume()
 
     def hold(self, span_ms: float) -> None:
-        """Suspend elections for this long; 0 ends that."""
+        """Suspend elections for this long; 0 resumes them."""
         self._engine.step(Hold(int(span_ms * 1_000)))
 
     def set_link(self, to: NodeId, fault: LinkFault) -> None:
@@ -240,7 +241,7 @@ class OperatorActions:
         return {"slot": chunk.slot, "rows": chunk.rows, "last": chunk.last}
 
     def restore(self, incarnation: int, index: int, last: bool, data: bytes) -> None:
-        """Take a chunk of the state in which ``incarnation`` begins here. The last one stores the state."""
+        """Receive a chunk of the initial state of ``incarnation``; store the state after the last chunk."""
         if incarnation <= self.incarnation:
             raise CommandError(f"the node is in incarnation {self.incarnation} already")
         if index == 0:

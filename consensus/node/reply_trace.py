@@ -47,7 +47,7 @@ class ReplyTrace:
         self._submitted_count = 0
 
     def expect(self, tx: TxId) -> None:
-        """Have the reply to ``tx``, which has arrived now, recorded."""
+        """Note the arrival of ``tx``, so that its reply is recorded."""
         if self._submitted_count >= SUBMITTED_MAX:
             # The transactions of this session were refused, or answered by another node.
             self._submitted_count -= len(self._submitted.pop(next(iter(self._submitted))))
@@ -62,7 +62,7 @@ class ReplyTrace:
             self.slow.submitted(message, now_us)
 
     def replied(self, message: Replies, now_us: int) -> None:
-        """Replies leave: record those to traced transactions, and slow ones."""
+        """Record outgoing replies that are slow or belong to traced transactions."""
         submitted = self._submitted.get(message.session)
         if self.level > 0 and not self._sampler.includes_all():
             for place, took_us in self.slow.replied(message, now_us):
@@ -98,7 +98,7 @@ class ReplyTrace:
         self._note("tx.reply", 0 if keep else 1, fields)
 
     def refused(self, message: Refused) -> None:
-        """A refusal leaves: record transactions that were refused because of a migrating account."""
+        """Record transactions that were refused because of a migrating account."""
         if self.level < 1 or message.reason != Refusal.MIGRATING:
             return
         for number in message.numbers:

@@ -292,7 +292,7 @@ class Node(OperatorActions):
         """``node`` is in ``incarnation``: join it if it is newer.
 
         A learner stays a learner: it may have voted in the new incarnation and lost the record of that.
-        The command ``allow_formation`` excludes that. Until then, a node without data joins only members of
+        The command ``allow_formation`` rules that out. Until then, a node without data joins only members of
         its own cluster: if none of them has data either, the cluster may be new.
         """
         if incarnation > self.incarnation and not self.faults.failed:
@@ -357,7 +357,7 @@ class Node(OperatorActions):
         if wire.beat_s:
             arrived_us = read_us() - int(1e6 * (time.monotonic() - wire.beat_s))
         elif PreVote in map(type, messages):
-            self.process_idle()  # they may show that the leader is alive
+            self.process_idle()  # idle messages may show that the leader is alive
         self._engine.enqueue(Receive(node, messages, arrived_us, wire.life))
 
     # --- in: clients -----------------------------------------------------------------
@@ -367,7 +367,7 @@ class Node(OperatorActions):
             return
         leads = self.replica.leads
         if not leads:
-            self.process_idle()  # they tell a follower how recent its state is
+            self.process_idle()  # idle messages update a follower's freshness bound
         if incarnation not in (self.incarnation, 0):
             self._counts["frames_stale"] += 1
             self._server.send_incarnation(connection)
@@ -400,7 +400,7 @@ class Node(OperatorActions):
     def _switch_incarnation(self, incarnation: int, learner: bool) -> None:
         """Discard the state, start ``incarnation`` durably and announce it on every connection.
 
-        This blocks the loop for some 20 ms, in which the node could do nothing else.
+        This blocks the loop for about 20 ms, but the node could do no other work then anyway.
         """
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
         self._engine.close()

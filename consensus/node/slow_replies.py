@@ -68,12 +68,12 @@ class SlowReplies:
         last = message.items[-1].number
         while frames and frames[0].last < message.settled_below:
             frames.popleft()
-        # A frame with retries only keeps the arrival time of the first attempt.
+        # A frame that has only retries keeps the arrival time of the first attempt.
         if not frames or last > frames[-1].last:
             frames.append(_Frame(last, now_us))
 
     def replied(self, message: Replies, now_us: int) -> list[tuple[int, int]]:
-        """Replies leave. Returns (index in the message, latency in µs) for each slow one."""
+        """Check outgoing replies. Returns (index in the message, latency in µs) for each slow one."""
         frames = self._frames.get(message.session)
         if not frames or not self.above_us or now_us - frames[0].arrived_us <= self.above_us:
             return []

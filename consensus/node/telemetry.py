@@ -37,7 +37,7 @@ BUSY_PERIOD_S: Final = 0.2
 """Minimum time between two messages to a watcher while transactions are sampled."""
 WINDOW_MS: Final = 100
 IDLE_WINDOWS: Final = 5
-"""Number of windows that are joined while a node sends only heartbeats."""
+"""Number of windows that are merged while a node sends only heartbeats."""
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
 _PER_TRANSACTION: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
 
@@ -114,7 +114,7 @@ class Telemetry:
         self._on_sample = on_sample
         self._heat = heat
         self._slot = slot
-        self._passed = 0
+        self._measured_slot = 0
         """The last applied slot when the traffic was last measured."""
         self._sampler = Sampler(applied, lambda every: on_sample(every, self._slots.light_traffic))
         self._kept_limit = KeptLimit()
@@ -212,11 +212,11 @@ class Telemetry:
                 self.note(kind, **fields)
 
     def _measure_traffic(self) -> None:
-        """Adapt the samples of transactions and slots to the traffic, also to its untraced part."""
+        """Adapt the samples of transactions and slots to the traffic, including untraced traffic."""
         light_traffic, slot = self._slots.light_traffic, self._slot()
         self._sampler.roll()
-        self._slots.passed(max(0, slot - self._passed))
-        self._passed = slot
+        self._slots.passed(max(0, slot - self._measured_slot))
+        self._measured_slot = slot
         if self._slots.light_traffic is not light_traffic:
             self._on_sample(*self.sample)
 
@@ -346,7 +346,7 @@ class Telemetry:
 def _time_to_next(period_s: float) -> float:
     """Seconds until the wall clock is at a multiple of ``period_s``, but at least half a period.
 
-    All nodes of a machine then report at the same moments, so that a page draws once for all of them.
+    All nodes of a machine then report at the same moments, so that a page redraws once for all of them.
     """
     left_s = period_s - time.time() % period_s
     return left_s if left_s > period_s / 2 else left_s + period_s
