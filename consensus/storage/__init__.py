@@ -1,1 +1,1 @@
-"""Journal and checkpoint: what a node finds again after a crash."""
+"""Journal and checkpoint: the durable state that a node recovers after a crash."""

@@ -37,7 +37,7 @@ PIECE_ROWS: Final = 2_000
 _STATEMENT_ROWS: Final = 500
 _LOCK_WAIT_S: Final = database_file.LOCK_WAIT_S
 _LOCK_RETRY_S: Final = 0.05
-_NOT_THE_CONTENT: Final = frozenset(
+_ACCESS_ERRORS: Final = frozenset(
     {
         sqlite3.SQLITE_BUSY,
         sqlite3.SQLITE_CANTOPEN,
@@ -47,7 +47,7 @@ _NOT_THE_CONTENT: Final = frozenset(
         sqlite3.SQLITE_READONLY,
     }
 )
-"""Result codes that do not mean that the file's content is damaged."""
+"""Result codes for access and I/O problems, as opposed to damaged content."""
 _COLUMNS: Final = {table: tuple(column.split()[0] for column in columns) for table, columns in TABLES.items()}
 
 
@@ -115,7 +115,7 @@ class CheckpointWriter:
             return not self._thread.is_alive()
         return True
 
-    def _give(self) -> None:
+    def _send_piece(self) -> None:
         """Pass the next piece to the thread."""
         if self._capture is not None:
             self._pieces.put(self._capture.take(PIECE_ROWS))
@@ -179,10 +179,10 @@ class CheckpointWriter:
             for table in TABLES:
                 database.execute(f"DELETE FROM {table}")
         # The loop prepares one piece while this thread writes another.
-        self._post(self._give)
-        self._post(self._give)
+        self._post(self._send_piece)
+        self._post(self._send_piece)
         while rows := pieces.get():
-            self._post(self._give)
+            self._post(self._send_piece)
             write_rows(database, rows)
         if rows is None or self._stopping.is_set():
             return False
@@ -230,7 +230,7 @@ def load(path: Path) -> list[Row]:
                 raise CheckpointDamaged(f"{path}: format {version} is not supported, only {FORMAT}")
             return list(_rows(database))
     except sqlite3.Error as error:
-        if database_file.primary_code(error) in _NOT_THE_CONTENT:
+        if database_file.primary_code(error) in _ACCESS_ERRORS:
             raise _storage_error("reading", path, error) from error
         raise CheckpointDamaged(f"{path}: {error}") from error
 

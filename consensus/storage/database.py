@@ -81,8 +81,8 @@ def standby(path: Path) -> Path:
 
 def newest(path: Path) -> Path:
     """The file with the newest checkpoint, in which the next one is written."""
-    beside = standby(path)
-    return beside if beside.exists() else path
+    standby_path = standby(path)
+    return standby_path if standby_path.exists() else path
 
 
 def make_room(database: sqlite3.Connection, path: Path, stopping: Callable[[], bool]) -> None:
@@ -95,17 +95,17 @@ def make_room(database: sqlite3.Connection, path: Path, stopping: Callable[[], b
         path: the checkpoint's file.
         stopping: returns whether to stop early.
     """
-    beside = standby(path)
+    standby_path = standby(path)
     try:
-        if beside.exists():
+        if standby_path.exists():
             with closing(connect(path, wait_s=0)) as first:
                 if _empty_wal(first):
                     _copy(database, first, stopping)
                     _empty_wal(first)
-                    _remove(beside)
+                    _remove(standby_path)
         elif not _empty_wal(database) and _size(path, "-wal") > _size(path):
-            _log.warning("a program keeps reading %s: newer checkpoints go to %s", path, beside.name)
-            _move(database, beside, stopping)
+            _log.warning("a program keeps reading %s: newer checkpoints go to %s", path, standby_path.name)
+            _move(database, standby_path, stopping)
     except (sqlite3.Error, OSError) as error:
         if not (isinstance(error, sqlite3.Error) and is_busy(error)):
             _log.warning("the WAL of %s stays as it is: %s", path, error)
@@ -118,15 +118,15 @@ def _empty_wal(database: sqlite3.Connection) -> bool:
     return not busy
 
 
-def _move(database: sqlite3.Connection, beside: Path, stopping: Callable[[], bool]) -> None:
-    """Copy the newest checkpoint to ``beside``, which gets its name only when it is complete."""
-    draft = beside.with_name(beside.name + ".new")
-    for leftover in (draft, beside):
+def _move(database: sqlite3.Connection, standby_path: Path, stopping: Callable[[], bool]) -> None:
+    """Copy the newest checkpoint to ``standby_path``, through a temporary file and a rename."""
+    draft = standby_path.with_name(standby_path.name + ".new")
+    for leftover in (draft, standby_path):
         _remove(leftover)
     with closing(sqlite3.connect(draft, isolation_level=None)) as copy:
         _copy(database, copy, stopping)
-    draft.replace(beside)
-    Files().sync_folder(beside.parent)
+    draft.replace(standby_path)
+    Files().sync_folder(standby_path.parent)
 
 
 def _copy(source: sqlite3.Connection, target: sqlite3.Connection, stopping: Callable[[], bool]) -> None:

@@ -6,7 +6,7 @@ import errno
 from pathlib import Path
 from typing import Final
 
-_LACKING: Final = "its file system does not support that; choose a data folder on a local disk"
+_UNSUPPORTED_ADVICE: Final = "its file system does not support that; choose a data folder on a local disk"
 _ADVICE: Final = {
     errno.ENOSPC: "the disk is full; free some space and start the node again",
     errno.EDQUOT: "the disk quota is used up; free some space and start the node again",
@@ -16,9 +16,9 @@ _ADVICE: Final = {
     errno.ENOTDIR: "a part of the path is a file; choose another data folder",
     errno.EIO: "the device reports an input/output error; check the disk before the node starts again",
     errno.EFBIG: "files may not grow that large; raise the limit (ulimit -f) and start the node again",
-    errno.ENOLCK: _LACKING,
-    errno.ENOSYS: _LACKING,
-    errno.EOPNOTSUPP: _LACKING,
+    errno.ENOLCK: _UNSUPPORTED_ADVICE,
+    errno.ENOSYS: _UNSUPPORTED_ADVICE,
+    errno.EOPNOTSUPP: _UNSUPPORTED_ADVICE,
     errno.ENFILE: "the whole machine has too many open files; raise fs.file-max and start the node again",
     errno.EMFILE: "too many open files; raise the limit (ulimit -n) and start the node again",
 }
@@ -29,7 +29,7 @@ class StorageError(Exception):
 
 
 class FolderOutdated(StorageError):
-    """The folder is the one of a node that was replaced."""
+    """The folder belongs to a node that was replaced."""
 
 
 class FolderInUse(StorageError):

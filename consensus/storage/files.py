@@ -4,7 +4,8 @@ All durable writes go through :class:`Files`. A subclass can make a write fail, 
 test how the journal and its recovery handle disk faults.
 
 Sandboxes, containers and network file systems lack some of the fast system calls that make data durable. Each
-of them has a slower, equally durable replacement here. After the first refusal, the process uses only that.
+of them has a slower, equally durable fallback here. Once a call is refused, the process uses only its
+fallback.
 """
 
 from __future__ import annotations
@@ -21,12 +22,11 @@ from typing import Final
 _DSYNC: Final = getattr(os, "RWF_DSYNC", 0)
 _FULL_SYNC: Final = getattr(fcntl, "F_FULLFSYNC", 0)
 _ZEROS: Final = bytes(1 << 18)
-_NOT_OFFERED: Final = frozenset(
+_UNSUPPORTED_ERRNOS: Final = frozenset(
     (errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL, errno.ENOTTY, errno.EBADF, errno.EPERM)
 )
 """Error numbers with which kernels, seccomp filters and file systems refuse an unsupported operation. A write
-that has started fails with none of them. If one has another cause, the replacement fails for that cause,
-too."""
+that has started never fails with these. If the error has another cause, the fallback fails too."""
 
 THREADS_ADVICE: Final = "raise the limit of processes (ulimit -u, or the container's pids limit)"
 
@@ -82,7 +82,7 @@ class Files:
                 if os.pwritev(fd, (data,), offset, _DSYNC) == len(data):
                     return
             except OSError as error:
-                if error.errno not in _NOT_OFFERED:
+                if error.errno not in _UNSUPPORTED_ERRNOS:
                     raise
                 self._writes_sync = False
                 _log.warning("synchronous writes are not supported (%s): using fdatasync", error.strerror)
@@ -111,7 +111,7 @@ class Files:
             try:
                 fcntl.fcntl(fd, _FULL_SYNC)
             except OSError as error:
-                if error.errno not in _NOT_OFFERED:
+                if error.errno not in _UNSUPPORTED_ERRNOS:
                     raise
                 self._full_sync = False
         return self._full_sync
@@ -124,7 +124,7 @@ class Files:
                 os.fsync(fd)
                 return
             except OSError as error:
-                if error.errno not in _NOT_OFFERED:
+                if error.errno not in _UNSUPPORTED_ERRNOS:
                     raise
                 self._folders_sync = False
                 _log.warning("cannot sync %s (%s): syncing all file systems instead", path, error.strerror)

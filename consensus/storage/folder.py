@@ -6,7 +6,7 @@ Layout::
       lock                                  locked by the process that uses the folder
       incarnation-<n>/journal/              see segments.py
       incarnation-<n>/checkpoint.sqlite3
-      incarnation-0/may-begin               this node has never voted, and may as soon as the bank begins
+      incarnation-0/may-begin               this node has never voted, and may vote once the bank is formed
       restored-<n>/checkpoint.sqlite3       the state in which incarnation <n> begins, from a backup
 
 A new incarnation is written durably under a temporary name. One rename activates it, before the node acts in
@@ -48,7 +48,7 @@ class Opened(NamedTuple):
     journal: Found
     checkpoint_path: Path
     loss: str
-    """What was lost, so that the node must be a learner; empty if nothing was."""
+    """A description of the data loss that makes the node a learner; empty if there is none."""
 
     def life_of(self, node: NodeId) -> int:
         """The highest life of ``node`` that the journal names."""
@@ -117,7 +117,7 @@ class NodeFolder:
 
         Raises:
             StorageError: the disk fails.
-            FolderOutdated: the folder is the one of the replaced node.
+            FolderOutdated: the folder belongs to the replaced node.
         """
         try:
             numbers = self._incarnations()
@@ -140,7 +140,7 @@ class NodeFolder:
     def allow_begin(self) -> None:
         """Record durably that this node has never voted, so that it need not begin as a learner.
 
-        The record ends with incarnation 0, that is, when the node begins or loses its folder.
+        The record is deleted with incarnation 0, when the node starts a new incarnation or loses its folder.
 
         Raises:
             StorageError: the disk fails.
@@ -185,7 +185,7 @@ class NodeFolder:
         return opened
 
     def restore(self, incarnation: int, rows: list[Row]) -> None:
-        """Record durably in which state ``incarnation`` begins here. It replaces an earlier such record.
+        """Durably store the initial state of ``incarnation``, replacing any earlier restored state.
 
         Raises:
             StorageError: the disk fails.

@@ -47,7 +47,7 @@ SECTOR_BYTES: Final = 512
 RECORD_BYTES_MAX: Final = (1 << 20) - 1
 """Maximum size of a record's type and payload. Values arrive in frames, which are far smaller."""
 COMMIT_BYTES_MAX: Final = 4 << 20
-"""Maximum size of a write before the next sync, and so of the data after a torn place."""
+"""Maximum size of a write between syncs, which bounds the data that can follow a torn record."""
 
 _HEADER: Final = Packing("<8sIIQQQ")
 _WORD: Final = Packing("<I")
@@ -116,7 +116,7 @@ def seed_of(header: bytes) -> int:
 
 
 def encode_record(record: Record, seed: int) -> bytes:
-    """The bytes of a record in the segment with ``seed``. Their number is a multiple of 8."""
+    """The bytes of a record in the segment with ``seed``. The length is a multiple of 8."""
     body = _TYPES[type(record)] + _encode(record)
     length = len(body)
     assert length <= RECORD_BYTES_MAX, f"a record of {length} bytes is over the limit of {RECORD_BYTES_MAX}"
@@ -167,7 +167,7 @@ def _identity(data: bytes) -> SegmentId | str:
 
 
 class _Stop(NamedTuple):
-    """The reason why no record was read. ``reason`` is empty if the place is zero."""
+    """The reason why no record was read. ``reason`` is empty if the bytes at that offset are zero."""
 
     span: int
     """The record's size according to its length field; 0 if there is none, -1 if this cannot be a torn

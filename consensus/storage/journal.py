@@ -44,7 +44,7 @@ class Journal:
 
     Attributes:
         position: records appended since the process started.
-        synced: records of these that are durable.
+        synced: how many of these records are durable.
         bytes_used: size of all closed segments and of the records in the current one.
     """
 
@@ -80,7 +80,7 @@ class Journal:
         self._entered: Position = 0
         """The position before the current segment's first record."""
         self._parts: list[bytes] = []
-        self._gathered = 0
+        self._buffered_bytes = 0
         self._flushed_us = 0
         self._following = self._next_identity()
         self._entering: SegmentId | None = None
@@ -100,16 +100,16 @@ class Journal:
             self._roll()
             data = encode_record(record, self._seed)
         if type(record) is AcceptedValue:
-            self._accepted = record  # its ballot and watermark are not below those of the last one
+            self._accepted = record  # its ballot and watermark are at least the previous record's
         else:
             self._tracked = self._tracked.after(record)
         self.position += 1
         self._parts.append(data)
         self._offset += len(data)
-        self._gathered += len(data)
+        self._buffered_bytes += len(data)
         if slot > self._slot:
             self._slot = slot
-        if self._gathered > HANDOVER_BYTES_MAX:
+        if self._buffered_bytes > HANDOVER_BYTES_MAX:
             self.flush(self._flushed_us)
 
     def flush(self, now_us: int, at_once: bool = False) -> None:
@@ -126,7 +126,7 @@ class Journal:
         self._flushed_us = now_us
         self._unsynced.append((self.position, now_us))
         self._parts = []
-        self._gathered = 0
+        self._buffered_bytes = 0
         if self._writer.put(job, at_once) and not self._callback_due:
             self._callback_due = True
             self._soon(self._on_progress)

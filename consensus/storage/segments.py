@@ -230,7 +230,7 @@ def highest(records: list[Record]) -> Slot:
 
 
 def _read_first(files: Files, folder: Path) -> tuple[int, Slot, str]:
-    """The oldest segment that must exist, the minimum slot of the checkpoint, and a loss or ""."""
+    """The oldest segment that must exist, the minimum checkpoint slot, and the reason for a loss or ""."""
     try:
         content = _first_file.decode(files.read(folder / "first"))
         return content["number"], content["slot"], ""

@@ -24,7 +24,7 @@ BATCH_BYTES_MAX: Final = 1 << 20
 """Size at which a batch is complete; with one more job it is still below ``format.COMMIT_BYTES_MAX``."""
 SLOW_NS: Final = 5_000_000
 SLOW_FOR_NS: Final = 1_000_000_000
-"""After a write that took longer than ``SLOW_NS``, the loop does not block for writes for this long."""
+"""How long all writes go to the thread after one took longer than ``SLOW_NS``."""
 
 
 class Job(NamedTuple):
