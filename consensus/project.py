@@ -22,8 +22,8 @@ def folder() -> Path:
 
 
 def command(words: str = "") -> str:
-    """The command line for people that runs the bank's command ``words``: ``paxos-bank verify``.
+    """The command line to show users for the subcommand ``words``, such as ``paxos-bank verify``.
 
-    In a checkout, whose environment need not have the package, it is ``python manage.py verify``.
+    In a checkout, where the package may not be installed, it is ``python manage.py verify``.
     """
     return f"{'python manage.py' if _IS_CHECKOUT else 'paxos-bank'} {words}".rstrip()

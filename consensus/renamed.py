@@ -88,7 +88,7 @@ MODULES: Final = {
     "consensus.workload.people": "consensus.benchmark.community_load",
     "consensus.workload.tally": "consensus.benchmark.metrics",
 }
-"""New names by old ones. Modules below a package move with it, unless they have an entry here."""
+"""Maps old module names to new ones. Submodules move with their package, unless they have an entry here."""
 
 CLASSES: Final = {
     "consensus.checker.version_order": {"Step": "VersionGap"},
@@ -116,7 +116,7 @@ CLASSES: Final = {
     "consensus.workload.generator_process": {"TELL_S": "REPORT_S"},
     "consensus.workload.tally": {"Tally": "RunMetrics"},
 }
-"""New names of classes, functions and constants by old ones, for each old module, which offers both."""
+"""Per old module, maps old names of classes, functions and constants to new ones. Both names work."""
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -129,7 +129,7 @@ def arguments(**new_names: str) -> Callable[[Function], Function]:
         def call(*values: Any, **named: Any) -> Any:
             return function(*values, **{new_names.get(name, name): value for name, value in named.items()})
 
-        # Old names have the places in the signature, and new ones follow by name only.
+        # Old names keep their positions in the signature; new names are appended as keyword-only.
         old_names = {new: old for old, new in new_names.items()}
         signature = inspect.signature(function)
         parameters = [
@@ -156,7 +156,7 @@ def new_name(name: str) -> str:
 
 
 class _Renamed(InspectLoader):
-    """Loads the module of another name."""
+    """Loads a renamed module under its old name."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -167,7 +167,7 @@ class _Renamed(InspectLoader):
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        """Add old names of classes. The module has run already; restore its spec, which the import set."""
+        """Add old names of classes. The module has run already; restore its spec, which import replaced."""
         assert module.__spec__ is not None
         for old, new in CLASSES.get(module.__spec__.name, {}).items():
             setattr(module, old, getattr(module, new))

@@ -10,14 +10,14 @@ import re
 from typing import Final
 
 SEPARATORS: Final = (",", ";", "\t")
-"""Spreadsheets write the second in countries with decimal commas, and the third as "Unicode text"."""
+"""Spreadsheets use semicolons in countries with decimal commas, and tabs for "Unicode text"."""
 HINT: Final = "sep="
-"""A first line that begins like this names the separator for a spreadsheet; it is no row of the table."""
+"""A first line with this prefix declares the separator; it is not a row of the table."""
 
 _PLAIN: Final = re.compile(r"([+-]?\d{1,18})(?:[.,]0{1,2})?")
 _SCIENTIFIC: Final = re.compile(r"([+-]?\d)(?:[.,](\d{1,17}))?E\+?(\d{1,2})", re.IGNORECASE)
 PACKED: Final = (b"\x1f\x8b", b"BZh", b"\xfd7zX")
-"""The first bytes of files packed by gzip, bzip2 and xz."""
+"""The first bytes of files compressed with gzip, bzip2 and xz."""
 ZIP: Final = b"PK\x03\x04"
 NO_TEXT: Final = {
     ZIP: "a workbook, or an archive of several files; save the sheet as CSV",
@@ -28,7 +28,7 @@ NO_TEXT: Final = {
     b"\x28\xb5\x2f\xfd": "packed with zstd; unpack it",
     b"7z\xbc\xaf": "packed with 7-Zip; unpack it",
 }
-"""The first bytes of files without text, with their kind and the remedy."""
+"""The first bytes of binary file formats, with their kind and the remedy."""
 
 
 class NoTextError(ValueError):
@@ -41,7 +41,7 @@ def decoded(data: bytes) -> str:
     Bytes that are not UTF-8 are read as Windows-1252, which older programs in Western Europe write.
 
     Raises:
-        NoTextError: it is not text, or it is packed: unpacked it might not fit into memory.
+        NoTextError: it is not text, or it is compressed and so might not fit into memory when unpacked.
     """
     if data.startswith((*PACKED, ZIP)):
         raise NoTextError("is packed, or a workbook; unpack it, or save it as text")
@@ -68,7 +68,7 @@ def check_text(start: bytes) -> None:
 
 
 def printable(text: str) -> str:
-    """The text with letters for the bytes that were not UTF-8, read as Windows-1252."""
+    """Decode the text as Windows-1252 if it contains bytes that were not valid UTF-8."""
     try:
         text.encode()
     except UnicodeEncodeError:
@@ -79,8 +79,8 @@ def printable(text: str) -> str:
 def encoding_of(data: bytes) -> str:
     """Name of a table's encoding, from its first bytes.
 
-    UTF-16 and UTF-32 have a byte-order mark, or UTF-16 has a zero byte beside its first letter; the rest is
-    taken for UTF-8.
+    UTF-16 and UTF-32 have a byte-order mark, or UTF-16 has a zero byte beside its first letter; anything else
+    is treated as UTF-8.
     """
     if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         return "utf-32"
@@ -97,7 +97,7 @@ def encoding_of(data: bytes) -> str:
 def separator_of(first: str) -> tuple[str, bool]:
     """The separator of cells, from a table's first line, and whether that line only names the separator.
 
-    Without a name, it is the one of :data:`SEPARATORS` that the line contains most often.
+    If the line names none, use the character in :data:`SEPARATORS` that the line contains most often.
     """
     line = first.rstrip("\r\n")
     if line.lower().startswith(HINT) and line[len(HINT) :] in SEPARATORS:

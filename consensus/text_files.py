@@ -1,4 +1,4 @@
-"""Opens large files, packed or not, as text that is read piece by piece."""
+"""Opens large files, compressed or not, as text streams."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from typing import IO, Any, Final, cast
 from consensus.spreadsheets import PACKED, ZIP, NoTextError, check_text, encoding_of
 
 BROKEN: Final = (OSError, EOFError, zlib.error, lzma.LZMAError)
-"""Errors of reading a packed file that is damaged or incomplete."""
+"""Errors raised when reading a compressed file that is damaged or incomplete."""
 
 
 def opened(path: str | Path) -> io.TextIOWrapper:
-    """The text of a file, to be read piece by piece; see :func:`as_text`.
+    """Open a file as a text stream; see :func:`as_text`.
 
     Raises:
         NoTextError: it is not text.
         OSError: it cannot be read. Reading may raise any of ``BROKEN``, too.
     """
-    file = Path(path).open("rb")  # noqa: SIM115  the text owns it
+    file = Path(path).open("rb")  # noqa: SIM115  the returned stream owns it
     try:
         return as_text(file)
     except BaseException:
@@ -33,7 +33,7 @@ def opened(path: str | Path) -> io.TextIOWrapper:
 
 
 def as_text(file: IO[bytes]) -> io.TextIOWrapper:
-    """The text in ``file``, packed or not, with a line feed at the end of each line.
+    """The text in ``file``, compressed or not, with a line feed at the end of each line.
 
     Bytes that are not UTF-8 become lone surrogates: every name in an old code page stays distinct, and no
     code page has to be guessed. :func:`.spreadsheets.printable` turns them into letters.
@@ -60,10 +60,10 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
 
 
 def _only_member(file: Any) -> Any:
-    """The one file in an archive, as download sites pack tables; None: it holds more, or is a workbook."""
+    """Open the only file in a ZIP archive, as in a downloaded table; None for several, or a workbook."""
     try:
         archive = zipfile.ZipFile(file)
-        # Archives of a Mac hold a shadow of each file.
+        # Archives made on macOS have an extra metadata entry for each file.
         names = [name for name in archive.namelist() if name[-1] != "/" and not name.startswith("__MACOSX/")]
         return archive.open(names[0]) if len(names) == 1 else None
     except (zipfile.BadZipFile, NotImplementedError, RuntimeError) as error:  # damaged, or with a password
