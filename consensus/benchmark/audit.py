@@ -42,7 +42,7 @@ async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict
 async def _compare(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]:
     """The state of each cluster's nodes at one common slot; empty if they do not reach one in time.
 
-    Leaders log for a while that transactions are finished, so a slot may be applied between two queries. The
+    Leaders keep logging finished transactions for a while, so a slot may be applied between two queries. The
     nodes are queried again until all answers refer to the same slots.
     """
     topology = fleet.topology

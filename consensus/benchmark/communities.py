@@ -1,11 +1,11 @@
-"""Draws transfers with a community structure from a seed; accounts are numbered from 0.
+"""Generates seeded random transfers with a community structure; accounts are numbered from 0.
 
 * ``uniform``: any account pays any other.
 * ``zipf``: sender and receiver drawn by rank, frequency 1 / rank^s, ranks scattered over the accounts.
 * ``planted``: communities of equal size, scattered over the accounts; a share of the transfers stays inside.
 * ``planted-zipf``: the same with Zipf activity inside the communities.
-* ``lfr``: community sizes by a power law, Zipf activity, a share outside (after Lancichinetti, Fortunato and
-  Radicchi 2008).
+* ``lfr``: power-law community sizes, Zipf activity, some transfers outside (after Lancichinetti, Fortunato
+  and Radicchi 2008).
 * ``multi``: planted, one payer and 1 to 7 payees.
 
 :meth:`Traffic.drift` lets some accounts change their community, as happens over months.
@@ -29,7 +29,7 @@ LFR_SIZES: Final = (10, 300)
 LFR_EXPONENT: Final = 1.5
 ZIPF: Final = 0.99
 ACTIVITY: Final = 0.6
-"""Zipf exponent of the activity inside communities; a higher one would put all load on few accounts."""
+"""Zipf exponent of the activity inside communities; a higher one would put all load on a few accounts."""
 PAYEES_MAX: Final = 7
 SEEDS: Final = 2**64
 """Added to negative seeds, which NumPy does not accept."""
@@ -52,8 +52,8 @@ class Traffic:
     Args:
         kind: one of ``KINDS``.
         accounts: the number of accounts, 2 or more.
-        seed: the same seed draws the same transfers.
-        inside: share of the transfers inside a community; None: the usual share of ``kind``.
+        seed: the same seed gives the same transfers.
+        inside: share of the transfers inside a community; None: the default for ``kind``.
 
     Raises:
         LoadError: the kind is unknown, or there are too few accounts.

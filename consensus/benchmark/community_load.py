@@ -1,6 +1,6 @@
 """A load of transfers inside communities whose accounts are scattered over the clusters.
 
-The seed alone decides the communities, so a second run with it has the same ones. The share of transfers
+The communities depend only on the seed, so runs with the same seed share them. The share of transfers
 across clusters depends on the current placement of their accounts, which a redistribution changes.
 """
 
@@ -17,14 +17,14 @@ from consensus.protocol.types import AccountId, ClusterId
 
 DRAWN_AT_ONCE: Final = 4_096
 WAITING_MAX: Final = 2 * DRAWN_AT_ONCE
-"""Most drawn transfers that wait for one cluster; above that, the streams of other clusters send them."""
+"""Maximum number of transfers queued for one cluster; the streams of other clusters send the excess."""
 Home = Callable[[AccountId], ClusterId | None]
 
 
 class Crowd:
     """The account holders of a bank and their next transfers, shared by the streams of a process.
 
-    Drawing is the largest cost of this generator, so a transfer drawn for a payer in another cluster is kept.
+    Sampling dominates this generator's cost, so transfers with a payer in another cluster are queued for it.
 
     Args:
         accounts: the number of accounts of the bank.
@@ -38,7 +38,7 @@ class Crowd:
         self._waiting: defaultdict[ClusterId | None, deque[list[int]]] = defaultdict(deque)
 
     def pair(self, cluster: ClusterId, home: Home) -> list[int]:
-        """Payer and payee, counted from 0. The payer's account lies in ``cluster``, according to ``home``."""
+        """Return payer and payee, numbered from 0. The payer is in ``cluster``, according to ``home``."""
         waiting = self._waiting[cluster]
         while not waiting:
             longest = max(self._waiting.values(), key=len)
@@ -51,13 +51,13 @@ class Crowd:
 
 
 class CommunityGenerator:
-    """As :class:`~consensus.benchmark.generator.Generator`, for communities over all accounts.
+    """Like :class:`~consensus.benchmark.generator.Generator`, for communities over all accounts.
 
     A transfer is sent to the cluster that holds the payer's account at that time.
 
     Args:
         crowd: the account holders.
-        mix: only its share of reads and its greatest amount are used; accounts are drawn by community.
+        mix: only its share of reads and its maximum amount are used; accounts are drawn by community.
         seed: the seed of reads and amounts.
         cluster: the cluster of the stream.
         home: returns the cluster that owns an account.

@@ -35,7 +35,7 @@ ROUNDS_MAX: Final = 1_000_000
 
 
 class Cost(msgspec.Struct, frozen=True):
-    """The costs of one load. Times are processor microseconds per committed transfer of all nodes."""
+    """The costs of one load. Times are µs of CPU time per committed transfer, summed over the nodes."""
 
     cross_pct: float
     clients: int
@@ -91,7 +91,7 @@ class Bench:
             self._requests[lane.leader].append(Open(lane.session))
 
     def run(self, transfers: int) -> None:
-        """Run rounds until ``transfers`` further ones have committed."""
+        """Run rounds until ``transfers`` more transfers have committed."""
         goal = self.committed + transfers
         for _ in range(ROUNDS_MAX):
             if self.committed >= goal:
@@ -100,7 +100,7 @@ class Bench:
         raise RuntimeError(f"{self.committed} of {goal} transfers committed after {ROUNDS_MAX} rounds")
 
     def drain(self) -> int:
-        """Begin no further transfers and finish the others; returns the money on the leaders' accounts."""
+        """Stop submitting and finish the open transfers; returns the total balance on the leaders."""
         self._clients = 0
         states = [self._replicas[lane.leader].machine.state for lane in self._lanes.values()]
         for _ in range(ROUNDS_MAX):
@@ -112,7 +112,7 @@ class Bench:
         raise RuntimeError("open transfers do not end")
 
     def cost(self, transfers: int) -> Cost:
-        """Measure the cost of ``transfers`` transfers; call :meth:`run` before, as a warm-up."""
+        """Measure the cost of ``transfers`` transfers; call :meth:`run` first, as a warm-up."""
         spent, slots = dict(self.spent_ns), self._slots()
         before = (self.committed, self.messages, self.message_bytes, self.journal_bytes)
         self.run(transfers)
@@ -140,13 +140,13 @@ class Bench:
         self.now_us += ROUND_US
         self._submit()
         inbox, self._inbox = self._inbox, defaultdict(list)
-        asked, self._requests = self._requests, defaultdict(list)
+        requests, self._requests = self._requests, defaultdict(list)
         for node, replica in self._replicas.items():
             begun = process_time_ns()
             leaving: dict[NodeId, list[bytes]] = {}
             inputs: list[Input] = [Receive(sender, decode_frame(data)[1]) for sender, data in inbox[node]]
-            if asked[node]:
-                data = frame(1, map(encode, asked[node]), len(asked[node]))
+            if requests[node]:
+                data = frame(1, map(encode, requests[node]), len(requests[node]))
                 inputs.append(Requests(CONNECTION, decode_frame(data)[1]))
             if inputs:
                 self._step(node, replica, InputGroup(inputs), leaving)
@@ -210,8 +210,8 @@ class Bench:
         draw = self._draw
         clusters = self.topology.clusters
         fresh: dict[ClusterId, list[Item]] = defaultdict(list)
-        flying = sum(len(lane.open) for lane in self._lanes.values())
-        for _ in range(self._clients - flying):
+        in_flight = sum(len(lane.open) for lane in self._lanes.values())
+        for _ in range(self._clients - in_flight):
             home = clusters[draw.randrange(len(clusters))]
             away = home
             if len(clusters) > 1 and draw.random() < self._cross:

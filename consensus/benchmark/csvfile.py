@@ -1,4 +1,4 @@
-"""The figures of a benchmark as CSV: a row for each figure and for each bin of the timeline."""
+"""Writes benchmark results as CSV: one row per metric and one per timeline bin."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PLAIN = (
 
 
 FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
-"""Spreadsheets read a text with one of these first characters as a formula."""
+"""Spreadsheets treat a cell that starts with one of these characters as a formula."""
 
 
 def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
@@ -32,7 +32,7 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
     ]
     found += [("aborted", reason, count) for reason, count in sorted(result["aborted"].items())]
     found += [("latency_ms", name, value) for name, value in result["latency_ms"].items()]
-    # Results stored before there were mixes have no "by_operation".
+    # Results stored before mixes were introduced have no "by_operation".
     for kind, figures in {**result["by_kind"], **result.get("by_operation", {})}.items():
         found.append((kind, "throughput_tps", figures["throughput_tps"]))
         found += [(kind, f"latency_ms.{name}", value) for name, value in figures["latency_ms"].items()]

@@ -1,4 +1,4 @@
-"""Draws the accounts of a load: uniform, by Zipf's law, or with a hotspot."""
+"""Picks random accounts for a load, with a uniform, Zipf or hotspot distribution."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ SKEWNESS: Final = 1.0
 HOT_ACCOUNTS: Final = 0.1
 """Share of the accounts that is hot, at least one account."""
 HOT_ACCESSES: Final = 0.8
-"""Share of the accesses that the hot accounts take."""
+"""Share of the accesses that go to the hot accounts."""
 
 Draw = Callable[[], float]
-"""A number from 0 up to, not including, 1."""
+"""Returns a random number in [0, 1)."""
 Picker = Callable[[Draw], int]
-"""Draws an index below the count that the picker was made for."""
+"""Returns a random index below the ``count`` passed to :func:`picker`."""
 
 
 def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: str = "") -> Picker:
-    """A function that draws one of ``count`` indexes.
+    """Return a function that picks one of ``count`` indexes at random.
 
-    ``seed`` decides which indexes are popular, so all streams of a run agree. They are scattered.
+    ``seed`` decides which indexes are popular, so all streams of a run agree. Popular indexes are scattered.
 
     Args:
         distribution: one of ``DISTRIBUTIONS``.
@@ -61,7 +61,7 @@ def _hotspot(order: list[int]) -> Picker:
 
 
 def _zipf(order: list[int], skewness: float) -> Picker:
-    # The inverse of the distribution function by binary search: exact for any exponent, 0.3 µs a draw.
+    # Inverts the CDF by binary search: exact for any exponent, 0.3 µs per sample.
     sums = list(accumulate([rank**-skewness for rank in range(1, len(order) + 1)]))
     whole = sums[-1]
     last = len(order) - 1

@@ -1,6 +1,6 @@
-"""Explains a benchmark in sentences, each of which follows from the run's own figures.
+"""Explains a benchmark result in sentences derived from the run's own measurements.
 
-The first sentence compares the load with its outcome. The others name further influences on the figures.
+The first sentence compares the load with its outcome. The others name factors that affected the results.
 A table holds each sentence with its condition, so that each can be read and tested by itself.
 """
 
@@ -14,20 +14,20 @@ from typing import Any, Final, NamedTuple
 from consensus.trace.narrate import SENTENCES
 
 BEHIND: Final = 0.05
-"""The share of missing operations from which on a queue has grown, if chance does not explain it."""
+"""A shortfall above this share of the requested rate means that a queue built up, unless it is noise."""
 ABORTED: Final = 0.01
-"""The least share of aborts that is worth a sentence."""
+"""The smallest share of aborts that is reported."""
 BUSY: Final = 0.9
 """The machine limits a run if its cores are busy for more than this share of the time."""
 PAUSE_S: Final = 0.5
 PAUSE_OPERATIONS: Final = 10
-"""A time without success counts as a pause when at least this many operations are missing in it."""
+"""A period without a success counts as a pause if at least this many operations were expected in it."""
 SHORT_S: Final = 1.0
 FEW: Final = 100
 
 
 class Figures:
-    """The figures behind the sentences; ``result`` is the document of ``bench --json``, of any release."""
+    """The values used in the sentences; ``result`` is the output of ``bench --json`` from any release."""
 
     def __init__(self, result: Mapping[str, Any]) -> None:
         self.result = result
@@ -52,12 +52,12 @@ class Figures:
 
     @property
     def sound(self) -> bool:
-        """Whether the check afterwards found nothing wrong; None in the result means not checked."""
+        """Whether the final audit found nothing wrong; None in the result means not checked."""
         return self.result.get("conserved") is not False and self.result.get("replicas_agree") is not False
 
     @property
     def behind(self) -> bool:
-        """Whether fewer operations ended than were requested, by more than chance."""
+        """Whether the achieved rate is below the requested rate by more than random variation."""
         chance = 3 / math.sqrt(max(1, self.answered))
         return self.asked > 0 and self.done < self.asked * (1 - max(BEHIND, chance))
 
@@ -99,7 +99,7 @@ class Figures:
 
     @property
     def kept_up(self) -> Mapping[str, Any] | None:
-        """The highest rate of a sweep that the bank kept up with, before the first that it did not."""
+        """The last sweep row before the first rate that the bank could not sustain."""
         best = None
         for row in self.result.get("sweep") or ():
             if row["throughput_tps"] < row["rate"] * (1 - 2 * BEHIND):
@@ -108,7 +108,7 @@ class Figures:
         return best
 
     def words(self) -> dict[str, str]:
-        """The text of every figure that a sentence names."""
+        """The formatted value of every placeholder in the sentences."""
         transfers = self.aborted + self.committed
         shares = (self.result.get("generators") or {}).get("processor_share") or [0]
         kept_up = self.kept_up or {}
@@ -147,7 +147,7 @@ class Figures:
 
 
 class Sentence(NamedTuple):
-    """``text`` is used when ``applies`` is true; names in braces are those of :meth:`Figures.words`."""
+    """``text`` is used when ``applies`` is true; its placeholders are keys of :meth:`Figures.words`."""
 
     applies: Callable[[Figures], bool]
     text: str
@@ -189,7 +189,7 @@ FIRST: Final = (
         "second, half of them in {p50} or less, 99 of 100 in at most {p99}.",
     ),
 )
-"""Compare the load with its outcome; only the first that applies is used."""
+"""Sentences that compare the load with its outcome; only the first that applies is used."""
 
 FURTHER: Final = (
     Sentence(
@@ -225,7 +225,7 @@ FURTHER: Final = (
         "At rising rates it kept up with {sweep_rate} a second, where 99 of 100 took at most {sweep_p99}.",
     ),
 )
-"""Name further influences on the figures; all that apply are used."""
+"""Sentences about other factors that affected the results; all that apply are used."""
 
 
 def explained(result: Mapping[str, Any]) -> list[str]:
@@ -279,7 +279,7 @@ def time(ms: float | None) -> str:
 
 
 def seconds(value: float) -> str:
-    """0.4 s, 12 s, 27 min."""
+    """Format a duration: 0.4 s, 12 s, 27 min."""
     if value < 119.5:
         return f"{value:.0f} s" if value >= 9.95 or value == round(value) else f"{value:.1f} s"
     return f"{value / 60:.0f} min" if value < 7_170 else f"{value / 3600:.1f} h"

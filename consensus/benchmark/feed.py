@@ -15,9 +15,9 @@ from consensus.client.routing import Directory
 from consensus.protocol.types import ClusterId
 
 AHEAD_S: Final = 0.05
-"""The time between handing out a transfer and its due time."""
+"""How long before its due time a transfer is handed to a stream."""
 WAITING_MAX: Final = 5_000
-"""The most transfers that wait for a free client, over all streams; the others stay on disk."""
+"""Maximum number of transfers waiting for a free client, across all streams; the rest stay on disk."""
 
 
 class Backlog(Pace):
@@ -62,7 +62,7 @@ class Feed:
             self._by_cluster.setdefault(stream.cluster, []).append((stream, backlog))
 
     async def run(self, begin_s: float) -> None:
-        """Hand out every transfer; the first is due at ``begin_s`` of the monotonic clock."""
+        """Hand out every transfer; the first is due at ``begin_s`` on the monotonic clock."""
         for number, due in enumerate(self._dues):
             early_s = begin_s + due.at_s - AHEAD_S - time.monotonic()
             if early_s > 0:
@@ -71,7 +71,7 @@ class Feed:
                 self._room.clear()
                 await self._room.wait()
             assert due.legs is not None
-            # A connection reaches every cluster; its own is preferred because the connection is already open.
+            # Any stream can reach any cluster; prefer one that is already connected to the coordinator.
             own = self._by_cluster.get(self._directory.clusters_of(due.legs)[0], self._all)
             stream, backlog = own[number % len(own)]
             self._waiting += 1

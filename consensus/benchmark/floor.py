@@ -100,7 +100,7 @@ class _Socket:
         return encoder.encode([m for m in ((M_TRANSFERS, transfers), (M_READS, reads)) if m[1]])
 
     async def run(self, port: int, start: float, end: float) -> None:
-        """Keep the operations in flight until ``end``; those answered after ``start`` count."""
+        """Keep the operations in flight until ``end``; only replies after ``start`` are measured."""
         url = f"ws://127.0.0.1:{port}"
         async with connect(url, compression=None, max_size=None) as socket:
             await socket.send(self._requests(self._clients))
@@ -147,8 +147,8 @@ async def run_floor(options: FloorOptions) -> FloorResult:
     """Start the processes, measure, stop them.
 
     Raises:
-        RuntimeError: a process ended early.
-        TimeoutError: they did not connect in time.
+        RuntimeError: a process exited early.
+        TimeoutError: the processes did not connect in time.
     """
     count = options.clusters * options.nodes
     connections = options.connections or min(options.clusters, options.clients)

@@ -49,7 +49,7 @@ def decode(frame: str | bytes) -> list[Any]:
 
 
 class Outbox:
-    """Joins the messages of one turn of the loop into one frame."""
+    """Joins the messages of one loop iteration into one frame."""
 
     def __init__(self, socket: Socket) -> None:
         self._socket = socket
@@ -210,7 +210,7 @@ class FloorNode:
     def voted(self, number: int) -> None:
         crossing = self.crossing[number]
         crossing[1] += 1
-        if crossing[1] == 2:  # the own group's prepare and the other group's vote
+        if crossing[1] == 2:  # this group's prepare and the other group's vote
             self.enqueue([(crossing[0], (*crossing[2], DECIDED, number))])
 
     def submit(self, client: Outbox, rows: list[tuple[int, int, int, int]]) -> None:

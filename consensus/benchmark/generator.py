@@ -1,4 +1,4 @@
-"""Draws the operations of a load: accounts, amounts, reads, and transfers within and across clusters."""
+"""Generates random operations for a load: reads, and transfers within and across clusters."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 REDRAWS_MAX: Final = 8
-"""The most draws to get a receiver other than the sender; after them, the next account is the receiver."""
+"""Maximum retries to pick a receiver other than the sender; after that, the next account is used."""
 
 
 class LoadError(ValueError):
-    """The load cannot be run; the text names the parameter and the reason."""
+    """The load cannot be run; the message names the parameter and the reason."""
 
 
 class Mix(msgspec.Struct, frozen=True):
-    """The shares and distributions of drawn operations.
+    """The shares and distributions of generated operations.
 
     Attributes:
         read_pct: percent of operations that read one account.
         cross_pct: percent of transfers whose receiver lies in another cluster.
-        distribution, skewness: which accounts, within each cluster (see :func:`distribution.picker`).
+        distribution, skewness: how accounts are picked in each cluster (see :func:`distribution.picker`).
         amount_max: transfers move 1 to this many units.
         modify_pct: percent of changes that read the account first, in workloads that have them.
     """
@@ -43,7 +43,7 @@ class Accounts:
 
     Args:
         topology: clusters without accounts are left out.
-        mix: what is drawn.
+        mix: the operation shares and the account distribution.
         seed: decides which accounts are popular.
 
     Raises:
@@ -64,22 +64,22 @@ class Accounts:
             raise LoadError("cross-shard: needs two clusters with accounts or more")
 
     def of(self, cluster: ClusterId) -> tuple[AccountId, int, Picker]:
-        """First account, number of accounts, and the picker of an index among them."""
+        """A cluster's first account, its account count, and a function that picks an account index."""
         return self._picks[cluster]
 
     def others(self, cluster: ClusterId) -> list[tuple[AccountId, int, Picker]]:
-        """The same of every other cluster."""
+        """The result of :meth:`of` for every other cluster."""
         return [picks for other, picks in self._picks.items() if other != cluster]
 
 
 class Generator:
-    """Draws transfers and reads that begin in one cluster, from a seed.
+    """Generates seeded random transfers and reads that start in one cluster.
 
     Args:
         accounts: the accounts of the bank.
         cluster: the cluster of senders and of accounts that are read.
-        mix: what is drawn.
-        seed: the same seed draws the same sequence.
+        mix: the operation shares and the maximum amount.
+        seed: the same seed gives the same sequence.
     """
 
     def __init__(self, accounts: Accounts, cluster: ClusterId, mix: Mix, seed: str) -> None:

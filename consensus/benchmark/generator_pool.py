@@ -1,8 +1,8 @@
 """Runs several load generator processes that begin at the same moment, and adds up their counts.
 
 Each runs :mod:`consensus.benchmark.generator_process` with a share of the clients, the connections, the rate
-and the transactions. It reads its job from standard input and ends when that closes, and so with the process
-that started it.
+and the transactions. It reads its job from standard input and exits when that closes, so it does not
+outlive its parent.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from consensus.protocol.topology import Topology
 LINE_BYTES_MAX: Final = 64 << 20
 SAID_LINES_MAX: Final = 20
 BEGIN_S: Final = 0.1
-"""The time from the command to begin to the common begin, so that every process gets it before."""
+"""Delay between the start command and the common start time, so that every process receives it in time."""
 END_S: Final = 5.0
 
 
 class GeneratorError(Exception):
-    """A load generator process failed; the text is its last message."""
+    """A load generator process failed; the message is its last message."""
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -43,13 +43,13 @@ class Job(msgspec.Struct, frozen=True):
 
 
 class Begin(msgspec.Struct, frozen=True):
-    """The message to begin at a time of the monotonic clock, which all processes share."""
+    """Tells a process when to start, on the monotonic clock that all processes share."""
 
     at_s: float
 
 
 class GeneratorReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A message from a process: it is connected, new counts up to ``until_s``, or its window."""
+    """A message from a process: readiness, new counts up to ``until_s``, or its measured window."""
 
     ready: bool = False
     counts: Counts | None = None
@@ -58,7 +58,7 @@ class GeneratorReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class GeneratorPool:
-    """The processes of one load; use it as a context.
+    """The processes of one load; use it as an async context manager.
 
     Attributes:
         tally: the sum of their counts so far.
@@ -72,7 +72,7 @@ class GeneratorPool:
         ]
         self._until_s = [0.0] * options.generators
         self._processes: list[Process] = []
-        self._complaints: list[asyncio.Task[str]] = []
+        self._stderr_tasks: list[asyncio.Task[str]] = []
 
     async def __aenter__(self) -> Self:
         try:
@@ -86,7 +86,7 @@ class GeneratorPool:
                     start_new_session=True,
                 )
                 self._processes.append(process)
-                self._complaints.append(asyncio.create_task(_complaint(process)))
+                self._stderr_tasks.append(asyncio.create_task(_last_stderr_line(process)))
                 await _write(process, job)
         except BaseException:
             await self._end()
@@ -99,19 +99,19 @@ class GeneratorPool:
         await self._end()
 
     async def ready(self) -> None:
-        """Wait until all are connected.
+        """Wait until all processes are connected.
 
         Raises:
-            GeneratorError: one failed.
+            GeneratorError: a process failed.
         """
         reports = await asyncio.gather(*map(self._next_report, range(len(self._processes))))
         assert all(report.ready for report in reports)
 
     async def measure(self) -> list[Window]:
-        """Start all at the same moment; returns the windows that they measured.
+        """Start all processes at the same moment; returns the windows that they measured.
 
         Raises:
-            GeneratorError: one failed.
+            GeneratorError: a process failed.
         """
         begin = Begin(time.monotonic() + BEGIN_S)
         for process in self._processes:
@@ -122,7 +122,7 @@ class GeneratorPool:
 
     @property
     def until_s(self) -> float:
-        """The time up to which the counts of all processes are known; 0 before the first ones."""
+        """The time up to which the counts of all processes are known; 0 before the first reports."""
         return min(self._until_s)
 
     async def _window(self, number: int) -> Window:
@@ -140,7 +140,7 @@ class GeneratorPool:
         assert process.stdout is not None
         line = await process.stdout.readline()
         if not line:
-            error = await self._complaints[number]
+            error = await self._stderr_tasks[number]
             raise GeneratorError(f"load generator {number + 1} failed: {error or 'without a message'}")
         return msgspec.json.decode(line, type=GeneratorReport)
 
@@ -154,8 +154,8 @@ class GeneratorPool:
             except TimeoutError:
                 process.kill()
                 await process.wait()
-        for complaint in self._complaints:
-            complaint.cancel()
+        for stderr_task in self._stderr_tasks:
+            stderr_task.cancel()
 
 
 async def _write(process: Process, message: Job | Begin) -> None:
@@ -164,11 +164,11 @@ async def _write(process: Process, message: Job | Begin) -> None:
     try:
         await process.stdin.drain()
     except ConnectionError:
-        return  # it has ended: reading its next message raises the error
+        return  # the process has exited: reading its next message raises the error
 
 
-async def _complaint(process: Process) -> str:
-    """The last line of a process on stderr."""
+async def _last_stderr_line(process: Process) -> str:
+    """The last line that a process wrote to stderr."""
     assert process.stderr is not None
     lines: deque[str] = deque(maxlen=SAID_LINES_MAX)
     async for line in process.stderr:

@@ -1,4 +1,4 @@
-"""One load generator process of several: a line in, lines out (:mod:`consensus.benchmark.generator_pool`)."""
+"""A load generator process. It exchanges JSON lines with :mod:`consensus.benchmark.generator_pool`."""
 
 from __future__ import annotations
 
@@ -41,21 +41,21 @@ async def main() -> int:
 async def _measure(load: Load, begin: Begin, orders: asyncio.StreamReader) -> None:
     """Measure until the window ends or the parent process is gone."""
     measuring = asyncio.ensure_future(load.measure(begin.at_s))
-    reporting = asyncio.ensure_future(_report_on(load))
-    left = asyncio.ensure_future(orders.read())
+    reporting = asyncio.ensure_future(_report_periodically(load))
+    stdin_closed = asyncio.ensure_future(orders.read())
     try:
-        await asyncio.wait((measuring, reporting, left), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait((measuring, reporting, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
         if measuring.done():
             window = measuring.result()
             _send(GeneratorReport(counts=load.take_tally().counts(), until_s=window.ended_s, window=window))
     finally:
-        for task in (measuring, reporting, left):
+        for task in (measuring, reporting, stdin_closed):
             task.cancel()
 
 
-async def _report_on(load: Load) -> None:
+async def _report_periodically(load: Load) -> None:
     while True:
-        # All processes report at the same times of their common clock, so their counts can be added.
+        # All processes report at the same ticks of the shared clock, so their counts can be added.
         await asyncio.sleep(REPORT_S - time.monotonic() % REPORT_S)
         if load.measuring:
             _send(GeneratorReport(counts=load.take_tally().counts(), until_s=time.monotonic()))

@@ -1,5 +1,5 @@
 "use strict";
-/* Draws the charts of a benchmark's report from the document that the report carries. */
+/* Draws the charts of a benchmark's report from the JSON result embedded in it. */
 (() => {
   const result = JSON.parse(document.getElementById("result").textContent);
   const dark = matchMedia("(prefers-color-scheme: dark)");
@@ -9,7 +9,7 @@
     return dark.matches ? ["#3fa4e0", "#f08a3c", "#2fc79b", "#dd96be"] : ["#0072b2", "#d55e00", "#009e73", "#b8578f"];
   }
 
-  // The title stands in the chart, too, so that its picture has one.
+  // The title is repeated inside the chart, so that an exported image includes it.
   function layout(title, x, y) {
     const style = getComputedStyle(document.documentElement);
     const text = dark.matches ? "#e6eaf0" : "#15191f";
@@ -38,7 +38,7 @@
 
   function distribution() {
     const rows = result.distribution;
-    // The x axis is 1 / (share of operations above), so that each nine has the same room.
+    // The x axis is 1 / (share of slower operations), so that 90, 99 and 99.9 % are evenly spaced.
     return [[lines(rows.map(([at]) => 1 / Math.max(1e-4, 1 - Math.min(at, 99.99) / 100)), rows.map(([, ms]) => ms), "all",
       hues()[0], { text: rows.map(([at]) => `p${at}`), hovertemplate: "%{text}: %{y} ms" })],
     layout("Latency by percentile", { type: "log", title: { text: "% of the operations took at most this long" }, tickvals: [1, 2, 10, 100, 1000, 10000],

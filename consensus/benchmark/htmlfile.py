@@ -1,4 +1,4 @@
-"""A benchmark as one HTML file: figures, tables and charts, with Plotly and the result itself inside.
+"""Writes a benchmark report as one HTML file: metrics, tables and charts, with Plotly and the data inline.
 
 The file opens without a network or other files. Its element ``result`` contains the JSON document of the run.
 """
@@ -39,14 +39,14 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
     Args:
         result: the document of ``bench --json``.
         title: the name of the run.
-        about: ``began``, ``commit``, ``machine``; None for those in the result.
+        about: ``began``, ``commit``, ``machine``; None takes them from the result.
     """
     library = files("plotly").joinpath("package_data", "plotly.min.js").read_text(encoding="utf-8")
     about = result.get("about", {}) if about is None else about
     here = Path(__file__)
     style = here.with_suffix(".css").read_text(encoding="utf-8")
     script = here.with_suffix(".js").read_text(encoding="utf-8")
-    # Without "<" in the document nothing in it can end the element.
+    # Escape "<" so that nothing in the JSON can close the script element.
     document = json.dumps(result, ensure_ascii=False).replace("<", "\\u003c")
     body = "\n".join(_sections(result, about))
     name = escape(title)
@@ -121,7 +121,7 @@ def _figures(result: dict[str, Any]) -> str:
 
 
 def _checked(value: bool | None, good: str, bad: str) -> tuple[str, str]:
-    """The words and the tone for the result of a check."""
+    """The label and the CSS class for the result of a check."""
     return ("not checked", "") if value is None else (good, "good") if value else (bad, "bad")
 
 

@@ -1,4 +1,4 @@
-"""A small HTTP client for loads on REST: one request at a time on a persistent connection."""
+"""A small HTTP client for REST benchmarks: one request at a time on a persistent connection."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Site(NamedTuple):
 
     @classmethod
     def at(cls, url: str) -> Self:
-        """Parse an address with ``?token=…``, as ``runbank`` prints it."""
+        """Parse a URL with ``?token=…``, as ``runbank`` prints it."""
         parts = urlsplit(url)
         return cls(parts.hostname or "127.0.0.1", parts.port or 80, parse_qs(parts.query)["token"][0])
 
@@ -45,10 +45,10 @@ class Connection:
         return cls(site, reader, writer)
 
     async def post(self, path: str, body: bytes) -> tuple[int, bytes]:
-        """Status and body of the answer.
+        """Send a POST request; returns the status and body of the response.
 
         Raises:
-            HttpError: the answer has no length.
+            HttpError: the response has no Content-Length.
             OSError, asyncio.IncompleteReadError: the connection broke.
         """
         self._writer.write(f"POST {path} HTTP/1.1\r\n{self._head}{len(body)}\r\n\r\n".encode() + body)

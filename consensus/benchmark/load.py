@@ -32,13 +32,13 @@ CONNECT_AT_ONCE: Final = 30
 
 
 class Share(msgspec.Struct, frozen=True):
-    """A part of a load: ``number`` of ``of``, from 0."""
+    """One generator's share of a load: part ``number`` (from 0) out of ``of`` parts."""
 
     number: int = 0
     of: int = 1
 
     def size(self, whole: int) -> int:
-        """This part of ``whole`` operations or clients."""
+        """How many of ``whole`` operations or clients belong to this share."""
         return len(range(self.number, whole, self.of))
 
 
@@ -46,10 +46,10 @@ class Window(msgspec.Struct, frozen=True):
     """The measured window of one process, on the monotonic clock that all processes of a machine share.
 
     Attributes:
-        began_s, ended_s: its ends.
-        processor_s: processor time of the thread that generated the load.
+        began_s, ended_s: its start and end.
+        processor_s: CPU time of the thread that generated the load.
         stalled_s: the longest time that a client went without success.
-        machine_s: processor time of all programs of the machine, over all cores.
+        machine_s: CPU time of all processes on the machine, summed over all cores.
     """
 
     began_s: float
@@ -60,7 +60,7 @@ class Window(msgspec.Struct, frozen=True):
 
     @property
     def processor_share(self) -> float:
-        """The share of one core; near 1 the generator may have been the bottleneck."""
+        """CPU usage as a fraction of one core; near 1, the generator may have been the bottleneck."""
         return self.processor_s / max(self.ended_s - self.began_s, 1e-9)
 
 
@@ -72,8 +72,8 @@ class Load:
     """The streams of one process.
 
     Args:
-        topology, secret: those of the bank.
-        options: the options of the whole load, checked.
+        topology, secret: the bank's topology and secret.
+        options: the validated options of the whole load.
         share: the part that runs here.
         dial: makes the connections; None connects to the bank.
 
@@ -100,7 +100,7 @@ class Load:
         self.stopping = False
         transfers = self._transfers()
         self.operations = share.size(transfers.count if transfers else options.transactions)
-        """The number of operations to measure; 0: the window ends by time."""
+        """The number of operations to measure; 0: the window has a fixed duration."""
         self._left = self.operations
         self._busy = share.size(options.clients)
         self._ended_s = 0.0
@@ -125,7 +125,7 @@ class Load:
                 self._enough.set()
 
     def one_idle(self) -> None:
-        """A client ended its last operation."""
+        """A client finished its last operation."""
         self._busy -= 1
         if not self._busy:
             self._idle.set()
@@ -154,7 +154,7 @@ class Load:
                 )
 
     async def measure(self, begin_s: float) -> Window:
-        """Begin at ``begin_s`` of the monotonic clock, warm up, measure, wait for the last answer."""
+        """Begin at ``begin_s`` on the monotonic clock, warm up, measure, wait for the last answer."""
         warmup_s = 0.0 if self.options.replay else self.options.warmup_s
         await asyncio.sleep(max(0.0, begin_s - time.monotonic()))
         if not warmup_s:
@@ -208,7 +208,7 @@ class Load:
                 client.progress_s = now_s
         self.measuring = True
 
-    # --- making it ---------------------------------------------------------------------
+    # --- setup --- ---------------------------------------------------------------------
 
     def _make(self, topology: Topology, secret: str) -> list[Stream]:
         options, share = self.options, self.share
@@ -218,7 +218,7 @@ class Load:
         count = share.size(options.connections) or min(len(clusters), clients)
         streams = []
         for i in range(count):
-            # Each process begins with another cluster, so that few connections still meet every leader.
+            # Each process starts at a different cluster, so that even a few connections cover every leader.
             cluster = clusters[(i + share.number) % len(clusters)]
             number = i * share.of + share.number
             seed = options.seed * 1_000_003 + number
@@ -238,7 +238,7 @@ class Load:
         return streams
 
     def _set_paces(self) -> None:
-        """An open loop: split the rate by clients."""
+        """For an open loop, divide the rate among the streams in proportion to their clients."""
         options = self.options
         for i, stream in enumerate(self._streams):
             rate = options.rate * len(stream.clients) / options.clients

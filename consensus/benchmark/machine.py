@@ -1,4 +1,4 @@
-"""Describes the machine and the code of a benchmark."""
+"""Describes the machine and the code version that a benchmark runs on."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ def facts() -> dict[str, Any]:
 
 
 def busy_s() -> float:
-    """Processor time of all programs since the machine started, in seconds."""
+    """CPU time of all processes since boot, in seconds."""
     import psutil  # imported here, because only this function needs it
 
     times = psutil.cpu_times()
-    # Guests are counted under "user", too.
+    # Guest time is already included in "user".
     idle = ("idle", "iowait", "guest", "guest_nice")
     return float(sum(value for name, value in times._asdict().items() if name not in idle))
 

@@ -22,11 +22,11 @@ CURVE: Final = (
     *(float(at) for at in range(0, 90, 5)), *(float(at) for at in range(90, 99)),
     99.0, 99.5, 99.9, 99.95, 99.99, 100.0,
 )  # fmt: skip
-"""Percentiles of the curve of a distribution."""
+"""The percentiles at which the latency distribution is plotted."""
 
 
 class KindCounts(msgspec.Struct, frozen=True):
-    """The counts of :class:`Kind`, to be sent; ``latency`` has the number of operations by microsecond."""
+    """Serialisable counts of a :class:`Kind`; ``latency`` maps a latency in µs to an operation count."""
 
     succeeded: int
     latency: dict[int, int]
@@ -34,7 +34,7 @@ class KindCounts(msgspec.Struct, frozen=True):
 
 
 class Counts(msgspec.Struct, frozen=True):
-    """The counts of :class:`RunMetrics`, to be sent and added up."""
+    """Serialisable counts of a :class:`RunMetrics`, which another process adds up."""
 
     started_s: float
     unknown: int
@@ -63,13 +63,13 @@ class Latencies:
         self._counts[us] = self._counts.get(us, 0) + 1
 
     def merge(self, counts: dict[int, int]) -> None:
-        """Add operations per microsecond."""
+        """Add ``counts``, which maps a latency in µs to an operation count."""
         for us, count in counts.items():
             self._counts[us] = self._counts.get(us, 0) + count
 
     @property
     def counts(self) -> dict[int, int]:
-        """Operations per microsecond of latency."""
+        """Operation counts by latency in µs."""
         return self._counts
 
     @property
@@ -81,9 +81,9 @@ class Latencies:
         return self.percentiles([100 * share])[0] if self.count else None
 
     def percentiles(self, wanted: Sequence[float]) -> list[float]:
-        """The percentiles ``wanted``, which rise, in milliseconds.
+        """The percentiles ``wanted`` (in ascending order), in milliseconds.
 
-        They are latencies that occurred, so none exceeds the maximum. A histogram names the upper end of a
+        They are observed latencies, so none exceeds the maximum. A histogram would give the upper bound of a
         bucket instead, which may lie above every latency in it.
         """
         total = self.count
@@ -91,7 +91,7 @@ class Latencies:
         rising = iter(sorted(us for us, count in self._counts.items() if count))
         us, seen, found = 0, 0, []
         for at in wanted:
-            # A share of 99.9 % of 1,000 is 999, whatever its floating-point product is.
+            # Round first: 99.9 % of 1,000 must be 999, despite floating-point error.
             needed = max(1, math.ceil(round(at * total / 100, 6)))
             while seen < needed:
                 us = next(rising)
@@ -100,14 +100,14 @@ class Latencies:
         return found
 
     def histogram(self) -> HdrHistogram:
-        """Microseconds, three significant digits."""
+        """The latencies as a histogram in microseconds, with three significant digits."""
         histogram = HdrHistogram(1, LATENCY_US_MAX, _DIGITS)
         for us, count in self._counts.items():
             histogram.record_value(min(max(us, 1), LATENCY_US_MAX), count)
         return histogram
 
     def report(self) -> dict[str, float | None]:
-        """Milliseconds: mean, p50, p95, p99, p999, max; each None without operations."""
+        """Mean, p50, p95, p99, p999 and max in milliseconds; all None if there were no operations."""
         total = self.count
         if not total:
             return {"mean": None, **{name: None for name, _ in _PERCENTILES}, "max": None}
@@ -156,7 +156,7 @@ class OperationKind(Kind):
 class RunMetrics:
     """Results of operations that ended in the measured window.
 
-    A transfer counts once, by how its last attempt ended; attempts that lost a lock are counted apart.
+    A transfer counts once, by the outcome of its last attempt; attempts lost to locks are counted separately.
     """
 
     def __init__(self) -> None:
@@ -164,7 +164,7 @@ class RunMetrics:
         self.aborted: Counter[str] = Counter()
         self.refused: Counter[str] = Counter()
         self.retried: Counter[str] = Counter()
-        """Attempts that lost a lock and are followed by another, by reason."""
+        """Attempts that lost a lock conflict and were retried, by reason."""
         self.intra = Kind()
         self.cross = Kind()
         self.reads = Kind()
@@ -191,11 +191,11 @@ class RunMetrics:
         )
 
     def retry(self, result: TxResult) -> None:
-        """An attempt lost a lock, and another follows."""
+        """Count an attempt that lost a lock conflict and will be retried."""
         self.retried[str(result.reason)] += 1
 
     def transfer(self, result: TxResult, latency_ms: float) -> None:
-        """A transfer ended, ``latency_ms`` after it was meant to begin."""
+        """Count a transfer that finished ``latency_ms`` after its scheduled start."""
         outcome = result.outcome
         kind = self.cross if len(result.clusters) > 1 else self.intra
         if outcome == COMMITTED:
@@ -252,7 +252,7 @@ class RunMetrics:
         )
 
     def add(self, counts: Counts) -> None:
-        """Add the counts of another process for the same window, which begins with the earliest of them."""
+        """Add another process's counts for the same window, keeping the earlier start time."""
         began_s = [at_s for at_s in (self.started_s, counts.started_s) if at_s]
         self.started_s = min(began_s, default=0.0)
         self.unknown += counts.unknown
@@ -286,7 +286,7 @@ class RunMetrics:
         return every
 
     def report(self, duration_s: float) -> dict[str, Any]:
-        """The figures of a run measured for ``duration_s``. Aborts count in latencies, not in rates."""
+        """The results of a run measured for ``duration_s``. Aborts count in latencies, not in rates."""
         rate = 1 / duration_s if duration_s > 0 else 0.0
         transfers = self.ended - self.reads.succeeded - self.reads_refused
         return {

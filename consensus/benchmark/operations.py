@@ -1,6 +1,6 @@
-"""Operations of workloads with several kinds, and the accounts of their customers and tellers.
+"""Operations of mixed workloads, and the accounts of their customers and tellers.
 
-An operation reads accounts, runs a transaction, or does both: then the transaction depends on the balances,
+An operation reads accounts, runs a transaction, or both. If both, the transaction uses the balances read,
 on the condition that they are unchanged. The last accounts of a cluster are the vaults of its tellers. A
 deposit moves money out of a vault and a withdrawal into one, so no operation changes the total.
 """
@@ -19,7 +19,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 VAULT_SHARE: Final = 0.01
-"""The share of vaults among a cluster's accounts, at least one: enough that none is contended or empty."""
+"""Share of a cluster's accounts that are vaults (at least one): enough that none is contended or runs dry."""
 
 
 class Seen(NamedTuple):
@@ -41,7 +41,7 @@ class Operation(msgspec.Struct, frozen=True):
 
     Attributes:
         kind: its name in results.
-        reads: accounts to read first, all at one point of time; empty for none.
+        reads: accounts to read first, all at one point in time; empty for none.
         legs: the transaction, if it needs no read.
         decide: returns the transaction for the results of ``reads``, in their order; None if the operation
             only reads.
@@ -54,7 +54,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 class Operations(Protocol):
-    """Draws operations."""
+    """Generates random operations."""
 
     def operation(self) -> Operation: ...
 
@@ -63,11 +63,11 @@ class Branch(NamedTuple):
     """The customers and tellers of one cluster.
 
     Attributes:
-        first: first account of the first customer; those of the others follow.
-        customers: how many there are.
-        pick: draws the index of a customer.
+        first: first account of the first customer; the other customers' accounts follow.
+        customers: the number of customers.
+        pick: returns the index of a random customer.
         vault: first account of the tellers.
-        vaults: how many there are.
+        vaults: the number of teller accounts.
     """
 
     first: AccountId
@@ -84,7 +84,7 @@ def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[Cluste
         topology: the initial placement of the accounts.
         mix: its ``distribution`` and ``skewness`` apply to the customers of a branch.
         seed: decides which customers are popular.
-        width: accounts of a customer.
+        width: accounts per customer.
 
     Raises:
         LoadError: a cluster has too few accounts, or there is no second cluster for transfers across

@@ -1,4 +1,4 @@
-"""The load of a benchmark, and how it follows from a preset and the given parameters."""
+"""A benchmark's load options, built from a preset and the given parameters."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from consensus.benchmark.presets import PRESETS as PRESETS
 from consensus.protocol.messages.client import Level
 
 LOAD: Final = {one.field: one for one in PARAMETERS if one.field}
-"""The parameters that make the load, by their names in :class:`BenchOptions`."""
+"""The parameters that define the load, by their names in :class:`BenchOptions`."""
 SIZES: Final = {one.name: one.default for one in PARAMETERS if one.group == BANK}
 """Default sizes of a private bank."""
 ANYBODY: Final = POPULATIONS[0]
@@ -45,7 +45,7 @@ def _default(field: str) -> Any:
 class BenchOptions(msgspec.Struct, frozen=True):
     """The load to run. :data:`~consensus.benchmark.parameters.PARAMETERS` explains each field.
 
-    Two fields are no parameters. ``replay``: a file of transfers to run at the times in it
+    Two fields are not in that table. ``replay``: a file of transfers to run at their recorded times
     (:mod:`consensus.benchmark.replay`). ``population``: who pays whom: with ``anybody`` the distribution
     decides, with ``communities`` each account pays a few others again and again (``community_load``).
     """
@@ -74,10 +74,10 @@ class BenchOptions(msgspec.Struct, frozen=True):
     modify_pct: float = _default("modify_pct")
 
     def check(self) -> None:
-        """Check every field, and those that depend on each other.
+        """Validate each field, then the combinations of fields.
 
         Raises:
-            LoadError: a value is invalid; the text starts with the option's name.
+            LoadError: a value is invalid; the message starts with the option's name.
         """
         for field, parameter in LOAD.items():
             value = getattr(self, field)
@@ -118,7 +118,7 @@ class BenchOptions(msgspec.Struct, frozen=True):
 
 
 def chosen(given: Mapping[str, Any]) -> BenchOptions:
-    """The load of these parameters: each value as given, else that of the preset, else the default.
+    """Build the load options: a given value overrides the preset, which overrides the default.
 
     ``given`` has the names of :data:`~consensus.benchmark.parameters.PARAMETERS`; None means not given.
     """

@@ -35,10 +35,10 @@ def read_replay(path: str) -> list[Due]:
     """Transfers of a file, in order of time; the first begins at 0.
 
     The file has a header ``time,from,to,amount`` (any order, more columns are ignored) with ``time`` in
-    seconds, or is a trace of another form: see :mod:`consensus.benchmark.replay`.
+    seconds, or is a trace in another format: see :mod:`consensus.benchmark.replay`.
 
     Raises:
-        LoadError: the file cannot be read, or a row is invalid; the text names the line.
+        LoadError: the file cannot be read, or a row is invalid; the message names the line.
     """
     # Imported here, since other loads do not need NumPy.
     from consensus.benchmark.replay.trace import open_transfers
@@ -47,7 +47,7 @@ def read_replay(path: str) -> list[Due]:
 
 
 class Pace:
-    """The next operation that is due, one at a time."""
+    """Hands out scheduled operations one at a time, in order."""
 
     def __init__(self, source: Iterable[Due]) -> None:
         self._source = iter(source)

@@ -17,7 +17,7 @@ GENERATORS_MAX: Final = 16
 RETRIES: Final = 10
 RETRIES_MAX: Final = 100
 SPEEDS: Final = (0.001, 1e9)
-"""Least and greatest speed of a replay."""
+"""Minimum and maximum speed of a replay."""
 POPULATIONS: Final = ("anybody", "communities")
 TRANSFERS: Final = "transfers"
 SMALLBANK: Final = "smallbank"
@@ -34,17 +34,17 @@ class Parameter(NamedTuple):
     """One parameter of a benchmark.
 
     Attributes:
-        name: in REST and in the form; with hyphens it is the option of ``manage.py bench``.
+        name: its name in REST and in the form; with hyphens, it is the ``manage.py bench`` option.
         kind: ``int``, ``float`` or ``str``.
         default: used where neither the user nor a preset gives a value.
-        label: of its form field, and of its column where runs are compared.
+        label: the label of its form field, and of its column when runs are compared.
         hint: explains it below the form field and in the command's help.
-        least, most: bounds of a number; ``most`` of a text is its greatest length.
-        choices: all values of a text; empty if any text will do.
-        zero: the meaning of 0 or of an empty text, where that has a special meaning.
+        least, most: the bounds of a number; for a string, ``most`` is the maximum length.
+        choices: the allowed values of a string; empty if any value is allowed.
+        zero: the meaning of 0 or of an empty string, where that has a special meaning.
         field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if it is not part of it.
-        group: ``load``, ``drawn`` (what operations are drawn), ``bank`` (size of a private bank), ``file``
-            (how a file of transfers is read); empty for the two that stand alone.
+        group: ``load``, ``drawn`` (which operations are run), ``bank`` (size of a private bank), ``file``
+            (how a file of transfers is read); empty for ``preset`` and ``engine``.
         at_site: whether the site offers it, too.
     """
 
@@ -72,14 +72,14 @@ class Parameter(NamedTuple):
 
     @property
     def demand(self) -> str:
-        """The rule for numbers and choices, as a part of an error message."""
+        """The allowed range or choices, worded for an error message."""
         if self.choices:
             return f"must be one of {', '.join(self.choices)}"
         form = ",d" if self.kind is int else ",g"
         return f"must be {self.least:{form}} to {self.most:{form}}"
 
     def allows(self, value: Any) -> bool:
-        """Whether a value of the right type follows the rule."""
+        """Whether a value of the right type is within the range or among the choices."""
         return value in self.choices if self.choices else bool(self.least <= value <= self.most)
 
 
@@ -298,10 +298,10 @@ PARAMETERS: Final = (
         group=FILE,
     ),
 )
-"""In the order of the form and of the command's help.
+"""All parameters, in the order used by the form and the command's help.
 
-Bounds of the group ``bank`` hold for the site, which starts a bank for every visitor that asks; the command
-takes every size that a topology may have.
+The bounds in the ``bank`` group apply only to the site, where any visitor can start a bank; the command
+accepts any valid topology size.
 """
 BY_NAME: Final = {parameter.name: parameter for parameter in PARAMETERS}
 

@@ -29,4 +29,4 @@ PRESETS: Final[dict[str, dict[str, Any]]] = {
     },
     "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
 }  # fmt: skip
-"""The course's reference implementation has the first four."""
+"""The first four presets also exist in the course's reference implementation."""

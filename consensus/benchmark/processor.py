@@ -1,4 +1,4 @@
-"""Processor time of a bank's processes, and the speed of the machine at the moment."""
+"""Measures the CPU time of a bank's processes, and the machine's current speed."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ _TIMES: Final = 5
 
 
 class Use(NamedTuple):
-    """What processes have used since they started.
+    """Resources used by a set of processes since they started.
 
     Attributes:
-        seconds: processor time, user and system, with that of their ended children.
-        wakes: how often their main threads have waited for something, and were woken.
+        seconds: user and system CPU time, including children that have exited.
+        wakes: voluntary context switches of their main threads.
     """
 
     seconds: float
@@ -40,7 +40,7 @@ class Processes:
 
     @classmethod
     def below(cls, pid: int) -> Self:
-        """Process ``pid`` and all below it."""
+        """Process ``pid`` and all its descendants."""
         parent = psutil.Process(pid)
         is_node = {
             process.pid: NODE in " ".join(process.cmdline())
@@ -58,7 +58,7 @@ class Processes:
 
 
 def _use(processes: Iterable[psutil.Process]) -> Use:
-    """Raises: psutil.NoSuchProcess: one of them has ended, so the sum would be wrong."""
+    """Sum the usage. Raises psutil.NoSuchProcess if a process has exited, since the sum would be wrong."""
     seconds, wakes = 0.0, 0
     for process in processes:
         times = process.cpu_times()
@@ -68,13 +68,13 @@ def _use(processes: Iterable[psutil.Process]) -> Use:
 
 
 def ended_children_s() -> float:
-    """Processor time of the children of this process that have ended, with that of their own."""
+    """CPU time of this process's exited children, including their descendants."""
     times = os.times()
     return times.children_user + times.children_system
 
 
 def calculation_ms() -> float:
-    """Processor time of a fixed calculation in pure Python: it says how fast the machine is now."""
+    """CPU time of a fixed pure-Python calculation, as a measure of the machine's current speed."""
     return 1e3 * median(_calculate() for _ in range(_TIMES))
 
 

@@ -18,17 +18,17 @@ from consensus.protocol.topology import Topology
 
 PROGRESS_S: Final = 0.5
 BUSY: Final = 0.9
-"""A generator that used a greater share of a core may have limited the throughput."""
+"""A generator that used more than this share of a core may have limited the throughput."""
 
 Result = TypeVar("Result")
 Progress = Callable[[float, RunMetrics, int], None]
-"""``progress(seconds, tally so far, ended_of)``; ``ended_of`` 0: the run ends by time."""
+"""``progress(seconds, metrics so far, total operations)``; the total is 0 for a run of fixed duration."""
 
 
 class Engine(NamedTuple):
     """Another system under the load: functions that connect a stream and audit the system.
 
-    ``ended``: gets an exception, which ends the run, if the system cannot answer any more.
+    ``ended``: a future that fails, and so aborts the run, if the system can no longer answer.
     """
 
     dial: Dial
@@ -46,7 +46,7 @@ async def run_bench(
 ) -> dict[str, Any]:
     """Measure a running bank under a load, then check that money is conserved and replicas agree.
 
-    ``engine``: another running system that takes the load in place of the bank.
+    ``engine``: another running system to measure instead of the bank.
 
     Returns:
         The document of ``bench --json``, without ``parameters``.
@@ -54,18 +54,18 @@ async def run_bench(
     Raises:
         LoadError: an option is invalid.
         TimeoutError: a cluster did not open a session in time.
-        GeneratorError: a load generator process failed; the text says how.
+        GeneratorError: a load generator process failed; the message says how.
     """
     options.check()
     if engine is not None:
-        measuring = _in_here(topology, secret, options, progress, engine.dial)
+        measuring = _in_this_process(topology, secret, options, progress, engine.dial)
         tally, windows = await _unless_ended(measuring, engine.ended)
     else:
-        measure = _in_here if options.generators == 1 else _in_processes
+        measure = _in_this_process if options.generators == 1 else _in_processes
         tally, windows = await measure(topology, secret, options, progress)
     duration_s = max(window.ended_s for window in windows) - min(window.began_s for window in windows)
     if progress is not None:
-        # The last report covers the whole window; a short window has no other.
+        # The last report covers the whole window; a short window gets no other report.
         progress(duration_s, tally, options.transactions)
     if engine is not None:
         audited = await engine.audit()
@@ -82,20 +82,20 @@ async def run_bench(
 
 
 def generators(windows: Sequence[Window]) -> dict[str, Any]:
-    """The number of generator processes, the processor share of each, and whether they limited the run."""
+    """The number of generator processes, the CPU usage of each, and whether they limited the run."""
     shares = [round(window.processor_share, 3) for window in windows]
     return {"processes": len(shares), "processor_share": shares, "bottleneck": max(shares) >= BUSY}
 
 
 def machine_busy(windows: Sequence[Window]) -> float:
-    """Share of the processor time of this machine that all its programs used, 0 to 1."""
+    """CPU utilisation of the whole machine, from 0 to 1."""
     cores = os.cpu_count() or 1
     shares = [window.machine_s / max(cores * (window.ended_s - window.began_s), 1e-9) for window in windows]
     return min(1.0, round(max(shares), 3))
 
 
 async def _unless_ended(work: Coroutine[Any, Any, Result], ended: asyncio.Future[None] | None) -> Result:
-    """Carry out ``work``, or cancel it and raise the exception of ``ended`` as soon as there is one."""
+    """Await ``work``; if ``ended`` fails first, cancel ``work`` and raise that exception."""
     if ended is None:
         return await work
     working = asyncio.create_task(work)
@@ -109,7 +109,7 @@ async def _unless_ended(work: Coroutine[Any, Any, Result], ended: asyncio.Future
         await asyncio.wait((working,))
 
 
-async def _in_here(
+async def _in_this_process(
     topology: Topology,
     secret: str,
     options: BenchOptions,
@@ -117,17 +117,17 @@ async def _in_here(
     dial: Dial | None = None,
 ) -> tuple[RunMetrics, list[Window]]:
     load = Load(topology, secret, options, Share(), dial)
-    telling = None
+    progress_task = None
     try:
         await load.connect()
         if progress is not None:
-            telling = asyncio.create_task(
+            progress_task = asyncio.create_task(
                 _report_progress(progress, lambda: (load.tally, load.until_s), load.operations)
             )
         window = await load.measure(time.monotonic())
     finally:
-        if telling is not None:
-            telling.cancel()
+        if progress_task is not None:
+            progress_task.cancel()
         await load.close()
     return load.tally, [window]
 
@@ -135,19 +135,19 @@ async def _in_here(
 async def _in_processes(
     topology: Topology, secret: str, options: BenchOptions, progress: Progress | None
 ) -> tuple[RunMetrics, list[Window]]:
-    telling = None
-    async with GeneratorPool(topology, secret, options) as crew:
-        await crew.ready()
+    progress_task = None
+    async with GeneratorPool(topology, secret, options) as pool:
+        await pool.ready()
         if progress is not None:
-            telling = asyncio.create_task(
-                _report_progress(progress, lambda: (crew.tally, crew.until_s), options.transactions)
+            progress_task = asyncio.create_task(
+                _report_progress(progress, lambda: (pool.tally, pool.until_s), options.transactions)
             )
         try:
-            windows = await crew.measure()
+            windows = await pool.measure()
         finally:
-            if telling is not None:
-                telling.cancel()
-    return crew.tally, windows
+            if progress_task is not None:
+                progress_task.cancel()
+    return pool.tally, windows
 
 
 async def _report_progress(

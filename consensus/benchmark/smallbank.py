@@ -34,14 +34,14 @@ PENALTY: Final = 1
 
 
 class SmallBank:
-    """Draws the operations of customers of one cluster.
+    """Generates random operations for the customers of one cluster.
 
     Args:
         everywhere: the branch of each cluster.
         cluster: the cluster of the customers that begin an operation.
         mix: ``cross_pct`` is the share of payments and amalgamations whose second customer is in another
-            cluster, ``amount_max`` the greatest amount.
-        seed: the same seed draws the same sequence.
+            cluster, ``amount_max`` the maximum amount.
+        seed: the same seed gives the same sequence.
     """
 
     def __init__(self, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str) -> None:
@@ -56,7 +56,7 @@ class SmallBank:
         )  # fmt: skip
 
     def operation(self) -> Operation:
-        """The next one."""
+        """The next operation."""
         at = bisect_right(self._sums, self._draw() * self._sums[-1])
         return self._kinds[at]()
 

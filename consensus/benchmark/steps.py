@@ -19,7 +19,7 @@ class StepClient(Client):
     """A client whose operations have one or more steps.
 
     An operation counts once, with the latency of all its steps and attempts: as a read if it writes nothing,
-    else as a transfer, and under its own kind besides.
+    otherwise as a transfer. It is also counted under its own kind.
     """
 
     __slots__ = ("_on_read_answered", "_on_read_transaction", "_operation", "_operations")
@@ -71,7 +71,7 @@ class StepClient(Client):
         self._write([Seen(*values.values[account]) for account in operation.reads])
 
     def _read_transaction_done(self, result: TxResult) -> None:
-        """Handle the end of a transaction without deltas, which is a read."""
+        """Handle the result of a transaction with zero deltas, which serves as a read."""
         if self._operation.decide is None or result.outcome != COMMITTED or result.stored is None:
             self._transfer_done(result)
             return

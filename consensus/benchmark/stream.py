@@ -1,8 +1,8 @@
-"""Clients of one cluster on one connection: operations in flight, attempts at a transfer, pauses between.
+"""The load clients of one cluster that share a connection: operations in flight, retries and back-off.
 
-A *client* has one transfer in flight. A transfer that loses a lock (lock_conflict, lock_timeout) is tried
-again under a new TxId with the age of its first attempt, up to a bound; it counts once, by how its last
-attempt ended, and its latency runs from when it was meant to begin.
+A *client* has one transfer in flight. A transfer aborted by lock_conflict or lock_timeout is tried
+again under a new TxId with the age of its first attempt, up to a limit. It counts once, by the outcome of its
+last attempt, and its latency is measured from its scheduled start.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId
 
 RETRIED: Final = frozenset(("lock_conflict", "lock_timeout"))
-"""Aborts because of other transfers."""
+"""Abort reasons caused by concurrent transfers."""
 RETRY_PAUSE_S: Final = 0.004
 """Mean pause before the second attempt, doubled for each further one."""
 RETRY_PAUSE_MAX_S: Final = 0.1
 EARLY_S: Final = 0.0005
-"""An operation due within this time begins now: the loop's timers count whole milliseconds."""
+"""An operation due within this time begins now: the loop's timers have millisecond resolution."""
 
 
 class Draws(Protocol):
-    """Draws transfers and reads."""
+    """Generates random transfers and reads."""
 
     def is_read(self) -> bool: ...
 
@@ -51,7 +51,7 @@ class Run(Protocol):
         """An operation ended in the measured window."""
 
     def one_idle(self) -> None:
-        """A client ended its last operation."""
+        """A client finished its last operation."""
 
 
 class Stream:
@@ -62,10 +62,10 @@ class Stream:
         cluster: the cluster of the senders.
         run: the counters that all streams share.
         new_client: creates a client with its generator.
-        clients: the most operations in flight.
-        retries: the most further attempts at a transfer that lost a lock.
+        clients: the maximum number of operations in flight.
+        retries: the maximum number of retries for a transfer that lost a lock conflict.
         level: the consistency level of reads.
-        bound_ms: the greatest age, for bounded reads.
+        bound_ms: the maximum age, for bounded reads.
     """
 
     def __init__(
@@ -98,7 +98,7 @@ class Stream:
         self._timer: asyncio.TimerHandle | None = None
 
     def begin(self, now_s: float) -> None:
-        """Start every client at ``now_s`` of the monotonic clock."""
+        """Start every client at ``now_s`` on the monotonic clock."""
         self._started_s = now_s
         if self.pace is None:
             for client in self.clients:
@@ -112,7 +112,7 @@ class Stream:
         self._dispatch()
 
     def over(self, now_s: float) -> None:
-        """End the measured window; clients with an operation in flight note their time without success."""
+        """End the measured window; clients with an operation in flight record their stall time."""
         idle = set(self._idle)
         for client in self.clients:
             if client not in idle:
@@ -128,7 +128,7 @@ class Stream:
         self._idle = []
 
     def free(self, client: Client, now_s: float) -> None:
-        """``client`` ended an operation."""
+        """Give ``client`` its next operation, or mark it idle, after it has finished one."""
         if self.run.stopping:
             self.run.one_idle()
         elif self.pace is None:
@@ -149,7 +149,7 @@ class Stream:
             self.pace.take()
             client = self._idle.pop()
             meant_s = self._started_s + due.at_s
-            # The time without an operation does not count as time without success.
+            # Idle time does not count as a stall.
             client.progress_s = max(client.progress_s, meant_s)
             client.next(meant_s, due.legs)
 
@@ -159,22 +159,22 @@ class Stream:
 
 
 class Client:
-    """A client: one operation in flight, and the longest time without a successful one.
+    """A client with one operation in flight; it tracks its longest stall (time without a success).
 
     Args:
-        stream: whose connection it uses.
+        stream: the stream whose connection the client uses.
         generator: draws transfers and reads; None if a subclass draws them.
 
     Attributes:
         progress_s: when its last operation succeeded, or measuring began.
-        stalled_s: the longest time without success in the measured window, while it had something to do.
+        stalled_s: the longest time without success in the measured window, excluding idle time.
     """
 
     __slots__ = ("_age_us", "_attempts", "_generator", "_legs", "_meant_s", "_on_read", "_on_transfer",
                  "_stream", "progress_s", "stalled_s")  # fmt: skip
 
     retried = RETRIED
-    """Aborts after which another attempt is made."""
+    """Abort reasons that cause a retry."""
 
     def __init__(self, stream: Stream, generator: Draws | None) -> None:
         self._stream = stream
@@ -189,7 +189,7 @@ class Client:
         self.stalled_s = 0.0
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
-        """Begin the operation that was due at ``meant_s``: the transfer ``legs``, or a drawn one."""
+        """Begin the operation that was due at ``meant_s``: the transfer ``legs``, or a random one."""
         stream = self._stream
         self._meant_s = meant_s
         if legs is None:
@@ -234,7 +234,7 @@ class Client:
         if not self._age_us:
             self._age_us = age_now_us() - int(result.latency_ms * 1e3)
         pause_s = min(RETRY_PAUSE_S * (1 << min(self._attempts - 1, 8)), RETRY_PAUSE_MAX_S)
-        # The random part prevents the same transfers from colliding again.
+        # Jitter prevents the same transfers from colliding again.
         asyncio.get_running_loop().call_later(pause_s * stream.pauses.uniform(0.5, 1.5), self._again)
 
     def _again(self) -> None:
@@ -260,6 +260,6 @@ class Client:
         self._stream.free(self, now_s)
 
     def progress(self, now_s: float) -> None:
-        """An operation succeeded, or the measured window ends."""
+        """Update the longest stall; called when an operation succeeds or the measured window ends."""
         self.stalled_s = max(self.stalled_s, now_s - self.progress_s)
         self.progress_s = now_s

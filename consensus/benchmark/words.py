@@ -16,7 +16,7 @@ FIGURES: Final = {
     "replay": "File of transfers",
     "population": "Who pays whom",
 }
-"""Labels by the names that results use, in the order in which they are listed."""
+"""Labels keyed by the parameter names used in results, in display order."""
 ZERO: Final = {"replay": "none", **{one.field: one.zero for one in PARAMETERS if one.zero and one.field}}
 """Readable values of parameters that are 0 or empty."""
 

@@ -1,4 +1,4 @@
-"""The workloads of several kinds of operation: ``--mix`` takes their names.
+"""Workloads that mix several kinds of operation; ``--mix`` selects one by name.
 
 To add one, write a class like :class:`~consensus.benchmark.operations.Operations` and add a row here.
 """
@@ -24,7 +24,7 @@ class Workload(NamedTuple):
         operations: makes the generator of one cluster's operations, from the customers of every cluster, the
             cluster, the given shares and a seed.
         width: accounts of each customer.
-        sentence: describes the operations, which it calls "they"; empty if the given shares do.
+        sentence: describes the operations as "they"; empty if the description is built from the shares.
     """
 
     operations: Callable[[dict[ClusterId, Branch], ClusterId, Mix, str], Operations]

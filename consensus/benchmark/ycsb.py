@@ -19,22 +19,22 @@ from consensus.protocol.types import AccountId, ClusterId
 WIDTH: Final = 1
 SKEWNESS: Final = 0.99
 READ_SHARE: Final = {"ycsb-a": 0.5, "ycsb-b": 0.95, "ycsb-c": 1.0, "ycsb-f": 0.5}
-"""The share of reads in each workload; the rest are updates, in F read-modify-writes."""
+"""The share of reads in each workload; the rest are updates (read-modify-writes in F)."""
 MODIFIES: Final = frozenset(("ycsb-f",))
 ANY: Final = "ycsb"
-"""The workload that takes its shares from ``Mix``, as a property file of YCSB gives them."""
+"""The workload that takes its shares from ``Mix``, used for YCSB property files."""
 
 
 class Ycsb:
-    """Draws the operations on accounts of one cluster.
+    """Generates random operations on accounts of one cluster.
 
     Args:
         name: one of ``READ_SHARE``, or ``ANY``.
         everywhere: the branch of each cluster.
         cluster: the cluster of the accounts.
         mix: ``cross_pct`` is the share of changes with a teller of another cluster, ``amount_max`` the
-            greatest amount; with ``ANY``, ``read_pct`` and ``modify_pct`` are used, too.
-        seed: the same seed draws the same sequence.
+            maximum amount; with ``ANY``, ``read_pct`` and ``modify_pct`` are used, too.
+        seed: the same seed gives the same sequence.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class Ycsb:
         self._amount_max = mix.amount_max
 
     def operation(self) -> Operation:
-        """The next one."""
+        """The next operation."""
         account = self._own.first + self._own.pick(self._draw)
         if self._draw() < self._read_share:
             return Operation("read", (account,))
@@ -63,8 +63,8 @@ class Ycsb:
 
         def decide(seen: Sequence[Seen]) -> Write:
             # Deposits and withdrawals alternate, so neither side runs out of money.
-            drawn = seen[0].balance >= amount and seen[0].version % 2 == 1
-            legs = (account, -amount, vault, amount) if drawn else (vault, -amount, account, amount)
+            is_withdrawal = seen[0].balance >= amount and seen[0].version % 2 == 1
+            legs = (account, -amount, vault, amount) if is_withdrawal else (vault, -amount, account, amount)
             return Write(legs, unchanged((account,), seen))
 
         return Operation("read_modify_write", (account,), decide=decide)

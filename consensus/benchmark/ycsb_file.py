@@ -22,7 +22,7 @@ NUMBERS: Final = {
     "threadcount": "clients",
     "target": "rate",
 }
-"""Properties that are options of a benchmark under another name."""
+"""Maps YCSB properties to the equivalent benchmark options."""
 DISTRIBUTIONS: Final = {"uniform": UNIFORM, "zipfian": ZIPF, "hotspot": HOTSPOT}
 SHARES: Final = {
     "readproportion": 0.95,
@@ -38,7 +38,7 @@ IMPOSSIBLE: Final = {
 }
 """Kinds of operation that a bank does not have, and why."""
 SIGNS: Final = ("recordcount", "operationcount")
-"""Further names that occur only in property files, like those of ``SHARES``."""
+"""Names that, like the keys of ``SHARES``, identify a property file."""
 DISTRIBUTION: Final = "requestdistribution"
 _LINE: Final = re.compile(r"\s*([^\s:=#!]+)\s*(?:[=:]\s*|\s)(.*)")
 
@@ -48,7 +48,7 @@ class PropertyFile(NamedTuple):
 
     Attributes:
         options: the options of ``manage.py bench`` for this load.
-        impossible: properties that the bank does not support, each with the reason; ``options`` lack them.
+        impossible: properties that the bank does not support, each with the reason; not in ``options``.
         ignored: properties without a meaning here, like the length of a record.
     """
 
@@ -69,10 +69,10 @@ class PropertyFile(NamedTuple):
 
 
 def read_workload(path: str) -> dict[str, Any]:
-    """Options of ``manage.py bench`` that make the load of a property file.
+    """Convert a property file to options of ``manage.py bench``.
 
     Raises:
-        LoadError: the file cannot be read, or needs an operation that the bank does not offer; the text names
+        LoadError: the file cannot be read, or needs an operation that the bank lacks; the message names
             the property.
     """
     found = _opened(path)
@@ -105,7 +105,7 @@ def parse_workload(text: str) -> PropertyFile:
     """The load of a property file's text.
 
     Raises:
-        LoadError: it is not a property file, or a value is wrong; the text names the property.
+        LoadError: it is not a property file, or a value is wrong; the message names the property.
     """
     if len(text) > FILE_CHARS_MAX:
         raise LoadError(f"it is longer than {FILE_CHARS_MAX:,} characters, which is the limit")
@@ -148,7 +148,7 @@ def _shares(found: dict[str, str], options: dict[str, Any]) -> list[str]:
 
 
 def _properties(text: str) -> dict[str, str]:
-    """Names in lower case and values of a Java property file."""
+    """Parse a Java property file into a dict with lower-case keys."""
     text = re.sub(r"\\(\r\n|\r|\n)\s*", "", printable(text))
     lines = [match for line in text.splitlines() if (match := _LINE.fullmatch(line))]
     return {line[1].lower(): line[2].strip() for line in lines}

@@ -1,4 +1,4 @@
-"""Runs other systems under one load, to compare the bank with them."""
+"""Runs other systems under the same load, to compare the bank with them."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ ETCD: Final = "etcd"
 ENGINES: Final = (PAXOS, POSTGRES, ETCD)
 TITLES: Final = {PAXOS: "Paxos Bank", POSTGRES: "PostgreSQL", ETCD: "etcd"}
 COMMAND: Final = "command:"
-"""Begins the name of an engine that is somebody's program; the rest is its command line."""
+"""Prefix of an engine name that refers to a user's program; the rest of the name is its command line."""
 COMMAND_LINE_ONLY: Final = "a program can only be measured from a shell, with manage.py bench"
 """Why the site refuses such an engine: its visitors must not run commands."""
 
 
 class EngineError(Exception):
-    """Another system cannot take the load; the text says why."""
+    """Another system cannot run the load; the message says why."""

@@ -17,13 +17,13 @@ from consensus.protocol.types import ClusterId, TxId
 
 
 class RefusedError(Exception):
-    """A call was refused and has had no effect; the text is the reason."""
+    """A call was refused and has had no effect; the message is the reason."""
 
 
 class EngineClient:
     """Takes the place of :class:`consensus.client.bank.BankClient` in a load.
 
-    ``failures``: the exceptions of a failed call. Kind and clusters of a transfer are those on the
+    ``failures``: the exceptions that a failed call raises. A transfer's kind and clusters follow from the
     shards of ``topology``.
     """
 
@@ -34,18 +34,18 @@ class EngineClient:
         self.directory = Directory(topology)
         self._tasks: set[asyncio.Task[None]] = set()
 
-    # --- of a subclass -----------------------------------------------------------------------
+    # --- for subclasses ----------------------------------------------------------------------
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
         """Open every connection."""
         raise NotImplementedError
 
     async def disconnect(self) -> None:
-        """Close what :meth:`start` opened."""
+        """Close the connections that :meth:`start` opened."""
         raise NotImplementedError
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
-        """Carry out a transfer; None if it committed, else the reason.
+        """Run a transfer; returns None if it committed, otherwise the abort reason.
 
         ``versions``: the version that each account must have, else the answer is
         :data:`~consensus.benchmark.steps.CHANGED`.

@@ -1,7 +1,7 @@
 """Runs etcd as a bank: one cluster of three members with all accounts, one key each.
 
-etcd has no shards, so there are no transfers across shards. The value of a key is the balance in decimal;
-etcd counts its versions. Settings are etcd's defaults: every member syncs what it appends.
+etcd has no shards, so there are not transfers across shards. The value of a key is the balance in decimal;
+etcd counts its versions. Settings are etcd's defaults: every member syncs its log appends.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-# gRPC reads this when it is imported. Otherwise it prints a warning for each command that is started here.
+# gRPC reads this when it is imported. Otherwise it prints a warning for each subprocess that is started.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "false"
 
 import grpc
@@ -40,14 +40,14 @@ STOP_S: Final = 10.0
 SETTLE_S: Final = 20.0
 POLL_S: Final = 0.1
 OPERATIONS_MAX: Final = 128
-"""Most operations of one transaction, by etcd's default."""
+"""etcd's default limit on the number of operations in one transaction."""
 PAGE: Final = 10_000
 PREFIX: Final = b"a"
 END: Final = b"b"
 
 
 class EtcdBank(NamedTuple):
-    """``ports``: the members' ports for clients; the first is the leader's."""
+    """A running etcd cluster. ``ports``: the members' client ports, the leader's first."""
 
     topology: Topology
     ports: list[int]
@@ -64,7 +64,7 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
 
     Raises:
         MissingError: etcd is not installed.
-        RuntimeError: they did not start; the text has the end of a log.
+        RuntimeError: the members did not start; the message includes the tail of a log.
     """
     program = binary()
     home = Path(tempfile.mkdtemp(prefix="paxos-bank-etcd-"))
@@ -77,7 +77,7 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
     try:
         for i, port in enumerate(client_ports):
             processes += [await _member(program, home, i, port, peer_ports)]
-        version, leader = await _elected(client_ports, processes, home)
+        version, leader = await _wait_for_leader(client_ports, processes, home)
         bank = EtcdBank(topology, sorted(client_ports, key=lambda port: port != leader), version)
         await _load(bank)
         yield bank
@@ -102,7 +102,7 @@ async def _member(
     program: str, home: Path, member: int, port: int, peer_ports: list[int]
 ) -> asyncio.subprocess.Process:
     url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_ports[member]}"
-    everybody = ",".join(f"{_name(i)}=http://127.0.0.1:{p}" for i, p in enumerate(peer_ports))
+    initial_cluster = ",".join(f"{_name(i)}=http://127.0.0.1:{p}" for i, p in enumerate(peer_ports))
     options = {
         "name": _name(member),
         "data-dir": str(home / _name(member)),
@@ -110,7 +110,7 @@ async def _member(
         "advertise-client-urls": url,
         "listen-peer-urls": peer_url,
         "initial-advertise-peer-urls": peer_url,
-        "initial-cluster": everybody,
+        "initial-cluster": initial_cluster,
         "log-level": "error",
     }
     with (home / f"{_name(member)}.log").open("wb") as log:
@@ -124,10 +124,10 @@ async def _member(
         )
 
 
-async def _elected(
+async def _wait_for_leader(
     ports: list[int], processes: list[asyncio.subprocess.Process], home: Path
 ) -> tuple[str, int]:
-    """Version, and the client port of the leader that every member names."""
+    """Wait until all members agree on a leader; returns etcd's version and the leader's client port."""
     members = {port: EtcdApi(port) for port in ports}
     try:
         async with asyncio.timeout(START_S):
@@ -167,7 +167,7 @@ async def _load(bank: EtcdBank) -> None:
 
 
 async def audit(bank: EtcdBank) -> dict[str, Any]:
-    """As :func:`consensus.benchmark.audit.audit`: checks the total money and compares the members."""
+    """Like :func:`consensus.benchmark.audit.audit`: checks the total money and compares the members."""
     states = [await _state(port) for port in bank.ports]
     for _ in range(round(SETTLE_S / POLL_S)):
         if len(set(states)) == 1:

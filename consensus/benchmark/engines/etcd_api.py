@@ -19,7 +19,7 @@ _SCALARS: Final = {
     "int64": _FIELD.TYPE_INT64,
     "uint64": _FIELD.TYPE_UINT64,
     "bool": _FIELD.TYPE_BOOL,
-    # An enum has the same form on the wire.
+    # An enum is encoded like an int32.
     "enum": _FIELD.TYPE_INT32,
 }
 _MESSAGES: Final = {
@@ -51,7 +51,7 @@ _MESSAGES: Final = {
     "StatusRequest": {},
     "StatusResponse": {"header": (1, "Header"), "version": (2, "string"), "leader": (4, "uint64")},
 }
-"""Name, and of each field its number and type; ``*``: repeated."""
+"""The number and type of each field, by message name; ``*`` marks a repeated field."""
 
 
 def _classes() -> dict[str, Any]:
@@ -82,11 +82,11 @@ Compare: Final = _CLASS["Compare"]
 TxnRequest: Final = _CLASS["TxnRequest"]
 StatusRequest: Final = _CLASS["StatusRequest"]
 MOD: Final = 2
-"""Compare the revision of a key's last change; the required result is 0, equal."""
+"""Compare target for a key's ``mod_revision``. ``Compare.result`` keeps its default, 0 (EQUAL)."""
 
 
 class EtcdApi:
-    """The calls on one member."""
+    """gRPC stubs for one etcd member."""
 
     def __init__(self, port: int) -> None:
         self._channel = grpc.aio.insecure_channel(

@@ -95,7 +95,7 @@ class EtcdClient(EngineClient):
 
 
 def _version(kv: Any) -> int:
-    """The number of changes of an account; the first put of its key is its creation."""
+    """The number of changes to an account, not counting the put that created its key."""
     return int(kv.version) - 1
 
 

@@ -10,11 +10,11 @@ from typing import Final
 from consensus.benchmark.engines import ETCD, PAXOS, POSTGRES, TITLES
 
 PACKAGES: Final = {POSTGRES: {"asyncpg": "asyncpg"}, ETCD: {"grpc": "grpcio", "google.protobuf": "protobuf"}}
-"""Modules that the clients of an engine import, and the packages that have them."""
+"""Modules that the clients of an engine import, and the packages that provide them."""
 
 
 class MissingError(Exception):
-    """Something is not installed; the text is one sentence that says what to install."""
+    """Something is not installed; the message is one sentence that says what to install."""
 
 
 def binaries() -> Path:
@@ -61,7 +61,7 @@ def require(engine: str) -> None:
 def _has(module: str) -> bool:
     try:
         return importlib.util.find_spec(module) is not None
-    except ModuleNotFoundError:  # the package around it is missing
+    except ModuleNotFoundError:  # the parent package is missing
         return False
 
 

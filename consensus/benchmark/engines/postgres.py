@@ -4,7 +4,7 @@ A transfer within a shard is one call of a function. For a transfer across shard
 TRANSACTION on each primary, then commits on each. A commit waits until one of the two standbys has synced it,
 too (``synchronous_standby_names = 'ANY 1'``), so it is on two of three disks, like a chosen slot of the bank.
 
-Unlike the bank, it has no failover when a primary fails, or a client between prepare and commit.
+Unlike the bank, it has no failover if a primary fails or a client crashes between prepare and commit.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Shard(NamedTuple):
 
 
 class PostgresBank(NamedTuple):
-    """``socket``: folder of the servers' unix sockets."""
+    """The running servers. ``socket``: the folder of their Unix sockets."""
 
     topology: Topology
     shards: dict[ClusterId, Shard]
@@ -92,7 +92,7 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
 
     Raises:
         MissingError: PostgreSQL is not installed.
-        RuntimeError: a server did not start; the text has the end of its output.
+        RuntimeError: a server did not start; the message includes the tail of its output.
     """
     bin_ = binaries()
     home = Path(tempfile.mkdtemp(prefix="paxos-bank-postgres-"))
@@ -124,7 +124,7 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
                 _configure(standby, home, clients, [])
                 await run.start(standby, started)
                 shards[cluster.id].standbys.append(standby)
-            await _synchronous(primary, home)
+            await _wait_for_standbys(primary, home)
         version = await _version(shards[topology.clusters[0].id].primary, home)
         yield PostgresBank(topology, shards, home, version)
     finally:
@@ -135,7 +135,7 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
 
 
 class _Commands:
-    """Runs PostgreSQL's programs, as the user ``postgres`` if this process is root, which they refuse."""
+    """Runs PostgreSQL's programs. They refuse to run as root, so root runs them as the user ``postgres``."""
 
     def __init__(self, bin_: Path, home: Path) -> None:
         self._bin = bin_
@@ -168,13 +168,13 @@ class _Commands:
 def _configure(server: Server, home: Path, clients: int, standbys: list[str]) -> None:
     """Write the settings: the defaults except for addresses, the number of connections, and standbys."""
     # Each client may hold a connection and a prepared transaction on every primary.
-    most = clients + 20
+    max_connections = clients + 20
     lines = [
         "listen_addresses = ''",
         f"port = {server.port}",
         f"unix_socket_directories = '{home}'",
-        f"max_connections = {most}",
-        f"max_prepared_transactions = {most}",
+        f"max_connections = {max_connections}",
+        f"max_prepared_transactions = {max_connections}",
         "hot_standby = on",
         "shared_buffers = '128MB'",
         "lock_timeout = '1s'",
@@ -209,7 +209,7 @@ async def _load(server: Server, home: Path, cluster: Cluster, balance: int) -> N
         await connection.close()
 
 
-async def _synchronous(server: Server, home: Path) -> None:
+async def _wait_for_standbys(server: Server, home: Path) -> None:
     """Wait until both standbys receive the log."""
     connection = await connect(home, server.port)
     try:
@@ -254,7 +254,7 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
 
 
 async def _state(bank: PostgresBank, server: Server) -> tuple[int, str, int]:
-    """The money, a digest of all rows, and the number of prepared transactions that have not ended."""
+    """The total balance, a digest of all rows, and the number of transactions that are still prepared."""
     connection = await connect(bank.socket, server.port)
     try:
         row = await connection.fetchrow(STATE)

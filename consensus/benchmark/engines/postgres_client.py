@@ -33,11 +33,11 @@ class _AbortError(Exception):
 
 
 async def _keep(connection: Any) -> None:
-    """Leave a connection as it is: transfers end their transactions, and a reset would be a further query."""
+    """Skip the pool's connection reset: it costs a query, and transfers leave no transaction open."""
 
 
 class PostgresClient(EngineClient):
-    """``clients``: the most operations in flight; each uses its own connections."""
+    """``clients``: the maximum number of operations in flight; each uses its own connections."""
 
     failures = (asyncpg.PostgresError, OSError, asyncpg.InterfaceError)
     _names = itertools.count()

@@ -1,1 +1,1 @@
-"""Replays traces: files of transfers in the forms that banks, researchers and spreadsheets write."""
+"""Replays traces: files of transfers in the formats that banks, researchers and spreadsheets write."""

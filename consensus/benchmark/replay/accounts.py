@@ -19,7 +19,7 @@ NEW: Final = -1
 class Accounts:
     """All accounts of a trace, in the order of their first appearance.
 
-    They are in an open-addressed table that is at most half full. The key and the index of a slot are side by
+    They are in an open-addressing hash table that is at most half full. A slot's key and index are side by
     side, so that one memory access reads both.
 
     Attributes:
@@ -45,7 +45,7 @@ class Accounts:
         indexes = self._indexes[slots]
         fresh = np.flatnonzero(indexes == NEW)
         if len(fresh):
-            # Written from the last to the first, so that each slot keeps the place of the first appearance.
+            # Written in reverse, so that each slot ends up with the position of the first appearance.
             places, taken = np.arange(len(fresh)), slots[fresh]
             self._indexes[taken[::-1]] = places[::-1]
             is_first = self._indexes[taken] == places

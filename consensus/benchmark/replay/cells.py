@@ -1,4 +1,4 @@
-"""Parses many rows of a table at once, from their bytes and the begin and end of each cell."""
+"""Parses many rows of a table at once, from their bytes and the start and end offset of each cell."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ QUOTE: Final = ord('"')
 SPACE: Final = ord(" ")
 MINUS: Final = ord("-")
 DIGITS_MAX: Final = 18
-"""The most digits for which every number fits into 64 bits."""
+"""Any number with up to this many digits fits in 64 bits."""
 
 _TENS: Final = 10 ** np.arange(DIGITS_MAX + 1, dtype=np.int64)
 _FIRST: Final = np.array([(1 << 8 * count) - 1 for count in range(9)], np.uint64)
@@ -38,7 +38,7 @@ _PAIRS: Final = ((10, 8, 0x00FF00FF00FF00FF), (100, 16, 0x0000FFFF0000FFFF), (10
 
 
 class Cells(NamedTuple):
-    """One column of a block: the begin and end of each row's cell, without surrounding spaces and quotes."""
+    """One column of a block: the start and end of each row's cell, without surrounding spaces and quotes."""
 
     starts: Places
     ends: Places
@@ -61,7 +61,7 @@ class Block:
         before: the number of lines in the file before this text.
 
     Attributes:
-        rows: the number of rows, without empty ones.
+        rows: the number of rows, excluding empty ones.
         lines: the number of lines.
     """
 
@@ -106,7 +106,7 @@ class Block:
         return [cell[1:-1] if self._quoted and cell[:1] == '"' else cell for cell in cells]
 
     def line(self, place: int) -> int:
-        """The line of the file, from 1, of the row with the byte at ``place``."""
+        """The file's line number (from 1) for the row that contains byte offset ``place``."""
         if self._lines is not None:
             row = int(np.searchsorted(self._marks[self._first], place)) - 1
             return self._before + int(self._lines[self._has_text][row])
@@ -120,16 +120,16 @@ class Block:
         """Call ``read`` once for each distinct text; returns the values, and the index of each cell's value.
 
         Raises:
-            RowError: the error of ``read``, with the place of the first cell that it refuses.
+            RowError: raised by ``read``; ``place`` is the offset of the first rejected cell.
         """
         _, first, back = np.unique(self.keys(cells), return_index=True, return_inverse=True)
-        # In the order of the file, because the first number with a clear decimal mark decides for the others.
+        # Keep file order: the first number with an unambiguous decimal mark sets the mark for the rest.
         order = np.argsort(first)
         places = cells.of(first[order])
         found: list[T] = []
         try:
             for text in self.texts(places):
-                found.append(read(text))  # noqa: PERF401  those before an error count
+                found.append(read(text))  # noqa: PERF401  the error handler needs len(found)
         except RowError as error:
             error.place = int(places.starts[len(found)])
             raise
@@ -138,7 +138,7 @@ class Block:
     # --- numbers --------------------------------------------------------------------
 
     def whole(self, cells: Cells) -> tuple[Places, Flags]:
-        """Parse whole numbers of up to 18 digits; returns them, and whether each cell is one."""
+        """Parse integers of up to 18 digits; returns the values and whether each cell is valid."""
         lengths = cells.lengths
         good = (lengths > 0) & (lengths <= DIGITS_MAX)
         value = np.zeros(len(lengths), np.int64)
@@ -157,12 +157,12 @@ class Block:
     def numbers(self, cells: Cells, mark: str, most: int = DIGITS_MAX) -> tuple[Places, Places, Flags]:
         """Parse plain numbers as digits and a power of ten: 12.50 is (1250, -2); also flags the valid cells.
 
-        A longer whole number keeps its first 17 digits.
+        An integer of more than 17 digits keeps only its first 17.
 
         Args:
             cells: the cells of one column.
             mark: the decimal mark, if there is one.
-            most: the most digits of a number with a fraction.
+            most: the maximum number of digits in a number with a fraction.
         """
         starts, ends = cells
         negative = self._data[starts] == MINUS
@@ -203,8 +203,8 @@ class Block:
     def keys(self, cells: Cells) -> Words:
         """A 64-bit key for the text of each cell.
 
-        Texts of up to eight bytes have different keys. Among a million longer ones, two have the same key in
-        one of 30 million files.
+        Strings of up to eight bytes have distinct keys. With a million longer strings, a collision occurs in
+        one file out of 30 million.
         """
         lengths = cells.lengths
         key = lengths.astype(np.uint64)
@@ -216,7 +216,7 @@ class Block:
         return key
 
     def heads(self, cells: Cells) -> Words:
-        """The first eight bytes of each cell, as :func:`packed` has them."""
+        """The first eight bytes of each cell, encoded as by :func:`packed`."""
         return self._words[cells.starts] & _FIRST[np.clip(cells.lengths, 0, 8)]
 
     def unusual(self, cells: Cells) -> Flags:
@@ -232,10 +232,10 @@ class Block:
             found |= places[np.searchsorted(places, cells.starts)] < cells.ends
         return found
 
-    # --- inside ---------------------------------------------------------------------
+    # --- internals ------------------------------------------------------------------
 
     def _next(self, sign: str, starts: Places) -> Places:
-        """The next position of ``sign`` from each place on, or the end of the block."""
+        """The offset of the next ``sign`` at or after each of ``starts``, or the end of the block."""
         found = self._signs.get(sign)
         if found is None:
             found = np.append(np.flatnonzero(self._data == ord(sign)), len(self._data))
@@ -279,7 +279,7 @@ def packed(text: str) -> int:
 CLOCK: Final = np.uint64(packed("00:00:00"))
 CLOCK_CHARS: Final = 8
 UTC: Final = np.array(list(map(packed, ("", "Z", " UTC", " GMT"))), np.uint64)
-"""Endings of a time that do not change its value."""
+"""Suffixes of a time that do not change its value."""
 
 
 def mixed(word: Words) -> Words:
@@ -290,7 +290,7 @@ def mixed(word: Words) -> Words:
 
 
 def _split_by_csv(text: str, separator: str) -> tuple[bytes, Places]:
-    """Split rows with quotes within cells; returns them separated by :data:`DIVIDER`, and each row's line."""
+    """Parse rows with embedded quotes; returns them with :data:`DIVIDER` between cells, and line numbers."""
     lined = text.replace(DIVIDER, " ").splitlines(keepends=True)
     reader = csv.reader(lined, delimiter=separator, skipinitialspace=True)
     rows, lines, line = [], [], 1

@@ -31,14 +31,14 @@ NAMES: Final[dict[str, tuple[str, ...]]] = {
         "sum",
     ),
 }  # fmt: skip
-"""The usual names of each column, the likeliest first, in the form of :func:`plain`."""
+"""Common names of each column, most likely first, normalised by :func:`plain`."""
 PARTS: Final[dict[str, tuple[str, ...]]] = {
     "time": ("timestamp", "datetime", "date", "time"),
     "from": ("sender", "payer", "orig", "source", "from", "debtor"),
     "to": ("receiver", "recipient", "benef", "payee", "dest", "target", "counterparty", "creditor"),
     "amount": ("amount", "amt", "value"),
 }
-"""Parts of names that identify a column if no other column has them."""
+"""Substrings that identify a column if no other column name contains them."""
 
 
 def plain(name: str) -> str:
@@ -74,7 +74,7 @@ def named(header: Sequence[str]) -> list[str]:
 
 
 def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
-    """The index of each of the four columns that is found, by its given name or else by usual names."""
+    """Find the indexes of the four columns by their given or common names; missing ones are omitted."""
     plains = [plain(name) for name in names]
     columns: dict[str, int] = {}
     for field, name in given.items():
@@ -105,7 +105,7 @@ def kind(names: Sequence[str]) -> int | None:
 
 
 def is_clock(name: str) -> bool:
-    """Whether a column may have times of day according to its name; a column of durations does not."""
+    """Whether a column's name suggests times of day rather than durations."""
     return any(part in plain(name) for part in ("time", "hour", "clock"))
 
 
@@ -118,7 +118,7 @@ def _has(name: str, word: str) -> bool:
 
 
 def _column_named(names: Sequence[str], plains: Sequence[str], name: str) -> int | None:
-    """A column by its name, its plain name, or its number from 1."""
+    """Find a column by its name, its normalised name, or its 1-based number."""
     if name in names:
         return names.index(name)
     if plain(name) in plains:

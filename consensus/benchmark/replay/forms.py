@@ -1,4 +1,4 @@
-"""Parses the two forms of a trace: the project's own four columns, and tables of other sources."""
+"""Parses the two trace formats: the project's own four columns, and tables from other sources."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ OWN_TIME_MAX_S: Final = 1e11
 """Larger times are UNIX times in milliseconds."""
 PAID_IN: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
 """Types of transactions in which money comes from the second account: cash paid in at PaySim's agents, and
-credits of the bank of PKDD'99."""
+credits in the PKDD'99 bank data."""
 
 
 class OwnForm:
@@ -42,30 +42,30 @@ class OwnForm:
         """Parse the first ``most`` transfers of a block, as :data:`.sorted_runs.RECORD`.
 
         Raises:
-            RowError: a row is wrong; ``place`` is that of its first cell.
+            RowError: a row is invalid; ``place`` is the offset of its time cell.
         """
         cells = {field: block.column(index) for field, index in self._columns.items()}
         found = np.zeros(block.rows, RECORD)
-        times, powers, sure = block.numbers(cells["time"], self._point)
+        times, powers, valid = block.numbers(cells["time"], self._point)
         found["at_s"] = times * 10.0**powers
         for field, name in (("from", "payer"), ("to", "payee")):
             numbers, good = block.whole(cells[field])
-            sure &= good & (numbers >= 1) & (numbers <= ACCOUNTS_MAX)
-            found[name] = np.where(sure, numbers, 0)
+            valid &= good & (numbers >= 1) & (numbers <= ACCOUNTS_MAX)
+            found[name] = np.where(valid, numbers, 0)
         digits, powers, good = block.numbers(cells["amount"], self._numbers.mark, NOISE_DIGITS[0] - 1)
-        sure &= good & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
+        valid &= good & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
         found["amount"], found["power"] = digits, powers
-        sure &= (found["payer"] != found["payee"]) & (found["at_s"] >= 0) & (found["at_s"] < OWN_TIME_MAX_S)
+        valid &= (found["payer"] != found["payee"]) & (found["at_s"] >= 0) & (found["at_s"] < OWN_TIME_MAX_S)
         kept = np.ones(block.rows, np.bool_)
-        for row in np.flatnonzero(~sure).tolist():
+        for row in np.flatnonzero(~valid).tolist():
             texts = block.row(row)
             kept[row] = not is_nothing(texts, max(self._columns.values()))
             if kept[row]:
-                found[row] = self._closer(texts, int(cells["time"].starts[row]))
+                found[row] = self._parse_unusual(texts, int(cells["time"].starts[row]))
         return found[kept][:most]
 
-    def _closer(self, row: Sequence[str], place: int) -> tuple[float, int, int, int, int]:
-        """Parse a row with an unusual spelling.
+    def _parse_unusual(self, row: Sequence[str], place: int) -> tuple[float, int, int, int, int]:
+        """Parse a row in an unusual notation.
 
         Raises:
             RowError: the row is not a transfer.
@@ -106,12 +106,12 @@ class OwnForm:
 
 
 class TraceForm:
-    """Parses tables with any names of accounts, amounts and times; rows that are no transfers are left out.
+    """Parses tables with arbitrary account names, amounts and times; skips rows that are not transfers.
 
     Attributes:
         accounts: the accounts of all transfers so far.
-        left_out: counts the rows that are no transfers.
-        reversed: the number of transfers that move money to the account in the column of payers.
+        left_out: counts the rows that are not transfers.
+        reversed: the number of transfers that move money to the account in the payer column.
     """
 
     def __init__(self, table: Table, numbers: Numbers, times: Times) -> None:
@@ -125,10 +125,10 @@ class TraceForm:
         self._before = 0
 
     def read(self, block: Block, most: int) -> NDArray[Any]:
-        """As :meth:`OwnForm.read`, with indexes instead of account numbers.
+        """Like :meth:`OwnForm.read`, with indexes instead of account numbers.
 
         Raises:
-            RowError: a cell can be read in two ways, or there are too many accounts.
+            RowError: a cell is ambiguous, or there are too many accounts.
         """
         payer, payee = (block.column(self._table.columns[field]) for field in ("from", "to"))
         digits, powers, is_number = self._amounts(block)
@@ -179,15 +179,15 @@ class TraceForm:
         """Swap payer and payee where cash was paid in."""
         if self._table.kind is None:
             return
-        turned = np.isin(block.heads(block.column(self._table.kind).of(rows)), PAID_IN)
+        paid_in = np.isin(block.heads(block.column(self._table.kind).of(rows)), PAID_IN)
         found["payer"], found["payee"] = (
-            np.where(turned, found["payee"], found["payer"]),
-            np.where(turned, found["payer"], found["payee"]),
+            np.where(paid_in, found["payee"], found["payer"]),
+            np.where(paid_in, found["payer"], found["payee"]),
         )
-        self.reversed += int(np.count_nonzero(turned))
+        self.reversed += int(np.count_nonzero(paid_in))
 
     def _count(self, block: Block, reasons: Places) -> None:
-        """Count the rows that are no transfers, and note the reason of the first."""
+        """Count the rows that are not transfers, and record why the first one was skipped."""
         for row in np.flatnonzero(
             (reasons == skipped_rows.NO_AMOUNT) | (reasons == skipped_rows.NO_TIME)
         ).tolist():
@@ -219,12 +219,12 @@ class TraceForm:
 
 
 def is_nothing(row: Sequence[str], last: int) -> bool:
-    """Whether a row is blank, or is a remark, which has no cell at ``last``."""
+    """Whether a row is blank, or is a comment too short to have a cell at index ``last``."""
     return not any(map(str.strip, row)) or (len(row) <= last and is_remark(row))
 
 
 def is_own(table: Table, row: Sequence[str]) -> bool:
-    """Whether a file with this first row has the project's own form."""
+    """Whether a file with this first row is in the project's own format."""
     if any(table.names[index].lower() != field for field, index in table.columns.items()):
         return False
     cells = {field: row[index] for field, index in table.columns.items() if index < len(row)}

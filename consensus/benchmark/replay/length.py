@@ -28,9 +28,9 @@ def proposal(seconds: float) -> str:
 
 
 def lasting(seconds: float) -> str:
-    """A time in the largest unit of which it has at least one."""
+    """Format a duration in the largest unit that gives a value of at least 1."""
     for unit, size in UNITS:
-        # Rounded first, so that 59.9 min are an hour.
+        # Rounded first, so that 59.9 min is shown as 1 h.
         if round(seconds / size, 1) >= 1 or unit == "s":
             value = seconds / size
             number = f"{value:,.0f}" if value >= 10 else f"{round(value, 1):g}"

@@ -1,4 +1,4 @@
-"""Parses names of accounts, also after a spreadsheet has changed them."""
+"""Parses account names, even after a spreadsheet has reformatted them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SHORTENED_FROM: Final = 11
 NO_ACCOUNT: Final = np.uint64(0)
 """The key of a cell without the name of an account."""
 _LOWER: Final = np.uint64(0x2020202020202020)
-"""These bits turn capitals into small letters; digits and punctuation have them already."""
+"""OR-ing these bits converts letters to lower case; digits and punctuation already have them set."""
 _MISSING: Final = np.array([packed(word) for word in MISSING if word.isascii()], np.uint64) | _LOWER
 _LONGEST: Final = max(map(len, MISSING))
 
@@ -44,7 +44,7 @@ class Names:
     def __init__(self) -> None:
         self._numeric = True
         self._spellings: dict[str, tuple[int, int]] = {}
-        """The key and the number of an account, by unusual spellings of its name."""
+        """Caches an account's key and number for each unusual spelling of its name."""
 
     def read(self, block: Block, cells: Cells) -> Named:
         """Parse the names in ``cells``.
@@ -71,7 +71,7 @@ class Names:
         if not self._numeric:
             return np.full(len(cells.starts), -1)
         numbers, good = block.whole(cells)
-        # 007 is the name of another account than 7.
+        # 007 and 7 are different accounts.
         padded = (block.heads(cells) & np.uint64(0xFF) == ord("0")) & (cells.lengths > 1)
         return np.where(good & ~padded, numbers, -1)
 

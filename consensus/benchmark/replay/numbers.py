@@ -17,7 +17,7 @@ POWER_MAX: Final = 60
 DIGITS_MAX: Final = 17
 """The significant digits of an amount; the bank's largest amount has 16."""
 CHARS_MAX: Final = 80
-"""The longest number; a regular expression would take long on longer texts."""
+"""Length limit for a number; the regular expression would be slow on longer strings."""
 _NUMBER: Final = re.compile(r"([+-]?)([\d.,]*\d[\d.,]*)(?:[eE]([+-]?\d{1,4}))?")
 _HEXADECIMAL: Final = re.compile(r"0x[0-9a-fA-F]{1,64}")
 """Ethereum nodes write amounts in this form."""
@@ -27,19 +27,19 @@ _GROUPED: Final = {
     ".": re.compile(r"(-?\d{1,3}(?:,\d{3})+)(?:\.(\d+))?"),
     ",": re.compile(r"(-?\d{1,3}(?:\.\d{3})+)(?:,(\d+))?"),
 }
-"""Numbers with marks between groups of digits, by the decimal mark."""
+"""Patterns for numbers with thousands separators, keyed by decimal mark."""
 _GROUP: Final = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
 _NOISE: Final = re.compile(r"(\d*?)(?:0{6,}|9{6,})\d{1,2}")
 """A fraction with the rounding error of floating-point sums: 12.300000000000001."""
 NOISE_DIGITS: Final = (15, 18)
-"""The number of digits, least and greatest, of a number with such a rounding error."""
+"""Minimum and maximum digit count of a number with such a rounding error."""
 
 
 class Numbers:
     """The numbers of one file, which all have the same decimal mark.
 
     Attributes:
-        mark: ``.`` or ``,``; empty until a number of the file shows it.
+        mark: ``.`` or ``,``; empty until a number in the file reveals it.
     """
 
     def __init__(self, mark: str = "") -> None:
@@ -62,7 +62,7 @@ class Numbers:
             RowError: the cell is not a number, or is ambiguous.
         """
         text = cell.strip()
-        # Large amounts often have this form, and checking all spellings takes several times as long.
+        # Large amounts often have this form, and checking all notations takes several times as long.
         grouped = _GROUPED[self.mark].fullmatch(text) if self.mark else None
         if grouped and len(text) < DIGITS_MAX:
             whole, rest = grouped[1].replace(",", "").replace(".", ""), grouped[2] or ""
@@ -108,7 +108,7 @@ class Numbers:
         if not marks:
             return ""
         if len(marks) > 1 and len(set(marks)) == 1:
-            return ""  # 1.234.567: a mark that occurs twice divides groups
+            return ""  # 1.234.567: a mark that occurs twice is a thousands separator
         last = marks[-1]
         before, _, after = digits.rpartition(last)
         grouped = len(marks) == 1 and len(after) == 3 and 1 <= len(before) <= 3 and before[0] != "0"
@@ -125,7 +125,7 @@ class Numbers:
 
 
 def _plain(cell: str) -> str:
-    """The number without currency, spaces between groups, and signs except a leading minus."""
+    """Strip the currency and the spaces between digit groups; write a negative sign as a leading minus."""
     text = unicodedata.normalize("NFKC", cell).replace("−", "-").strip()
     text = "".join(letter for letter in text if unicodedata.category(letter) != "Sc")
     text = _GROUP.sub("", _CODE.sub("", text.strip()).strip())

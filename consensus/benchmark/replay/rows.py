@@ -1,4 +1,4 @@
-"""The error of a row in a trace, and how messages show its cells."""
+"""The exception for a bad trace row, and the formatting of cells in messages."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ DIVIDER: Final = "\x1f"
 
 
 class RowError(ValueError):
-    """A row is not a transfer; the text names the value.
+    """A row is not a transfer; the message names the value.
 
     Attributes:
         stops: the row is ambiguous or wrong, so the file is refused; False: the row is left out and counted.

@@ -1,4 +1,4 @@
-"""Counts the rows of a trace that are no transfers, by the reason."""
+"""Counts the rows of a trace that are not transfers, by reason."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from consensus.benchmark.replay.cells import Places
 
 FITS: Final = 0
 NOTHING: Final = 1
-"""The reason of an empty row or a remark, which is not counted."""
+"""Reason code for a blank row or a comment; these are not counted."""
 NO_AMOUNT: Final = 2
 NEGATIVE: Final = 3
 ZERO: Final = 4
@@ -31,10 +31,10 @@ REASONS: Final = {
 
 
 class LeftOut:
-    """Counts rows by the reason why they are no transfers.
+    """Counts skipped rows by reason.
 
     Attributes:
-        first: the line and the reason of the first one.
+        first: the line and the reason of the first skipped row.
     """
 
     def __init__(self) -> None:

@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 RECORD: Final = np.dtype(
     [("at_s", "<f8"), ("payer", "<i4"), ("payee", "<i4"), ("amount", "<i8"), ("power", "<i4")]
 )
-"""A transfer. ``amount`` counts powers of ten until the whole file is read, then the bank's units."""
+"""A transfer. Its value is ``amount * 10**power``; once the file is read, it is in the bank's units."""
 MARKS_EVERY: Final = 1 << 10
-"""The time of each ``MARKS_EVERY``-th transfer is also in memory: one read then finds a time in a run."""
+"""Every ``MARKS_EVERY``-th timestamp is kept in memory, so finding a time in a run takes one disk read."""
 
 
 class SortedRuns:

@@ -19,16 +19,16 @@ PAYSIM: Final = (
     "step", "type", "amount", "nameOrig", "oldbalanceOrg", "newbalanceOrig", "nameDest", "oldbalanceDest",
     "newbalanceDest", "isFraud", "isFlaggedFraud",
 )  # fmt: skip
-"""The columns of PaySim, for files without their first line."""
+"""The columns of PaySim, for files without a header line."""
 PAYSIM_TYPES: Final = frozenset(("PAYMENT", "TRANSFER", "CASH_OUT", "CASH_IN", "DEBIT"))
 HEADER_LINES: Final = 50
-"""The header is searched in this many lines, because exports may have titles and notes above it."""
+"""Number of lines searched for the header, because exports may have titles and notes above it."""
 SAMPLE_LINES: Final = 1_000
 SAMPLE_CHARS: Final = 4 << 20
 CELL_CHARS_MAX: Final = 16 << 20
-"""The longest cell; dumps of Ethereum have the whole input of a transaction in one."""
+"""Maximum cell length; Ethereum dumps put a transaction's whole input in one cell."""
 SHOWN_MAX: Final = 40
-"""The most columns that a message lists, and the most letters of each."""
+"""Maximum number of columns listed in a message, and of characters per column name."""
 
 
 class Text(Protocol):
@@ -89,7 +89,7 @@ def find_table(path: str, lines: Sequence[str], given: Mapping[str, str]) -> Tab
     """Find the table that begins in ``lines``; ``given`` has the names of columns that the user has mapped.
 
     Raises:
-        ColumnsError: no line has the names of all columns; the text lists those of the likeliest header.
+        ColumnsError: no line names all columns; the message lists the columns of the likeliest header.
     """
     csv.field_size_limit(CELL_CHARS_MAX)
     best: tuple[int, int, list[str], dict[str, int]] = (0, 0, [], {})
@@ -104,7 +104,7 @@ def find_table(path: str, lines: Sequence[str], given: Mapping[str, str]) -> Tab
                 return Table(separator, line, names, found, kind=columns.kind(names))
             best = max(best, (len(found), len(row), names, found), key=lambda one: one[:2])
             before = line
-    if not given and (table := _headless(lines)):
+    if not given and (table := _table_without_header(lines)):
         return table
     raise _missing(path, best[2], best[3], given)
 
@@ -134,11 +134,11 @@ def _is_whole(found: Mapping[str, int], names: Sequence[str]) -> bool:
     """Whether a row has all columns of a transfer; if there are only three, none of them is an amount."""
     if len(found) == len(COLUMNS):
         return True
-    # The project's own form has an amount.
+    # Plain time,from,to is the project's own format, which requires an amount.
     return len(names) == 3 == len(found) and "amount" not in found and found.keys() != set(names)
 
 
-def _headless(lines: Sequence[str]) -> Table | None:
+def _table_without_header(lines: Sequence[str]) -> Table | None:
     """The table of a file without a header, if its rows show clearly which column is which."""
     for separator in SEPARATORS:
         found = [(row, line) for row, line in read_rows(lines, separator) if not is_remark(row)]
@@ -161,7 +161,7 @@ def _headless(lines: Sequence[str]) -> Table | None:
 
 
 def is_remark(row: Sequence[str]) -> bool:
-    """Whether a row is blank, or begins like a remark or a Markdown fence."""
+    """Whether a row is blank, or begins like a comment or a Markdown fence."""
     return not any(map(str.strip, row)) or row[0].lstrip().startswith(("```", "#", "%"))
 
 

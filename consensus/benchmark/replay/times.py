@@ -22,15 +22,15 @@ SECONDS: Final = {
     "days": 86_400.0,
     "blocks": 12.0,
 }
-"""The length of each unit in seconds; ``blocks`` are those of Ethereum."""
+"""The length of each unit in seconds; ``blocks`` are Ethereum blocks."""
 DATES: Final = "dates"
 DAY_FIRST: Final = "day-first"
 MONTH_FIRST: Final = "month-first"
 FORMATS: Final = (*SECONDS, DATES, DAY_FIRST, MONTH_FIRST)
 UNIX_FROM: Final = (("nanoseconds", 1e17), ("microseconds", 1e14), ("milliseconds", 1e11), ("seconds", 1e8))
-"""The unit of a present UNIX time, by its size."""
+"""The unit of a present-day UNIX timestamp, by its magnitude."""
 COMPACT: Final = (19_000_101, 21_001_231)
-"""The range of numbers that are dates if the column is named like one: 20170131."""
+"""Numbers in this range, such as 20170131, are dates if the column name contains "date"."""
 SHORT: Final = (100_101, 991_231)
 """The same range without the century: 930131."""
 _DATE: Final = re.compile(
@@ -78,7 +78,7 @@ def recognised(column: str, others: Collection[str], cells: Iterable[str], numbe
     """Detect the format of a column of times.
 
     Args:
-        column, others: its name and those of all columns, in the form of ``columns.plain``.
+        column, others: the name of this column and of all columns, normalised by ``columns.plain``.
         cells: its first cells.
         numbers: parses the file's numbers.
     """
@@ -96,7 +96,7 @@ def recognised(column: str, others: Collection[str], cells: Iterable[str], numbe
 
 
 def is_date(cell: str) -> bool:
-    """Whether the cell begins with a date in digits, or has one with the name of the month."""
+    """Whether the cell starts with a numeric date, or contains a date with a month name."""
     if re.match(r"\s*\d{1,4}([-/.])\d{1,2}\1\d{1,4}(?!\d)", cell):
         return True
     return len(cell) < CHARS_MAX and _MONTH.search(cell) is not None and not math.isnan(_named(cell))
@@ -150,7 +150,7 @@ def _unit(column: str, others: Collection[str], value: float) -> str:
 
 
 def _order(cells: Iterable[str]) -> str:
-    """Detect whether the day or the month comes first, from a first number above 12."""
+    """Detect whether the day or the month comes first, from the first value above 12."""
     for cell in cells:
         match = _DATE.match(cell.strip())
         if match and len(match[1]) < 3 and match[2] != ".":
@@ -167,7 +167,7 @@ def _date(cell: str, order: str) -> float:
     try:
         found = datetime.fromisoformat(_OFFSET.sub("", text.removesuffix(" UTC").removesuffix(" GMT")))
     except ValueError:
-        spelled = _spelled(text, order)
+        spelled = _numeric_date(text, order)
         if spelled is None:
             return _named(text)
         found = spelled
@@ -186,7 +186,7 @@ def _named(text: str) -> float:
         return math.nan
 
 
-def _spelled(text: str, order: str) -> datetime | None:
+def _numeric_date(text: str, order: str) -> datetime | None:
     match = _DATE.fullmatch(text)
     if match is None:
         try:

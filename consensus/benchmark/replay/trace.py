@@ -38,13 +38,13 @@ FIRST: Final = 3
 BLOCK_CHARS: Final = 1 << 20
 """The number of characters that are parsed together."""
 QUOTED_LINES_MAX: Final = 1_000
-"""The most further lines of a quoted cell at the end of a block."""
+"""Maximum number of extra lines read to complete a quoted cell at the end of a block."""
 
 Progress = Callable[[int], None]
 
 
 class Reading(msgspec.Struct, frozen=True):
-    """How to parse a file; empty values are detected.
+    """How to parse a file; empty values are auto-detected.
 
     Attributes:
         columns: ``from=nameOrig,to=nameDest,amount=amount,time=step``, or a part of it.
@@ -69,16 +69,16 @@ class Trace(msgspec.Struct, frozen=True):
         columns: the name of each column that is used.
         times: the format of its times.
         transfers: the number of transfers.
-        left_out, first_left_out: the number of rows that are no transfers, and the reason of the first.
-        accounts: the number of accounts in its transfers; 0 for the project's own form.
+        left_out, first_left_out: the number of skipped rows, and why the first one was skipped.
+        accounts: the number of accounts in its transfers; 0 for the project's own format.
         highest: the highest account number.
         numbered: whether accounts are numbered in the order of their first appearance.
-        power: amounts count in units of 10 to the minus ``power``.
+        power: amounts are in units of ``10**-power``.
         rounded: the number of amounts that are not exact in that unit.
         balance: the initial balance with which no payment fails for lack of money.
         length_s: time from the first transfer to the last.
         first: payer, payee and amount of the first transfers.
-        left_out_for: the number of rows that are no transfers, by the reason.
+        left_out_for: the number of skipped rows, by reason.
         clock: the column with the time of day, if the column ``time`` has only the day.
         reversed: transfers that move money from the second account to the first, like cash paid in.
     """
@@ -115,14 +115,14 @@ def prepare(
 
     Args:
         path: a table as text, or JSON lines, compressed or not.
-        folder: the folder for temporary files, which need twice 28 bytes for each row.
+        folder: the folder for temporary files, which need two 28-byte records per row.
         reading: how to parse the file.
         accounts: the number of accounts of the bank. If every name is a number up to this one, accounts keep
             their numbers.
         on_progress: called with the rows read so far, about once a second.
 
     Raises:
-        LoadError: the file cannot be read or replayed; the text names line, value and what to do.
+        LoadError: the file cannot be read or replayed; the message names line, value and what to do.
     """
     reading = reading or Reading()
     if not reading.rows:
@@ -157,12 +157,12 @@ class _Plan(NamedTuple):
 
     @property
     def accounts(self) -> Accounts | None:
-        """The accounts found so far; None for the project's own form, which has no names."""
+        """The accounts found so far; None for the project's own format, which has no names."""
         return self.form.accounts if isinstance(self.form, TraceForm) else None
 
     @property
     def steps_s(self) -> tuple[float, ...]:
-        """The time steps that the file may count in; none for the project's own form with its exact times."""
+        """The possible resolutions of the file's times; none for the project's own, exact format."""
         if isinstance(self.form, OwnForm):
             return ()
         unit_s = times.SECONDS.get(self.times, 0.0)
@@ -242,7 +242,7 @@ def _finished(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: in
     if traced is not None and numbers is None:
         numbers = np.arange(1, traced.count + 1)
     highest = writer.highest if numbers is None else int(numbers.max())
-    # Whole amounts of the project's own form are units of the bank, of any size.
+    # In the project's own format, integer amounts are already in the bank's units and are never scaled.
     power = 0 if traced is None and writer.decimals <= 0 else writer.power(highest)
     ready = folder / f"trace{SUFFIX}"
     summary = writer.sort(ready, power, numbers)
@@ -278,6 +278,6 @@ def open_transfers(path: str) -> Transfers:
     """
     if path.endswith(SUFFIX):
         return Transfers(path)
-    # The open file can be read after its folder is deleted.
+    # The open file stays readable after its folder is deleted.
     with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
         return Transfers(prepare(path, folder).path)

@@ -20,9 +20,9 @@ BLOCK: Final = 1 << 17
 READ: Final = 1 << 12
 """The number of transfers in memory while they run."""
 CENTS: Final = 2
-"""The least number of decimals of amounts with a fraction."""
+"""Minimum number of decimal places for fractional amounts."""
 STEPS_S: Final = (86_400.0, 3_600.0, 60.0, 1.0)
-"""The time steps that a trace may count in, if its format does not say."""
+"""Time resolutions to try if the trace's format does not define one."""
 _TENS: Final = 10 ** np.arange(19, dtype=np.int64)
 
 
@@ -32,7 +32,7 @@ class Summary(NamedTuple):
     Attributes:
         length_s: time from the first transfer to the last.
         rounded: the number of amounts that are not exact in units of the bank.
-        balance: the initial balance that the account needs which pays most.
+        balance: the initial balance needed by the account that pays the most.
     """
 
     length_s: float
@@ -45,7 +45,7 @@ class Writer:
 
     Args:
         path: the file to write.
-        steps_s: the time steps in which the file may count, the longest first; transfers of one step are
+        steps_s: the possible time resolutions of the file, coarsest first; transfers in one time step are
             spread evenly over it.
 
     Attributes:
@@ -104,7 +104,7 @@ class Writer:
         self._runs.close()
 
     def power(self, accounts: int) -> int:
-        """The power of ten by which all amounts are multiplied to be whole, and small enough for the bank."""
+        """The power of ten that scales all amounts to integers, capped so that they fit the bank's limits."""
         wanted = max(CENTS, self.decimals) if self.decimals > 0 else 0
         most = min(AMOUNT_MAX / self._largest, BALANCE_MAX / accounts / 2 / float(self._paid.max()))
         return min(wanted, int(np.floor(np.log10(most))))
@@ -174,7 +174,7 @@ def _shorten(block: NDArray[Any]) -> None:
 
 
 def _scale(block: NDArray[Any], power: int) -> int:
-    """Convert amounts to units of 10 to the minus ``power``; returns how many were rounded."""
+    """Convert amounts to units of ``10**-power``; returns how many were rounded."""
     amount, shift = block["amount"], np.clip(block["power"] + power, -18, 18)
     up, down = _TENS[np.maximum(shift, 0)], _TENS[np.maximum(-shift, 0)]
     rounded = int(np.count_nonzero(amount % down))

@@ -1,4 +1,4 @@
-"""Parses amounts and times of many rows at once, and unusual spellings cell by cell."""
+"""Parses amounts and times of many rows at once, and unusual notations cell by cell."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from consensus.benchmark.replay.times import Times, clock
 
 Seconds = NDArray[np.float64]
 NONE: Final = 1 << 20
-"""The power of ten of a cell that is not a number."""
+"""Sentinel exponent for a cell that is not a number."""
 DAY_CHARS: Final = len("2017-01-31")
 
 
