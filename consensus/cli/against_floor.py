@@ -24,12 +24,12 @@ WARMUP_S: Final = 0.5
 
 
 class Load(NamedTuple):
-    """A load and its targets; None is no target.
+    """A load and its targets; None means no target.
 
     Attributes:
-        connections: 0 is one per leader.
-        share: least throughput, as a share of the floor's.
-        p50_times, p99_times: greatest latency, as a multiple of the floor's.
+        connections: 0 means one per leader.
+        share: minimum throughput, as a share of the floor's.
+        p50_times, p99_times: maximum latency, as a multiple of the floor's.
     """
 
     name: str
@@ -75,7 +75,7 @@ async def against_floor(
     rounds: int = ROUNDS,
     site: bool = True,
 ) -> Report:
-    """Measure the floor and a new bank in turn under each load.
+    """Measure the floor and a new bank alternately under each load.
 
     Args:
         site: start the bank with its site, which watches and records, as ``runbank`` does.

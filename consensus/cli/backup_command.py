@@ -24,7 +24,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def save(options: dict[str, Any]) -> int:
-    """Run ``backup``. Exit status 1: there is no backup."""
+    """Run ``backup``. Exit status 1: no backup was written."""
     return command.run("backup", _save(options))
 
 

@@ -1,4 +1,4 @@
-"""``manage.py bench``: measures a bank under a load, alone or in turn with the floor."""
+"""``manage.py bench``: measures a bank under a load, alone or alternating with the floor."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
 SWEEP_CLIENTS: Final = 4
-"""The most operations in flight in a sweep, per client of the closed loop."""
+"""Maximum number of operations in flight in a sweep, per client of the closed loop."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -168,7 +168,7 @@ async def _here(
 async def _started(
     options: dict[str, Any], topology: Topology, bench: BenchOptions, on_progress: Progress
 ) -> dict[str, Any]:
-    """The result of a private bank, or of another engine, that runs for this load only."""
+    """Start a private bank or another engine for this load only, and measure it."""
     if options["engine"] != PAXOS:
         to_stderr(f"starting {options['engine'].removeprefix(COMMAND)}")
         async with bench_engines.running(options["engine"], topology, bench) as engine:
@@ -267,10 +267,10 @@ async def measured(
     sweep: bool,
     engine: Engine | None = None,
 ) -> dict[str, Any]:
-    """The result of one run; with ``sweep`` also ``sweep``, rows of an open loop at rising rates.
+    """Measure one run. With ``sweep``, add a ``sweep`` key with open-loop results at increasing rates.
 
     Raises:
-        UsageError: a sweep of a load that has a rate or times.
+        UsageError: a sweep was requested for a load with a fixed rate or a replay.
     """
     if sweep and (bench.rate or bench.replay):
         raise UsageError("--sweep: derives its rates from the first run; leave out --rate and --replay")

@@ -15,7 +15,7 @@ from consensus.cli.command import UsageError
 from consensus.protocol.topology import Topology
 
 CONDITIONAL: Final = frozenset((SMALLBANK, *MODIFIES))
-"""Mixes with transfers that depend on an unchanged balance, which a program cannot be asked for."""
+"""Mixes with conditional transfers, which the protocol for external programs does not support."""
 
 
 class Engines(tuple[str, ...]):
@@ -34,7 +34,7 @@ def check(options: dict[str, Any], bench: BenchOptions) -> None:
     """Check that another engine can do what the options ask for.
 
     Raises:
-        UsageError: an option goes with the bank only, or the engine is not installed.
+        UsageError: an option applies to the bank only, or the engine is not installed.
     """
     for name in ("site", "bank"):
         if options[name]:
@@ -51,10 +51,10 @@ def check(options: dict[str, Any], bench: BenchOptions) -> None:
 
 
 def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
-    """Check that a program can be asked for the load, and that it can be started.
+    """Check that an external program can run this load and can be started.
 
     Raises:
-        UsageError: it cannot.
+        UsageError: one of these checks fails.
     """
     from consensus.cli.judged_program import command_of
     from consensus.course.judge.load_requests import OUTSTANDING_MAX
@@ -80,7 +80,7 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
 
 
 def shape(engine: str, sizes: dict[str, int]) -> dict[str, int]:
-    """The sizes of the bank under the load. A program is told equal ranges, so some accounts may be added."""
+    """The size of the bank. An external program gets equal ranges, so the account count is rounded up."""
     if not engine.startswith(COMMAND):
         return sizes
     return {**sizes, "accounts": sizes["accounts"] + -sizes["accounts"] % max(1, sizes["clusters"])}
@@ -96,8 +96,8 @@ async def running(engine: str, topology: Topology, bench: BenchOptions) -> Async
     """The engine, running and loaded with the accounts of ``topology``.
 
     Raises:
-        UsageError: what it needs is not installed.
-        EngineError: a program cannot take the load.
+        UsageError: the engine is not installed.
+        EngineError: an external program cannot run the load.
     """
     if engine.startswith(COMMAND):
         from consensus.cli.judged_program import command_of, memory_limit_gb

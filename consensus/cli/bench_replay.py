@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
 SITE_BYTES_MAX: Final = 4 << 20
-"""The longest body of a request to a site."""
+"""Maximum size of a request body sent to a site."""
 OTHER_FIELDS: Final = 8 << 10
 FIELDS: Final = ("from", "to", "amount", "time")
 FRACTIONS: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}
@@ -44,9 +44,9 @@ def check(options: dict[str, Any]) -> None:
 
 @contextmanager
 def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
-    """The trace to replay, read and described on stderr; None: there is none.
+    """Parse the trace to replay, describe it on stderr and yield it; yields None without ``--replay``.
 
-    ``accounts``: how many the bank has.
+    ``accounts``: the number of accounts in the bank.
 
     Raises:
         LoadError: the file cannot be replayed.
@@ -54,7 +54,7 @@ def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
     if not options["replay"]:
         yield None
         return
-    # Not imported for loads that need no numpy.
+    # Imported here, since other loads do not need NumPy.
     from consensus.benchmark.replay.trace import Reading, prepare
 
     reading = Reading(
@@ -92,7 +92,7 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
 
 
 def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
-    """Accounts and balance of a private bank: those of the options, or more if the trace needs more."""
+    """Accounts and balance of a private bank: as given in the options, or more if the trace needs more."""
     accounts, balance = options["accounts"], options["balance"]
     if trace is None:
         return {"accounts": accounts, "balance": balance}

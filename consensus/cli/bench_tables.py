@@ -30,12 +30,12 @@ def show_result(console: Console, result: dict[str, Any]) -> None:
             values = [f"{latency[key]:.2f}" for key in ("mean", "p50", "p95", "p99", "p999", "max")]
             table.add_row(name, f"{kind['throughput_tps']:,.0f}", *values)
     console.print(table)
-    if made := result.get("generators"):
-        busy = ", ".join(f"{share:.0%}" for share in made["processor_share"])
+    if pool := result.get("generators"):
+        busy = ", ".join(f"{share:.0%}" for share in pool["processor_share"])
         console.print(
-            f"{made['processes']} load generator{'s' * (made['processes'] > 1)}, processor share {busy}"
-            + (": [red]the bottleneck[/red]" if made["bottleneck"] else "")
-            + (", try more with --generators" if made["bottleneck"] and "engine" not in result else "")
+            f"{pool['processes']} load generator{'s' * (pool['processes'] > 1)}, processor share {busy}"
+            + (": [red]the bottleneck[/red]" if pool["bottleneck"] else "")
+            + (", try more with --generators" if pool["bottleneck"] and "engine" not in result else "")
         )
     if result.get("sweep"):
         curve = Table("rate", "per second", "p50 ms", "p95", "p99", box=None, header_style="bold")

@@ -1,4 +1,4 @@
-"""``paxos-bank certificates``: a certificate authority, and a folder for each host to copy there."""
+"""``paxos-bank certificates``: creates a certificate authority and a folder to copy to each host."""
 
 from __future__ import annotations
 

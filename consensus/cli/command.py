@@ -1,4 +1,4 @@
-"""Runs a command: its options, output, and one line and an exit status for each error."""
+"""Shared command helpers: options, output, and turning errors into one line and an exit status."""
 
 from __future__ import annotations
 
@@ -31,20 +31,22 @@ PIPE_WIDTH: Final = 10_000
 
 
 class UsageError(Exception):
-    """The command line is wrong; the text names the option and the remedy."""
+    """The command line is wrong; the message names the option and the remedy."""
 
 
 def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, default: Any = None) -> None:
     """Add the option of a benchmark parameter. ``default``: its value if it is left out."""
     shown = parameter.default if default is None else default
-    usual = parameter.zero or "0" if shown in (0, "") else f"{shown:g}" if parameter.kind is float else shown
+    default_text = (
+        parameter.zero or "0" if shown in (0, "") else f"{shown:g}" if parameter.kind is float else shown
+    )
     parser.add_argument(
         parameter.flag,
         type=parameter.kind,
         choices=parameter.choices or None,
         metavar=None if parameter.choices else "N" if parameter.is_number else "MAP",
         default=default,
-        help=parameter.hint if usual is None else f"{parameter.hint} ({usual})",
+        help=parameter.hint if default_text is None else f"{parameter.hint} ({default_text})",
     )
 
 

@@ -58,10 +58,12 @@ def grown(topology: Topology, hosts: Sequence[str]) -> Topology:
     """
     first = max(topology.nodes) + 1
     port = 1 + max(node.port for node in topology.nodes.values())
-    usual = next(iter(topology.nodes.values()))
-    listen = usual.listen if usual.listen != usual.host else ""
-    nodes = [Node(first + index, host, port + index, listen, usual.tls) for index, host in enumerate(hosts)]
-    # ``init`` forms the new cluster, also in a bank that began with --bootstrap. Nodes with data ignore it.
+    template = next(iter(topology.nodes.values()))
+    listen = template.listen if template.listen != template.host else ""
+    nodes = [
+        Node(first + index, host, port + index, listen, template.tls) for index, host in enumerate(hosts)
+    ]
+    # ``init`` forms the new cluster, even in a bank started with --bootstrap. Nodes with data ignore it.
     changed = msgspec.structs.replace(topology, init=True)
     changed = changed.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
     topology_file.validate(changed)

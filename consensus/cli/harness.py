@@ -1,7 +1,7 @@
-"""Runs benchmark programs: measures in turn, compares medians with targets, prints a table or JSON.
+"""Runs benchmark programs: interleaves measurements, compares medians with targets, prints a table or JSON.
 
-A program describes groups of measurements and the figures computed from them. The harness takes the
-measurements of a group in turn, round after round, so that other load of the machine affects all of them.
+A program describes groups of measurements and the metrics computed from them. The harness takes the
+measurements of a group in turn, round after round, so that other load on the machine affects all of them.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 ROUNDS_MAX: Final = 100
 MORE: Final = 5
-"""A group takes up to this many times its rounds while a median is too close to its target."""
+"""A group runs up to this multiple of its rounds while a median is too close to its target to judge."""
 MEDIAN_ERROR: Final = math.sqrt(math.pi / 2)
-"""Standard error of a median, over that of a mean of the same normally distributed values."""
+"""Ratio of the median's standard error to the mean's, for normally distributed values."""
 CERTAIN: Final = 2.0
-"""Standard errors between a median and its target that decide whether it is met, with 95 % confidence."""
+"""A median this many standard errors from its target meets or misses it with 95 % confidence."""
 
 
 class Figure(NamedTuple):
-    """A figure of one round.
+    """One metric from one round.
 
     Attributes:
-        target: its greatest value, or its least one if ``least`` is set; None if it has no target.
+        target: an upper bound, or a lower bound if ``least`` is set; None if there is no target.
         details: further values that explain it.
     """
 
@@ -47,8 +47,8 @@ class Group(NamedTuple):
     """Measurements that are taken in turn.
 
     Attributes:
-        measurements: by name; each takes the number of the round.
-        figures: the figures of one round, from its results by name.
+        measurements: async functions by name; each takes the round number.
+        figures: computes the metrics of one round from its results, which are keyed by name.
     """
 
     name: str
@@ -57,7 +57,7 @@ class Group(NamedTuple):
 
 
 class Row:
-    """A figure over all rounds: ``value`` is the median, ``error`` its standard error."""
+    """A metric over all rounds: ``value`` is the median, ``error`` its standard error."""
 
     def __init__(self, group: str, rounds: list[Figure]) -> None:
         self.group = group
@@ -78,7 +78,7 @@ class Row:
 
     @property
     def is_open(self) -> bool:
-        """Whether the target is within the spread of the median, so that another run may decide otherwise."""
+        """Whether the target is within the median's margin of error, so another run may decide otherwise."""
         return self.target is not None and abs(self.value - self.target) < CERTAIN * self.error
 
     def document(self) -> dict[str, Any]:
@@ -102,7 +102,7 @@ class Report:
         """Add the rows of ``group``.
 
         The group takes ``rounds`` rounds, and more while a median is too close to its target, up to ``MORE``
-        times ``rounds``. One round has no spread, so no more follow it.
+        times ``rounds``. A single round gives no error estimate, so it is never extended.
         """
         most = rounds if rounds == 1 else min(MORE * rounds, ROUNDS_MAX)
         found: list[list[Figure]] = []
@@ -220,7 +220,7 @@ def check_rounds(rounds: int) -> None:
 
 
 def number(value: float) -> str:
-    """A figure with three digits or more."""
+    """Format a value with three or more digits; whole numbers get no decimals."""
     size = abs(value)
     return f"{value:,.0f}" if size >= 100 or value == int(value) else f"{value:.{1 if size >= 10 else 2}f}"
 

@@ -1,4 +1,4 @@
-"""``manage.py judge``: marks a bank that somebody wrote, in any language."""
+"""``manage.py judge``: grades a user's bank implementation, written in any language."""
 
 from __future__ import annotations
 
@@ -97,18 +97,18 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
         plan = msgspec.structs.replace(plan, save=saver.save)
     if results_path is not None and not (results_path if many else results_path.parent).is_dir():
         raise UsageError(f"--results: there is no folder {results_path if many else results_path.parent}")
-    unable = why_not() if many or options["isolate"] else ""
-    if unable and options["isolate"]:
-        raise UsageError(f"--isolate: {unable}")
-    if unable:
-        to_stderr(f"the programs run as you, with your network: {unable}")
+    isolation_error = why_not() if many or options["isolate"] else ""
+    if isolation_error and options["isolate"]:
+        raise UsageError(f"--isolate: {isolation_error}")
+    if isolation_error:
+        to_stderr(f"the programs run as you, with your network: {isolation_error}")
     judged = []
     for each in found:
         if each.fault:
             judged.append(Judged(each.name, remarks=[each.fault]))
             continue
         command = [str(each.program.absolute())] if each.program else command_of(each.name)
-        if (many or options["isolate"]) and not unable:
+        if (many or options["isolate"]) and not isolation_error:
             command = isolated(command, *_places(each, folder))
         judged.append(await _judge(str(each.program or each.name), command, plan, options["lines"]))
         if results_path is not None:
@@ -123,7 +123,7 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
 
 
 def _places(submission: Submission, folder: Path) -> tuple[Path, Path | None]:
-    """The file or folder that an isolated program keeps, and the folder that is hidden from it."""
+    """The file or folder that an isolated program can see, and the folder that is hidden from it."""
     if submission.program is None:
         return Path.cwd(), None
     return (folder / submission.name).absolute(), folder.absolute()
@@ -191,7 +191,7 @@ def _again(options: dict[str, Any], program: str, number: int) -> str:
         words += ["--seed", str(options["seed"])]
     if options["file"] != SHIPPED:
         words += ["--file", str(options["file"])]
-    for name, usual in {**SIZES, "balance": BALANCE}.items():
-        if options[name] != usual:
+    for name, default in {**SIZES, "balance": BALANCE}.items():
+        if options[name] != default:
             words += [f"--{name}", str(options[name])]
     return shlex.join(words)

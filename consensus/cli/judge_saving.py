@@ -1,4 +1,4 @@
-"""``judge --save``: writes each set that has lost a mark as a recording and as a web page."""
+"""``judge --save``: writes each set that lost a mark as a recording and as a web page."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Saver:
     """Saves recordings in a folder, which is created if necessary.
 
     Args:
-        folder: where to.
+        folder: the output folder.
         programs: the folder that the judged programs are in; None for a single program.
         write_page: makes the web pages; None for recordings only.
 
@@ -38,7 +38,7 @@ class Saver:
         self._write_page = write_page
 
     def save(self, program: str, marks: SetMarks, recording: SetRecording) -> str:
-        """Write the files of a set; returns the one to open.
+        """Write the files of a set; returns the path that the user should open.
 
         Raises:
             OSError: a file cannot be written.

@@ -1,4 +1,4 @@
-"""The marks of judged programs as tables for people."""
+"""Prints the marks of judged programs as tables."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def show(console: Console, judged: Judged) -> None:
 
 
 def _balances(marks: SetMarks) -> Table:
-    """PrintBalance of the program beside the reference of the report form."""
+    """The program's PrintBalance output beside the reference values of the report form."""
     table = Table("account", "PrintBalance", "reference", box=None, header_style="bold")
     for account, printed in marks.balances.items():
         reference = marks.reference.get(account, {})

@@ -1,4 +1,4 @@
-"""``judge --wrapper java``: prints the small program through which the judge asks somebody's bank."""
+"""``judge --wrapper java``: prints the small adapter through which the judge talks to a user's bank."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def wrappers() -> dict[str, Path]:
 
 
 class PrintWrapper(argparse.Action):
-    """Prints a wrapper and ends, as ``--help`` does: no program need be named."""
+    """Prints a wrapper and exits, like ``--help``, so the program argument is not required."""
 
     def __call__(
         self,

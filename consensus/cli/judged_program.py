@@ -1,4 +1,4 @@
-"""The command line and the limits of a program that somebody wrote."""
+"""The command line and memory limit of a user's program."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from consensus.cli.command import UsageError
 from consensus.supervisor.capacity import this_machine
 
 MEMORY_SHARE: Final = 0.75
-"""Of the free memory, what all processes of a program may use unless an option says otherwise."""
+"""Share of the free memory that a program's processes may use together by default."""
 
 
 def memory_limit_gb() -> float:
-    """What a program may use on this machine now."""
+    """The default memory limit for a program, based on the memory that is free now."""
     return MEMORY_SHARE * this_machine().memory / 2**30
 
 
 def command_of(text: str) -> list[str]:
-    """The words of the program's command line, the program as an absolute path.
+    """Split a command line into arguments, and resolve the program to an absolute path.
 
     Raises:
-        UsageError: there is no such program, or it cannot be run; the text says what to do.
+        UsageError: there is no such program, or it cannot be run; the message says what to do.
     """
     if not text.strip():
         raise UsageError("the program is missing; name it as in: ./my-bank")

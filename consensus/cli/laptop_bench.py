@@ -44,11 +44,11 @@ from consensus.supervisor.temporary_bank import private_bank, to_stderr, topolog
 ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 SETTLE_S: Final = 5.0
-"""After a start, a bank and its site finish what they began; then they are measured."""
+"""Delay before measuring, so that a bank and its site can finish their start-up work."""
 PAGE_S: Final = 30.0
 IMPORTS: Final = 3
 RATE: Final = 100.0
-"""Transfers a second of the row for one transfer."""
+"""Transfers per second in the ``transfer`` row."""
 KILLS: Final = 9
 FAILOVER_S: Final = 10.0
 SOCKETS: Final = 100
@@ -59,14 +59,14 @@ Take = Callable[[float], Awaitable[list[Figure]]]
 
 
 class Row(NamedTuple):
-    """``seconds``: how long it is measured by default; 0: as long as it takes."""
+    """One measurement. ``seconds``: its default duration; 0 means that it runs to completion."""
 
     words: str
     seconds: float
     take: Take
 
 
-def _nine() -> Topology:
+def _nine_nodes() -> Topology:
     return topology_of(3, 3, ACCOUNTS, BALANCE)
 
 
@@ -74,7 +74,7 @@ def _nine() -> Topology:
 
 
 async def _run(*command: str, env: dict[str, str]) -> None:
-    """Run a Python program of this project to its end.
+    """Run a Python program of this project and wait for it to exit.
 
     Raises:
         StartError: it failed; its messages are on stderr.
@@ -93,10 +93,10 @@ def _read_page(url: str) -> None:
 
 
 async def _start(seconds: float) -> list[Figure]:
-    """The second start in a folder: the first one sets it up."""
+    """Measure the second start in a data folder; the first start only sets the folder up."""
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as home:
         folder, config = DataFolder(Path(home) / "data"), Path(home) / "nodes.yaml"
-        config.write_text(topology_file.dump(_nine()), encoding="utf-8")
+        config.write_text(topology_file.dump(_nine_nodes()), encoding="utf-8")
         options = ["--port", str(free_ports(1)[0]), "--config", str(config)]
         background = partial(_run, "scripts/background.py", env=clean_environment())
         try:
@@ -123,7 +123,7 @@ async def _import(seconds: float) -> list[Figure]:
     took: list[float] = []
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as home:
         env = {**clean_environment(), "PAXOS_BANK_DATA": home}
-        for _ in range(IMPORTS + 1):  # the first one makes the folder and compiles
+        for _ in range(IMPORTS + 1):  # the first import creates the folder and the bytecode
             ended_s, began_s = ended_children_s(), time.monotonic()
             await _run("-c", "import bankweb.asgi", env=env)
             used.append(ended_children_s() - ended_s)
@@ -136,7 +136,7 @@ async def _import(seconds: float) -> list[Figure]:
 
 
 async def _idle(seconds: float) -> list[Figure]:
-    async with served_bank(_nine()) as bank:
+    async with served_bank(_nine_nodes()) as bank:
         await asyncio.sleep(SETTLE_S)
         processes, began_s = Processes.below(bank.pid), time.monotonic()
         nodes, others = processes.nodes(), processes.others()
@@ -192,7 +192,7 @@ async def _transfer(seconds: float) -> list[Figure]:
 
 
 async def _failover(seconds: float) -> list[Figure]:
-    topology = _nine()
+    topology = _nine_nodes()
     took: list[float] = []
     async with (
         private_bank(topology, lambda _: None) as bank,
@@ -218,7 +218,7 @@ async def _failover(seconds: float) -> list[Figure]:
 
 @asynccontextmanager
 async def _open_page(url: str) -> AsyncIterator[list[int]]:
-    """Draw the Cluster page meanwhile; at the end the list holds the number of frames drawn."""
+    """Keep the Cluster page open in a browser; on exit, the list holds the number of frames rendered."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "scripts/keep_page_open.py"),
         stdin=asyncio.subprocess.PIPE,
@@ -244,14 +244,14 @@ async def _open_page(url: str) -> AsyncIterator[list[int]]:
 
 
 async def _elections(admin: AdminClient) -> tuple[int, int]:
-    """Elections started and won since the nodes began."""
+    """Elections started and won since the nodes started."""
     found = [status["counters"] for status in (await admin.statuses(timeout_s=FAILOVER_S)).values()]
     started, won = (sum(counters[f"elections_{name}"] for counters in found) for name in ("started", "won"))
     return int(started), int(won)
 
 
 async def _browser(seconds: float) -> list[Figure]:
-    topology = _nine()
+    topology = _nine_nodes()
     async with (
         served_bank(topology, ambient=True) as bank,
         AdminClient(topology, bank.secret) as admin,
@@ -276,7 +276,7 @@ async def _browser(seconds: float) -> list[Figure]:
 
 async def _rest(seconds: float) -> list[Figure]:
     await compile_first(to_stderr)
-    topology = _nine()
+    topology = _nine_nodes()
     async with served_bank(topology) as bank:
         await asyncio.sleep(SETTLE_S)
         processes = Processes.below(bank.pid)
@@ -284,7 +284,7 @@ async def _rest(seconds: float) -> list[Figure]:
         site, transfers = Site.at(bank.url), rest_bench.Transfers(topology, seed=1)
         load = await rest_bench.open_loop(site, transfers, rest_bench.RATE, seconds)
         nodes, others = processes.nodes() - nodes, processes.others() - others
-    # The processes worked in the warm-up, too.
+    # The CPU times include the warm-up.
     sent = rest_bench.RATE * (seconds + min(rest_bench.WARMUP_S, seconds))
     parts = {"nodes": 1e3 * nodes.seconds / sent, "site": 1e3 * others.seconds / sent}
     rate = f"REST, single transfers at {rest_bench.RATE:g} a second"
@@ -296,7 +296,7 @@ async def _rest(seconds: float) -> list[Figure]:
 
 
 async def _watchers(seconds: float) -> list[Figure]:
-    topology = _nine()
+    topology = _nine_nodes()
     bench = BenchOptions(clients=CLIENTS, duration_s=seconds)
     async with served_bank(topology) as bank:
         await run_bench(topology, bank.secret, bench)  # warms the bank
@@ -328,7 +328,7 @@ ROWS: Final[dict[str, Row]] = {
 
 
 async def measure(report: Report, names: list[str], rounds: int, seconds: float | None = None) -> None:
-    """Add the rows of ``names``. ``seconds``: of each measurement, in place of its own."""
+    """Measure the rows in ``names``. ``seconds`` overrides each row's default duration."""
 
     async def take(row: Row, turn: int) -> list[Figure]:
         before_ms = calculation_ms()

@@ -37,7 +37,7 @@ STOP_S: Final = 10.0
 async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[int]]:
     """Read the live data of the site at ``url`` over ``sockets`` connections.
 
-    At the end the list holds the frames and bytes read, and the age of events in ms when they were read.
+    On exit, the list holds the frame count, the byte count, and the age of events on arrival in ms.
     """
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "consensus.cli.live_reader"),
@@ -47,7 +47,7 @@ async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[i
         cwd=PROJECT,
     )
     assert process.stdin is not None and process.stdout is not None
-    process.stdin.write(f"{url}\n".encode())  # not as an argument: every user can read those
+    process.stdin.write(f"{url}\n".encode())  # not as an argument: other users could read it
     counts: list[int] = []
     try:
         async with asyncio.timeout(START_S):

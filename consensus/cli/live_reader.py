@@ -22,7 +22,7 @@ ACK_EVERY: Final = 10
 FRAME_BYTES_MAX: Final = 64 << 20
 PATH: Final = "/ws/live/"
 OPENING_MAX: Final = 10
-"""Connections that are opened at once."""
+"""Maximum number of connections being opened at the same time."""
 
 
 class _Event(msgspec.Struct):
@@ -35,7 +35,7 @@ class _Frame(msgspec.Struct):
 
 
 class Counts:
-    """What all connections together have read."""
+    """Frames, bytes and event ages, across all connections."""
 
     def __init__(self) -> None:
         self.frames = 0
@@ -43,13 +43,13 @@ class Counts:
         self._ages: list[float] = []
         self._decoder = msgspec.json.Decoder(_Frame)
         self._times: dict[int, float] = {}
-        """When half of the events of a frame had happened, by its number: all connections get the same."""
+        """Median event timestamp by frame number; all connections receive the same frames."""
 
     def add(self, data: bytes) -> int:
         """Count a frame; returns its number, -1 if it has none."""
         self.frames += 1
         self.bytes += len(data)
-        # The number stands in the first bytes of a frame: {"type":"frame","f":12,…
+        # The number is in the first bytes of a frame: {"type":"frame","f":12,…
         _, _, rest = data[:60].partition(b'"f":')
         if not rest:
             return -1
@@ -69,7 +69,7 @@ class Counts:
 
 
 async def read(url: str, level: int, sockets: int = 1) -> Counts:
-    """Read from the site at ``url``, which has the token, over ``sockets`` connections."""
+    """Read from the site at ``url``, which includes the token, over ``sockets`` connections."""
     site = urlsplit(url)
     (token,) = parse_qs(site.query)["token"]
     counts = Counts()
@@ -95,7 +95,7 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
         readers = [group.create_task(one(event)) for event in events]
         for event in events:
             await event.wait()
-        print("reading", flush=True)  # noqa: T201  (what the parent waits for)
+        print("reading", flush=True)  # noqa: T201  (the parent waits for this line)
         await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
         for reader in readers:
             reader.cancel()

@@ -89,7 +89,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any], data: Path, write_page: WritePage) -> int:
-    """Exit status 0 if nothing is wrong, 1 if something is, 2 if nothing could be judged.
+    """Exit status 0 if the run passed, 1 if it failed, 2 if nothing could be judged.
 
     ``data``: the folder where logs are kept unless ``--logs`` names another.
     """
@@ -158,7 +158,7 @@ def _saved(file: Path) -> list[Path]:
 
 
 def _plan(options: dict[str, Any], data: Path) -> Plan:
-    """What the options ask for.
+    """Build the plan for a run from the options.
 
     Raises:
         UsageError: an option is out of range.
@@ -198,9 +198,9 @@ def _command(options: dict[str, Any]) -> list[str]:
     command = command_of(options["program"])
     if not options["isolate"]:
         return command
-    unable = why_not()
-    if unable:
-        raise UsageError(f"--isolate: {unable}")
+    isolation_error = why_not()
+    if isolation_error:
+        raise UsageError(f"--isolate: {isolation_error}")
     return isolated(command, Path.cwd())
 
 

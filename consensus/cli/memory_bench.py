@@ -25,7 +25,7 @@ from consensus.supervisor.temporary_bank import to_stderr, topology_of
 ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 GROWTH_PCT: Final = 5.0
-"""Greatest growth from half time to the end."""
+"""Maximum memory growth during the second half of the run."""
 EVERY_S: Final = 5.0
 WORKER: Final = "consensus.node"
 """The command line of every node worker contains this."""
@@ -34,7 +34,7 @@ LOAD: Final = "bank under load"
 
 
 def resident(pid: int) -> dict[str, float]:
-    """Resident memory in MB below process ``pid``: of the node workers, and of all others (``site``)."""
+    """Resident memory in MB of the process tree of ``pid``: node workers, and all others (``site``)."""
     held = {"nodes": 0.0, "site": 0.0}
     parent = psutil.Process(pid)
     for process in (parent, *parent.children(recursive=True)):
@@ -47,7 +47,7 @@ def resident(pid: int) -> dict[str, float]:
 
 
 async def measured(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
-    """The result of a run; ``seen`` has the time and the memory every ``EVERY_S`` seconds."""
+    """Run the load; ``seen`` in the result holds a time and memory sample for every ``EVERY_S`` seconds."""
     bench.check()
     seen: list[dict[str, float]] = []
 

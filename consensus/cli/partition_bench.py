@@ -94,7 +94,7 @@ def own_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool, start: 
     """km1 of this project's partitioner for each seed.
 
     Raises:
-        RuntimeError: a result is above its limit.
+        RuntimeError: a result exceeds the imbalance limit.
     """
     limit = limits(graph, k, None if by_load else epsilon, epsilon if by_load else None)
     results = []
@@ -130,7 +130,7 @@ def quality() -> Iterator[Figure]:
 
 
 def netlist(path: Path, best: int | None) -> Iterator[Figure]:
-    """Halve a hypergraph in hMETIS format; ``best`` is its best known cut."""
+    """Bisect a hypergraph in hMETIS format; ``best`` is its best known cut."""
     graph = hmetis.read(path)
     limit = limits(graph, 2, NETLIST_EPSILON)
     cuts = [partition(graph, 2, limit, seed).cut for seed in range(NETLIST_RUNS)]
@@ -170,7 +170,7 @@ def plans() -> Iterator[Figure]:
 
 
 def drift() -> Iterator[Figure]:
-    """Make plans while 5 % of the accounts change their community in each epoch, and while none do."""
+    """Measure plans with 5 % of the accounts changing community in each epoch, and with no drift."""
     traffic = Traffic("planted", ACCOUNTS, 1)
     first = plan(draw(traffic, TRANSFERS), ranges(ACCOUNTS, 3), Options(3))
     settled = placement_after(ranges(ACCOUNTS, 3), first)

@@ -38,7 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: the partition keeps the allowed imbalance; 1: it does not."""
+    """Run the command. Exit status 0: the partition is within the allowed imbalance; 1: it is not."""
     if not 0 <= options["epsilon"] <= 10:
         return _usage(f"--epsilon: must be 0 to 10, not {options['epsilon']:g}")
     if not 0 <= options["seed"] < 2**31:
@@ -79,7 +79,7 @@ def _partition(graph: Hypergraph, options: dict[str, Any], start: Ids | None) ->
 
 
 class _Progress:
-    """Prints the number of completed searches and the least km1 so far."""
+    """Prints the number of completed searches and the lowest km1 so far."""
 
     def __init__(self, graph: Hypergraph, improves: bool) -> None:
         self._of = sum(rounds(graph)) + improves

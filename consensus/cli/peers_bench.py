@@ -20,7 +20,7 @@ from consensus.cli.harness import Figure, Group, Report, run_program
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 TARGETS: Final = {POSTGRES: 4.0}
-"""The least throughput of the bank, as a multiple of that of a peer with as many servers."""
+"""Minimum throughput of the bank, as a multiple of a peer's with the same number of servers."""
 CROSS_PCTS: Final = (0.0, 20.0, 80.0)
 ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000

@@ -12,7 +12,7 @@ from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
 from consensus.supervisor.temporary_bank import to_stderr
 
 SHOWN = 20
-"""The most moves in the printed table; ``--json`` has all."""
+"""Maximum number of moves printed; ``--json`` lists all of them."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

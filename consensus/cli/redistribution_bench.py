@@ -34,10 +34,10 @@ CLIENTS: Final = 100
 BEFORE_S: Final = 15.0
 AFTER_S: Final = 12.0
 MOVES_S: Final = 60.0
-"""The longest time for the moves; the load runs that long in any case."""
+"""Timeout for the moves; the load runs that long in any case."""
 SETTLE_S: Final = 2.0
 TURNS: Final = 3
-"""Rounds of the redistributed bank and the fresh one."""
+"""Rounds of the comparison between the redistributed bank and the fresh one."""
 TURN_S: Final = 5.0
 LEARN_S: Final = 5.0
 """The warm-up of each of these rounds, in which clients learn the owners of moved accounts."""
@@ -48,7 +48,7 @@ FRESH: Final = "fresh bank"
 
 
 class Marks(NamedTuple):
-    """The begin and end of the moves, in seconds since the load began."""
+    """The start and end of the moves, in seconds since the load began."""
 
     begun_s: float
     over_s: float
@@ -74,7 +74,7 @@ class _Clock:
 async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
     """Gather the traffic of the running load, make a plan and carry it out.
 
-    Returns the plan, the marks, the parts that moved and the share across clusters afterwards.
+    Returns the plan, the start and end of the moves, the moved parts and the new cross-cluster share.
     """
     topology = bank.topology
     async with AdminClient(topology, bank.secret) as admin:
@@ -116,7 +116,7 @@ async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
 
 
 def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figure]:
-    """The figures of the load, and of the moves during it."""
+    """The metrics of the load, and of the moves during it."""
     result = results[LOAD]
     bins = np.array(result["timeline"]["succeeded"], dtype=float)
     per_s = 1_000 / result["timeline"]["bin_ms"]

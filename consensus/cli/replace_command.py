@@ -1,4 +1,4 @@
-"""``paxos-bank replace NODE...``: gives nodes that are lost for good a replacement, in the topology file."""
+"""``paxos-bank replace NODE...``: replaces permanently lost nodes in the topology file."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def main(options: dict[str, Any]) -> int:
 
 
 def replaced(topology: Topology, node: NodeId, host: str = "", port: int = 0) -> Topology:
-    """The topology in which ``node`` has a successor. An empty ``host`` or ``port`` stays as it is.
+    """Return the topology with ``node`` replaced. An empty ``host`` or ``port`` keeps the old value.
 
     Raises:
         TopologyError: there is no such node, or another one has that address.

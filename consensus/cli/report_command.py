@@ -88,7 +88,7 @@ def _read(path: Path) -> list[TestSet]:
     """The sets of a file.
 
     Raises:
-        FaultError: the file is malformed; the text names line and column.
+        FaultError: the file is malformed; the message names line and column.
         UsageError: it cannot be read, or holds no set.
     """
     try:
@@ -130,7 +130,7 @@ class Lines:
 
 
 class Documents:
-    """Prints the progress as JSON on stderr: the cases that are over, and the start of running ones."""
+    """Prints the progress as JSON on stderr: finished cases, and the start times of running ones."""
 
     def __init__(self, count: int) -> None:
         self._count = count

@@ -32,15 +32,15 @@ BATCHES: Final = "/api/transactions/batch/"
 RATE: Final = 300.0
 """Single transfers per second in the open loop."""
 CARRIED_OUT: Final = 0.99
-"""The least share of them that must commit within the measured time; the last are answered after it."""
+"""Minimum share of those transfers that must commit in the measured time; the last replies come later."""
 P95_MS: Final = 60.0
 BATCH_TPS: Final = 5_000.0
 CONNECTIONS: Final = 64
-"""Most requests under way in the open loop."""
+"""Maximum number of requests in flight in the open loop."""
 WARMUP_S: Final = 2.0
-"""The longest warm-up; that of a shorter load is as long as the load."""
+"""Maximum warm-up time; a shorter load warms up for its own duration."""
 LOADS: Final = ((16, 1), (64, 1), (1, 1_000), (2, 1_000), (1, 10_000))
-"""Closed loops: requests under way, and transfers in each."""
+"""Closed-loop loads: (requests in flight, transfers per request)."""
 CROSS: Final = 0.2
 OK: Final = 200
 
@@ -54,7 +54,7 @@ class Measured(NamedTuple):
 
 
 class Transfers:
-    """Draws random transfers, a fifth of them to another cluster."""
+    """Generates random transfers, a fifth of them to another cluster."""
 
     def __init__(self, topology: Topology, seed: int) -> None:
         self._draw = random.Random(seed)
@@ -73,7 +73,7 @@ class Transfers:
 
 
 async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: float) -> Measured:
-    """Begin single transfers evenly, ``rate`` a second; their latency counts from the time they were due."""
+    """Send single transfers evenly, ``rate`` per second; latency is measured from the scheduled time."""
     due = arrivals(rate, CONSTANT, "rest")
     warmup_s = min(WARMUP_S, duration_s)
     latencies, failed, committed = Latencies(), 0, 0
@@ -98,7 +98,7 @@ async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: f
 async def closed_loop(
     site: Site, transfers: Transfers, clients: int, batch: int, duration_s: float
 ) -> Measured:
-    """Keep ``clients`` requests under way, of ``batch`` transfers each; with 1 they are single transfers."""
+    """Keep ``clients`` requests of ``batch`` transfers in flight; ``batch`` 1 sends single transfers."""
     latencies, failed, committed = Latencies(), 0, 0
     begin_s = time.monotonic() + min(WARMUP_S, duration_s)
     end_s = begin_s + duration_s
@@ -180,7 +180,7 @@ def _closed_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
-    # The site would compile this when it has started, beside the first load.
+    # Compile now; otherwise the site would do it after start-up, during the first load.
     await compile_first(to_stderr)
     topology = topology_of(options.clusters, options.nodes, options.accounts, options.balance)
     await measure(report, topology, options.rounds, options.duration, options.seed)

@@ -94,7 +94,7 @@ async def _main(options: dict[str, Any]) -> int:
 
 
 def _own(path: Path, known: list[str]) -> Scenario:
-    """Read a scenario file of the user."""
+    """Read a user's own scenario file."""
     if path.suffix not in SUFFIXES:
         raise UsageError(
             f"there is no scenario {path.name!r}; there are {', '.join(known)}, or a file (.yaml)"
@@ -130,7 +130,7 @@ async def _here(name: str, scenario: Scenario, options: dict[str, Any]) -> Repor
         if options["progress"]:
             to_stderr(json.dumps({"doing": text}))
 
-    def prepares(text: str) -> None:
+    def on_prepare(text: str) -> None:
         if options["progress"]:
             to_stderr(json.dumps({"prepares": text}))
         elif not options["json"]:
@@ -149,7 +149,9 @@ async def _here(name: str, scenario: Scenario, options: dict[str, Any]) -> Repor
                 claimed(folder.path, about, to_stderr),
                 site_target(folder, topology, secret, scenario.title) as live,
             ):
-                prepares(f"The bank is reset to {scenario.balance} on each account. This takes some seconds.")
+                on_prepare(
+                    f"The bank is reset to {scenario.balance} on each account. This takes some seconds."
+                )
                 await live.begin()
                 return await play(
                     name, scenario, live, on_done, on_begin, options["pause"], guide, on_progress
@@ -157,9 +159,9 @@ async def _here(name: str, scenario: Scenario, options: dict[str, Any]) -> Repor
         except BackendError as error:
             raise StartError(f"the site: {error}") from error
     topology = topology_of(CLUSTERS, NODES, scenario.accounts, scenario.balance)
-    prepares(f"A bank of {CLUSTERS * NODES} processes starts. This takes some seconds.")
+    on_prepare(f"A bank of {CLUSTERS * NODES} processes starts. This takes some seconds.")
     async with (
-        private_bank(topology, prepares) as bank,
+        private_bank(topology, on_prepare) as bank,
         private_target(bank) as stage,
     ):
         if not options["trace"]:

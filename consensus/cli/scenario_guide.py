@@ -19,14 +19,14 @@ LINE_BYTES_MAX: Final = 1 << 16
 
 
 class Lines:
-    """Reads lines of standard input, until the input ends or a line takes too long.
+    """Reads lines from standard input until end of input or a timeout.
 
     A thread reads them: the event loop cannot watch a file, and it would make the shell's terminal
     non-blocking.
 
     Args:
-        patience_s: longest wait for a line; after it no further line is read. None: no limit.
-        pause_s: pause before each step once no further line is read.
+        patience_s: timeout for each line; after a timeout, input is no longer read. None: no limit.
+        pause_s: pause before each step after end of input or a timeout.
         source: file descriptor.
     """
 
@@ -38,13 +38,13 @@ class Lines:
         self._over = False
 
     async def next(self) -> str:
-        """The next line. Once no further line is read: an empty one, after the pause."""
+        """Return the next line. After end of input or a timeout, pause and return an empty string."""
         if self._over:
             await asyncio.sleep(self._pause_s)
             return ""
         loop = asyncio.get_running_loop()
         read: asyncio.Future[bytes | None] = loop.create_future()
-        # A daemon thread, so that a wait for a line does not keep the process from ending.
+        # A daemon thread, so that a blocked read does not keep the process from exiting.
         threading.Thread(target=self._read, args=(loop, read), daemon=True).start()
         try:
             line = await asyncio.wait_for(read, self._patience_s)

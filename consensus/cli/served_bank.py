@@ -1,4 +1,4 @@
-"""A private bank with its site, which records: ``manage.py runbank`` in a temporary folder."""
+"""Runs a private bank and its site, with recording on: ``manage.py runbank`` in a temporary folder."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _OURS: Final = "PAXOS_BANK_"
 
 
 class ServedBank(NamedTuple):
-    """``url`` of the site, with its token; ``secret`` of the nodes; ``pid`` of the parent process."""
+    """The site's URL including its token, the nodes' secret, and the pid of the parent process."""
 
     url: str
     secret: str
@@ -41,7 +41,7 @@ class ServedBank(NamedTuple):
 def clean_environment() -> dict[str, str]:
     """The environment without the settings of other banks.
 
-    Python may store the bytecode of modules, as on a laptop: many containers forbid it, and every start then
+    Bytecode caching is enabled, as on a laptop. Many containers disable it, and every start then
     compiles the whole project.
     """
     dropped = ("PYTHONDONTWRITEBYTECODE",)
@@ -57,10 +57,10 @@ async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIter
     """Run the bank of ``topology`` and its site; they are stopped and deleted at the end.
 
     Settings of other banks in the environment have no effect on it. ``ambient``: the site sends its own
-    transfers, as a bank that people run does.
+    transfers, as it does in normal use.
 
     Raises:
-        StartError: it did not start; the text has the end of its log.
+        StartError: the bank did not start; the message includes the tail of its log.
     """
     home = Path(tempfile.mkdtemp(prefix="paxos-bank-"))
     data, config = home / "data", home / "nodes.yaml"
@@ -82,7 +82,7 @@ async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIter
 
 async def _announced(child: Child, folder: DataFolder) -> str:
     """Wait until each cluster has a leader with a majority; returns the URL."""
-    # Without a limit: runbank ends by itself when it does not get there.
+    # No timeout is needed: runbank exits if it fails to start.
     while child.running and not folder.url_path.exists():  # noqa: ASYNC110  (a file sends no event)
         await asyncio.sleep(_POLL_S)
     try:
@@ -102,5 +102,5 @@ def _ready(url: str) -> bool:
     try:
         with urlopen(f"{site.scheme}://{site.netloc}{READY_PATH}", timeout=_ASK_S) as answer:
             return bool(answer.status == OK)
-    except OSError:  # refused, late, or 503: a cluster has no leader yet, or the site has no report of one
+    except OSError:  # refused, timed out, or 503: a cluster has no leader known to the site yet
         return False

@@ -24,7 +24,7 @@ WAIT_S = 30.0
 class SiteTarget:
     """The live bank of a site; :func:`site_target` makes it.
 
-    ``title`` is that of the scenario: the site names it as the one that asked for a fault.
+    ``title``: the scenario's title, which the site shows as the source of each fault.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class SiteTarget:
         self._killed: set[NodeId] = set()
 
     async def begin(self) -> None:
-        """End all faults and reset all accounts."""
+        """Clear all faults and reset all accounts."""
         await self._site.order("faults/heal/", headers=self._headers)
         await self.wait_ready(WAIT_S)
         await self._site.order("reset/", headers=self._headers)
@@ -57,7 +57,7 @@ class SiteTarget:
         self._broken[source, target] = None
 
     async def heal(self) -> None:
-        """End the faults of links. Failed and killed nodes come back by other steps."""
+        """Clear the link faults. Other steps bring back failed and killed nodes."""
         for source, target in self._broken:
             # A killed process has no faults after its restart, and a call to it would time out.
             if source not in self._killed and await self._fleet.ask_one(source, "status") is not None:
@@ -82,7 +82,7 @@ class SiteTarget:
 async def site_target(
     folder: DataFolder, topology: Topology, secret: str, title: str = ""
 ) -> AsyncIterator[SiteTarget]:
-    """Connect to the bank in ``folder``, whose site runs, for the scenario ``title``.
+    """Connect to the bank in ``folder`` and its running site, for the scenario ``title``.
 
     Raises:
         FileNotFoundError: no site runs there.

@@ -23,14 +23,14 @@ NODES: Final = 3
 BALANCE: Final = 100_000
 MILLION: Final = 1_000_000
 SHARE_OF_SMALL: Final = 0.9
-"""The least throughput with a million accounts, as a share of that with the fewest accounts."""
+"""Minimum throughput with a million accounts, relative to the bank with the fewest accounts."""
 START_S: Final = 20.0
 """The longest time that a bank with a million accounts may take to start."""
 RATE_P99_MS: Final = 25.0
 
 
 class Size(NamedTuple):
-    """One measurement. ``batch``: most transactions in a slot. ``rate``: per second; 0 is a closed loop."""
+    """One measurement. ``batch``: transaction limit per slot. ``rate``: per second; 0 is a closed loop."""
 
     title: str
     clusters: int = 3

@@ -34,11 +34,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 @asynccontextmanager
 async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIterator[AdminClient]:
-    """Connect to the nodes. A bank in a data folder is reserved meanwhile, so that no experiment runs there.
+    """Connect to the nodes. A bank in a data folder is reserved until exit, to keep experiments out.
 
     Args:
-        options: those of :func:`add_arguments`.
-        what, title: describe the command to an experiment that waits.
+        options: the parsed arguments from :func:`add_arguments`.
+        what, title: describe the command to any experiment that is waiting for the bank.
 
     Raises:
         UsageError: there is no such bank, or no secret.

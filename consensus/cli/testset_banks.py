@@ -14,7 +14,7 @@ from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 
 class FittingBackend:
-    """A :class:`~consensus.cli.shell.backend.Backend` of the bank that the last set ran on.
+    """A :class:`~consensus.cli.shell.backend.Backend` for the bank that the last set ran on.
 
     Args:
         chosen: the size to use for sets that fit it.
@@ -42,7 +42,7 @@ class FittingBackend:
         return getattr(self._backend, name)
 
     async def prepare(self, test_set: TestSet) -> str:
-        """Start a bank that fits the set, unless it runs; returns a remark if it is not of the chosen size.
+        """Make sure that a bank fitting the set is running; returns a remark if it is not the chosen size.
 
         Raises:
             TopologyError: the sizes are out of range or do not fit together.

@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: all chosen sets ran, with any outcomes of their transfers."""
+    """Run the command. Exit status 0: all chosen sets ran, whatever the outcomes of their transfers."""
     return run("testset", _main(options))
 
 
@@ -100,7 +100,7 @@ async def _ask(sets: list[TestSet], backend: FittingBackend, console: Console) -
 
 
 def choose(sets: list[TestSet], wanted: str) -> list[TestSet]:
-    """The sets named by ``--sets``; all for an empty text.
+    """The sets named by ``--sets``; all sets if it is empty.
 
     Raises:
         UsageError: not a list of numbers, or a number that the file does not have.

@@ -1,4 +1,4 @@
-"""What the commands share that change the topology file of a bank over several hosts."""
+"""Helpers for the commands that edit the topology file of a multi-host bank."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from consensus.supervisor.folder import write_durably
 
 
 def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:
-    """Replace the topology in ``path`` by the changed one, and return that.
+    """Apply ``change`` to the topology in ``path``, save the result and return it.
 
     Raises:
         TopologyError: the file or the change is invalid.
-        OSError: the file cannot be written; it is unchanged then.
+        OSError: the file cannot be written; it is left unchanged.
     """
-    topology_file.load(path)  # its messages name the file, but it makes the folder of certificates absolute
+    topology_file.load(path)  # validation only: errors name the file, but the TLS path becomes absolute
     topology = change(topology_file.parse(decoded(path.read_bytes())))
     write_durably(path, topology_file.dump(topology))
     return topology
 
 
 def next_steps(path: Path, topology: Topology, further: Iterable[str]) -> str:
-    """A numbered list: how the file gets to the hosts, then the ``further`` steps."""
+    """A numbered list: how to copy the file to the hosts, then the ``further`` steps."""
     copying = [f"Copy {path.name} to all hosts, and the secret to new ones."]
     if topology.tls:
         copying = [

@@ -25,12 +25,12 @@ from consensus.verification.nemesis.run import break_bank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
 ACCOUNTS: Final = 360
-"""Many, since a REST client takes new accounts after each payment without an answer."""
+"""This is large because a REST client switches to new accounts after each unanswered payment."""
 BALANCE: Final = 1_000
 DURATION_MAX_S: Final = 3_600
 """The history is kept in memory until it is checked."""
 UNAVAILABLE_MS_MAX: Final = 1_500.0
-"""Longest allowed silence of a cluster that has a healthy majority."""
+"""Maximum time that a cluster with a healthy majority may be unavailable."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -48,7 +48,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: no anomaly, and no cluster was silent for too long."""
+    """Run the command. Exit status 0: no anomaly, and no cluster was unavailable for too long."""
     return run("verify", _main(options))
 
 
@@ -94,7 +94,7 @@ async def _main(options: dict[str, Any]) -> int:
 
 @asynccontextmanager
 async def _served(topology: Topology) -> AsyncIterator[tuple[LocalBank, SiteProcess]]:
-    """Start a temporary bank that accepts faults of disks and clocks, and its site."""
+    """Start a temporary bank that accepts disk and clock faults, and its site."""
     (port,) = free_ports(1)
     environment = {**os.environ, NEMESIS_VARIABLE: "1"}
     async with private_bank(

@@ -1,1 +1,1 @@
-"""The bank shell: typed commands against a private bank or, through REST, against a site's."""
+"""The bank shell: runs commands on a private bank or, through REST, on a site's live bank."""

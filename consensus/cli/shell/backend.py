@@ -15,11 +15,11 @@ from consensus.redistribution.reshard import Reshard
 
 
 class BackendError(Exception):
-    """The bank refused or failed; the text is one sentence with the reason."""
+    """The bank refused or failed; the message is one sentence with the reason."""
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """The outcome of a transfer: those fields of REST's answer that the shell shows."""
+    """The outcome of a transfer: the fields of the REST response that the shell shows."""
 
     id: str
     outcome: str
@@ -49,7 +49,7 @@ class Replica(msgspec.Struct, frozen=True):
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """Balances of a range of accounts, from the node of each cluster that has applied most."""
+    """Balances of a range of accounts, from the most up-to-date node of each cluster."""
 
     count: int
     min: int | None
@@ -60,7 +60,7 @@ class Summary(msgspec.Struct, frozen=True):
 class NodeAccounts(msgspec.Struct, frozen=True):
     """Accounts of one node that changed since the reset: (id, balance, version).
 
-    ``more``: there are more than the list has.
+    ``more``: whether the list is truncated.
     """
 
     node: NodeId
@@ -97,9 +97,9 @@ class Backend(Protocol):
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0
     ) -> Balance:
-        """Read an account. RYW follows the versions that this back end has read or written.
+        """Read an account. RYW requires the versions that this back end has read or written.
 
-        ``bound_ms``: the greatest age of the value, for BOUNDED.
+        ``bound_ms``: the maximum age of the value, for BOUNDED.
         """
 
     async def replicas(self, account: AccountId) -> list[Replica]: ...
@@ -115,7 +115,7 @@ class Backend(Protocol):
         """The last ``limit`` slots of a node's log."""
 
     async def performance(self) -> list[dict[str, Any]]:
-        """Per cluster: ``cluster``, ``leader`` and the figures of its leader."""
+        """Per cluster: ``cluster``, ``leader`` and the leader's metrics."""
 
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
         """Redistribute the accounts by past traffic, or by exactly these transactions; returns the moves."""

@@ -22,7 +22,7 @@ from consensus.protocol.messages.client import Level
 LOG_LINES: Final = 10
 BOUND_MS_MAX: Final = 60_000
 LATENCIES_MAX: Final = 10_000
-"""``performance`` covers at most this many of the shell's last transfers."""
+"""``performance`` covers at most this many of the shell's transfers; later ones are not recorded."""
 
 
 class Command(NamedTuple):
@@ -61,7 +61,7 @@ PRINTS: Final = ("printbalance", "printdb", "printview", "printlog", "printresha
 
 
 class ShellError(Exception):
-    """The command cannot be carried out; the text has the reason."""
+    """The command cannot be carried out; the message has the reason."""
 
 
 class Shell:
@@ -302,14 +302,14 @@ def usage(name: str) -> str:
 
 
 def _count(arguments: str) -> tuple[int, int]:
-    """The least and the greatest number of a command's arguments."""
+    """The minimum and maximum number of arguments of a command."""
     words = arguments.split()
     optional = sum(word.startswith("[") for word in words)
     return len(words) - optional, len(words)
 
 
 def _level(text: str) -> tuple[Level, int]:
-    """A consistency level and, for ``bounded``, the greatest age in milliseconds."""
+    """A consistency level and, for ``bounded``, the maximum age in milliseconds."""
     name, colon, age = text.lower().partition(":")
     if name not in LEVELS or (colon and LEVELS[name] != Level.BOUNDED):
         raise ShellError(f"no such level: {text[:40]!r}; they are {', '.join(LEVELS)} (bounded:MS)")
@@ -332,7 +332,7 @@ def _integer(text: str, name: str) -> int:
 
 
 def _figures_text(figures: dict[str, Any]) -> str:
-    """Figures on one line: nested ones in brackets, fractions with two digits."""
+    """Format metrics on one line: nested ones in parentheses, floats with two decimals."""
     parts = []
     for name, value in figures.items():
         if isinstance(value, dict):

@@ -84,7 +84,7 @@ class LocalBackend:
         return Balance(account, balance, version, values.slot, values.latency_ms)
 
     async def _level(self, nodes: tuple[NodeId, ...]) -> None:
-        """Wait until live replicas have applied all chosen slots, for a short time at most."""
+        """Wait until live replicas have applied all chosen slots, with a short timeout."""
         statuses = await self._fleet.statuses(nodes)
         chosen = max((status["watermark"] for status in statuses.values()), default=0)
 

@@ -49,7 +49,7 @@ def toolbar(text: str) -> str:
 
 
 async def interactive(shell: Shell, history: Path | None) -> int:
-    """Prompt until the end. Exit status 0."""
+    """Prompt until the user quits. Exit status 0."""
     stored: History = InMemoryHistory() if history is None else FileHistory(str(history))
     session: PromptSession[str] = PromptSession(
         history=stored,

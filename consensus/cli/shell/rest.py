@@ -35,18 +35,18 @@ TIMEOUT_S: Final = 120.0
 """The timeout of a request; a plan for a million accounts takes half a minute."""
 PAGE: Final = 1_000
 POLL_S: Final = 0.2
-"""Interval between queries about a test set that the site runs."""
+"""Polling interval while the site runs a test set."""
 
 
 class SiteBackend:
     """A bank behind a site.
 
     Args:
-        url: address of the site, for example ``http://127.0.0.1:8000``, with or without ``?token=``.
+        url: URL of the site, for example ``http://127.0.0.1:8000``, with or without ``?token=``.
         token: the token for REST.
 
     Raises:
-        BackendError: the address is malformed.
+        BackendError: the URL is malformed.
     """
 
     def __init__(self, url: str, token: str) -> None:
@@ -128,7 +128,7 @@ class SiteBackend:
         on_update: Callable[[dict[str, Any]], None],
         wait_s: float = 0.0,
     ) -> dict[str, Any]:
-        """Make a plan at the site and, unless ``dry_run``, carry it out and wait; returns REST's document.
+        """Make a plan at the site and, unless ``dry_run``, carry it out and wait; returns the response.
 
         ``on_update`` is called with the document about once a second. ``wait_s``: the longest wait for enough
         traffic.
@@ -155,7 +155,7 @@ class SiteBackend:
         return body
 
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
-        """Redistribute the live bank by its traffic. For a test set, :meth:`printed` does it."""
+        """Redistribute the live bank by its traffic. For a test set, :meth:`printed` does so instead."""
         body = await self.redistribute(False, None, lambda body: None)
         moves = [(move[0], move[1], move[2]) for move in body["moves"]] if body["status"] == "done" else []
         return Reshard(
@@ -170,11 +170,11 @@ class SiteBackend:
     async def order(
         self, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> dict[str, Any]:
-        """POST to an address below ``/api/``; returns the answer's document."""
+        """POST to a path under ``/api/``; returns the response body."""
         return await self._ask("POST", path, body, headers)
 
     async def document(self, path: str) -> dict[str, Any]:
-        """GET an address below ``/api/``."""
+        """GET a path under ``/api/``."""
         return await self._ask("GET", path)
 
     async def fail(self, node: NodeId) -> None:
@@ -189,12 +189,12 @@ class SiteBackend:
         self._seen.clear()
 
     async def run_set(self, test_set: TestSet) -> SetReport:
-        """Run the set on a private bank of the site, as large as the live bank, which stays unchanged."""
+        """Have the site run the set on a private bank of the live bank's size; the live bank is untouched."""
         self._run = await self._new_run(test_set)
-        body = await self._carried_out(self._run, "next", f"set {test_set.number}")
+        body = await self._run_action(self._run, "next", f"set {test_set.number}")
         return msgspec.convert(body["sets"][-1], SetReport)
 
-    async def _carried_out(self, run: int, action: str, name: str) -> dict[str, Any]:
+    async def _run_action(self, run: int, action: str, name: str) -> dict[str, Any]:
         """Begin ``action`` of a run and wait until it ends; returns the run's document."""
         await self._ask("POST", f"testsets/{run}/{action}/")
         while True:
@@ -209,7 +209,7 @@ class SiteBackend:
         if self._run is None:
             return None
         if function == "printreshard":
-            return str((await self._carried_out(self._run, "reshard", "PrintReshard"))["resharded"])
+            return str((await self._run_action(self._run, "reshard", "PrintReshard"))["resharded"])
         query = urlencode({"function": function, "argument": argument})
         return str((await self._ask("GET", f"testsets/{self._run}/print/?{query}"))["text"])
 
