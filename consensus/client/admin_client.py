@@ -74,7 +74,7 @@ class AdminClient:
             return None
 
     async def ask_one(self, node: NodeId, name: str, *, timeout_s: float = ASK_TIMEOUT_S, **args: Any) -> Any:
-        """An :data:`Ask`: the result is also None if the node refuses the command."""
+        """An :data:`Ask` function: returns None if the node does not reply or refuses the command."""
         try:
             return await self._or_none(node, name, timeout_s, args)
         except OperatorError:
@@ -107,7 +107,7 @@ class AdminClient:
         condition: Callable[[dict[NodeId, Status]], bool],
         timeout_s: float,
     ) -> dict[NodeId, Status]:
-        """Poll the status of ``nodes`` until ``condition`` holds, and return it.
+        """Poll the status of ``nodes`` until ``condition`` holds, and return the statuses.
 
         Raises:
             TimeoutError: the condition did not hold in time.
@@ -126,7 +126,7 @@ class AdminClient:
         """Wait until each of ``clusters`` has a leader among the nodes ``among``.
 
         Raises:
-            TimeoutError: a cluster had none in time.
+            TimeoutError: a cluster had no leader in time.
         """
         wanted = set(clusters)
         nodes = [node for node in among if self.topology.cluster_by_node[node].id in wanted]
@@ -137,13 +137,13 @@ class AdminClient:
         """Wait until each cluster in ``leaders`` is led by the node given for it.
 
         Raises:
-            TimeoutError: a cluster was not in time.
+            TimeoutError: a cluster did not get that leader in time.
         """
         nodes = [node for cluster in leaders for node in self.topology.cluster_by_id[cluster].members]
         await self.wait(nodes, lambda found: leaders.items() <= leaders_in(found).items(), timeout_s)
 
     async def hold(self, nodes: Iterable[NodeId], span_s: float) -> None:
-        """Suspend elections: for ``span_s``, none of ``nodes`` campaigns or steps down. 0 ends that.
+        """Suspend elections: for ``span_s``, none of ``nodes`` campaigns or steps down. 0 resumes them.
 
         Raises:
             OperatorError, SecretError: as :meth:`ask`.
@@ -157,7 +157,7 @@ class AdminClient:
 
         Returns the new incarnation, once every node is in it and each cluster has a leader. With
         ``hold_s``, elections are suspended for that time (:meth:`hold`), so that each cluster keeps its
-        first leader even on a busy machine. ``incarnation``: its number, if a restore has prepared it.
+        first leader even on a busy machine. ``incarnation``: the number to use, if a restore prepared one.
 
         Raises:
             TimeoutError: a node did not reply or a cluster had no leader in time.

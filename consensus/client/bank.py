@@ -24,7 +24,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, TxId, payer_o
 
 
 class BankClient(ReadingClient):
-    """A client of the whole bank. Use it on one event loop; :mod:`consensus.client.sync` is for threads.
+    """A client for the whole bank. Use it on one event loop; :mod:`consensus.client.sync` is for threads.
 
     :func:`consensus.client.connect` makes one that raises exceptions. The constructor makes one that returns
     every outcome as a result, for programs that count them::
@@ -33,7 +33,7 @@ class BankClient(ReadingClient):
             result = await bank.transfer(1001, 1002, 5)
             print(result.outcome, result.positions)
 
-    Any number of tasks may use a client at once; what they send in one turn of the loop shares a message.
+    Any number of tasks may share a client; requests made in one event-loop iteration share a message.
 
     Args:
         topology: clusters, addresses, account ranges, the client deadline.
@@ -81,7 +81,7 @@ class BankClient(ReadingClient):
 
         A cluster can resolve only transactions of sessions that it has opened. A program that stores an id
         before it submits the transaction, so that a later process can :meth:`resolve` it, must therefore
-        call this before it stores the id. Returns False as :meth:`ready` does; ``timeout_s`` None is the
+        call this before it stores the id. Returns False as :meth:`ready` does; ``timeout_s`` None means the
         topology's client deadline.
 
         Raises:
@@ -169,11 +169,11 @@ class BankClient(ReadingClient):
         """Run a transaction of 2–16 legs, over any number of clusters, and return its outcome.
 
         Args:
-            legs: ``[(account, delta), …]``, or the same flat.
-            conditions: ``[(account, kind, value), …]``, or the same flat.
+            legs: ``[(account, delta), …]``, or the same values as a flat sequence.
+            conditions: ``[(account, kind, value), …]``, or the same values as a flat sequence.
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
-            tx_id: an id from :meth:`new_tx_id`; None for a fresh one. With one, :meth:`resolve` finds the
-                outcome even if this call is cancelled; only for a client with ``raises``.
+            tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If it is given and the client has
+                ``raises`` set, :meth:`resolve` finds the outcome even if this call is cancelled.
             age_us: as in :meth:`submit_nowait`.
             keep: give a fresh id the prefix that makes nodes trace the transaction completely.
 
@@ -212,7 +212,7 @@ class BankClient(ReadingClient):
         if pending is not None:
             pending.done = True
             session.hold_unknown(tx_id.number, Unsettled(pending.clusters, pending.item.legs))
-        elif not future.cancelled():  # the answer came in the same turn of the loop
+        elif not future.cancelled():  # the answer came in the same loop iteration
             result = future.result()
             unsettled = Unsettled(result.clusters, result.legs, result.stored, result.epoch)
             session.hold_unknown(tx_id.number, unsettled)
@@ -228,7 +228,7 @@ class BankClient(ReadingClient):
         """Make the outcome of a transaction final and return it.
 
         The cluster that owns the payer's account decides: if it has no record of the transaction, it aborts
-        it for good (``coordinator_timeout``). The result stays ``unknown`` if there is no answer by the
+        it permanently (``coordinator_timeout``). The result stays ``unknown`` if there is no answer by the
         deadline, or if the cluster has forgotten the session.
 
         Args:
@@ -242,7 +242,7 @@ class BankClient(ReadingClient):
 
         Raises:
             ValueError: ``payer`` is not an integer.
-            UnknownTransactionError: the transaction is not one of this client, and neither a cluster nor an
+            UnknownTransactionError: the transaction is not from this client, and neither a cluster nor an
                 account of the bank was given.
             OutcomeUnknownError: there is no answer by the deadline, for a client with ``raises``.
         """

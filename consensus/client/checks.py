@@ -1,4 +1,4 @@
-"""Turns results without success into exceptions whose texts say what happened and what to do."""
+"""Turns unsuccessful results into exceptions whose messages say what happened and what to do."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CONDITIONS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
     refusal_name(0): " once its nodes run",
 }
-"""When a repeated call can succeed, by reason."""
+"""Message suffixes that say when a retry can succeed, by refusal reason."""
 
 
 def committed(result: TxResult) -> TxResult:
@@ -88,7 +88,7 @@ def _once(reason: str) -> str:
 
 
 def _funds(result: TxResult) -> str:
-    """The payer's balance, if money was missing."""
+    """The payer's balance, if the abort was for insufficient funds."""
     payer = payer_of(result.legs)
     if result.reason != "insufficient_funds" or payer not in result.accounts:
         return ""

@@ -1,6 +1,6 @@
 """The client's traffic with one cluster: find the leader, submit, retry, handle refusals.
 
-All transactions that are submitted in one turn of the event loop leave in one message. There is no task,
+All transactions submitted in one event-loop iteration are sent in one message. There is no task,
 future or timer per transaction: the client's tick drives the channel.
 """
 
@@ -27,13 +27,13 @@ DEAF_S: Final = 0.15
 """If the leader sends nothing for this long, the client asks the other nodes, too. It does not do so earlier:
 it has to connect to each of them first, and a slow leader would be slowed down further by all its clients."""
 IDLE_S: Final = 2.0
-"""Reports of nodes about their majority are discarded if the client did not probe for this long."""
+"""Nodes' reports of a lost majority are discarded if the client has not probed for this long."""
 PROBE_WAIT_MAX_S: Final = 0.4
 """Maximum time between two probes; it starts at ``SILENT_S`` and doubles."""
 RESEND_S: Final = 0.15
 """Time until the second attempt; it doubles with each further one, up to eight times this."""
 PATIENCE_S: Final = 0.35
-"""Added to that while the leader answers other requests: it is up and has the first copy."""
+"""Added to the resend delay while the leader answers other requests: it is up and has the first copy."""
 RETRY_MIN_S: Final = 0.005
 RETRY_MAX_S: Final = 0.5
 """Bounds of the wait after a refusal; the node's ``retry_after_ms`` applies within them."""
@@ -45,7 +45,7 @@ SUBMIT_INTS_MAX: Final = 5_000
 
 
 class Host(Protocol):
-    """The client, as its channels use it. A *lane* is a channel."""
+    """The client interface that channels use. *Lane* is another name for a channel."""
 
     def now(self) -> float:
         """The monotonic clock, seconds."""
@@ -174,7 +174,7 @@ class ClusterChannel:
     # --- out --------------------------------------------------------------
 
     def submit(self, pending: Pending) -> None:
-        """Send ``pending`` at the end of this turn of the loop, or as soon as the leader is connected."""
+        """Send ``pending`` at the end of this loop iteration, or as soon as the leader is connected."""
         self._queue.append(pending)
         if not self._flush_due:
             self._flush_due = True
@@ -235,7 +235,7 @@ class ClusterChannel:
                 self.submit(pending)
 
     def resend_all(self) -> None:
-        """Queue every transaction of this cluster without an answer, and open missing sessions."""
+        """Queue every unanswered transaction for this cluster, and open missing sessions."""
         for session in self._host.open_sessions():
             self.prepare(session)
             self.resend([p for p in session.pending.values() if p.clusters[0] == self.id])
@@ -267,7 +267,7 @@ class ClusterChannel:
             if pending.unanswered:
                 pending.unanswered -= 1
         if not message.numbers:
-            # This may refuse an Open. Transactions sent after that are not refused, so `unanswered` stays.
+            # The refusal may be for an Open. It does not cover later transactions, so keep `unanswered`.
             refused = [p for p in pendings.values() if p.clusters[0] == self.id and p.attempts]
         node = link.node.id
         self._act_on(link, session, message, [p for p in refused if not p.queued and p.sent_to == node])
@@ -286,7 +286,7 @@ class ClusterChannel:
             self.resend(refused)
         elif reason in (Refusal.SESSION_UNKNOWN, Refusal.SESSION_EXPIRED):
             if message.numbers and not refused:
-                # It refuses a late copy of a transaction that has been answered meanwhile.
+                # The refusal is for a late copy of a transaction that has been answered meanwhile.
                 return
             # If the session were opened again, a number whose outcome was forgotten could run twice.
             self._host.session_lost(session)

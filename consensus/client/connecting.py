@@ -28,7 +28,7 @@ def connect(
     name: str = "program",
     timeout_s: float | None = None,
 ) -> Connector:
-    """Connect to a bank that runs.
+    """Connect to a running bank.
 
     ::
 
@@ -36,18 +36,18 @@ def connect(
             await bank.transfer(21, 700, amount=2)
 
     ``with connect() as bank:`` gives a client with the same methods for programs without an event loop, and
-    ``bank = await connect()`` one that the program closes with ``await bank.close()``.
+    ``bank = await connect()`` gives a client that you must close with ``await bank.close()``.
 
     Args:
-        source: the bank's data folder, or the URL of its site: the one that the start printed has the token.
+        source: the bank's data folder or its site's URL (the URL printed at start-up includes the token).
             None for the folder in ``PAXOS_BANK_DATA``, or else ``var`` in the current folder.
-        token: the site's token, if the URL has none; ``PAXOS_BANK_TOKEN`` does as well.
+        token: the site's token, if the URL has none; defaults to ``PAXOS_BANK_TOKEN``.
         name: shown in the nodes' logs.
-        timeout_s: seconds to wait until a bank runs there and answers. None: 10 for one that is starting, and
-            no wait for one that nobody has started.
+        timeout_s: seconds to wait for a bank to run there and answer. None: wait 10 s if the bank is
+            starting, and fail at once if it has not been started.
 
-    Entering, or awaiting, raises:
-        UnreachableError: no bank runs there; the text says what to do.
+    Entering the context manager, or awaiting the result, raises:
+        UnreachableError: no bank runs there; the message says what to do.
         SecretError: the bank refuses the secret or the token.
     """
     place = os.fspath(source) if source is not None else os.environ.get(DATA_VARIABLE) or "var"
@@ -74,7 +74,7 @@ def connect(
 
 
 class Connector:
-    """What :func:`connect` returns, for ``async with``, ``with`` or ``await``."""
+    """The result of :func:`connect`; use it in ``async with``, ``with`` or ``await``."""
 
     def __init__(self, open_client: Callable[[], Coroutine[Any, Any, BankClient]]) -> None:
         self._open = open_client
@@ -120,16 +120,16 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
         await client.start()
         try:
             while not await client.reachable(_POLL_S) and path.stat().st_mtime_ns == written:
-                _require_hope(client, folder, asyncio.get_running_loop().time() >= until)
+                _raise_unless_starting(client, folder, asyncio.get_running_loop().time() >= until)
         except BaseException:
             await client.close()
             raise
         if path.stat().st_mtime_ns == written:
             return client
-        await client.close()  # the start of the bank has given its nodes other ports
+        await client.close()  # the bank assigned new ports to its nodes while starting
 
 
-def _require_hope(client: BankClient, folder: Path, is_late: bool) -> None:
+def _raise_unless_starting(client: BankClient, folder: Path, is_late: bool) -> None:
     """Raise the error for a bank that does not answer, unless it is starting and has time left."""
     failures = client.failures
     node, failure = next(iter(failures.items()), (min(client.topology.nodes), "no answer"))
@@ -156,9 +156,9 @@ def _advice() -> str:
 
 
 def _is_running(folder: Path) -> bool:
-    """Whether the process that the data folder names is there.
+    """Whether the supervisor process in the data folder's pid file exists.
 
-    The lock of that file would be more exact, but trying it could stop a bank that starts at this moment.
+    Testing the file's lock would be more accurate, but could make a bank that is just starting fail.
     """
     try:
         os.kill(int((folder / "supervisor.pid").read_text("utf-8")), 0)

@@ -27,7 +27,7 @@ class LinkOwner(Protocol):
     """Receives the events of a :class:`NodeLink`."""
 
     incarnation: int
-    """Stamped on frames that leave; 0 makes the node answer with its own."""
+    """Set on outgoing frames; 0 makes the node answer with its own incarnation."""
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         """The node accepted the hello."""
@@ -39,7 +39,7 @@ class LinkOwner(Protocol):
         """The node refuses the secret. The link keeps trying, since a new secret may be installed soon."""
 
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
-        """The messages of one frame."""
+        """Handle the messages of one frame."""
 
 
 LinkOwner.heard = LinkOwner.link_frame  # type: ignore[attr-defined]  # its name in the first release
@@ -94,7 +94,7 @@ class NodeLink:
         self._connection.start()
 
     def send(self, message: bytes) -> bool:
-        """Send one encoded message, in one frame with the others of this turn of the loop.
+        """Send one encoded message. Messages sent in the same event-loop iteration share a frame.
 
         Returns False when the link is down.
         """

@@ -52,7 +52,7 @@ TICK_S: Final = 0.05
 OUTSTANDING_MAX: Final = 16_384
 """Maximum number of pending transactions in one client, over all its sessions."""
 SESSIONS_KEPT_MAX: Final = 16
-"""Earlier sessions that are kept because their unknown transactions may still be resolved."""
+"""Maximum number of earlier sessions kept so that their unknown transactions can still be resolved."""
 
 _log = logging.getLogger(__name__)
 
@@ -85,7 +85,7 @@ class ClientCore:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._links: dict[NodeId, NodeLink] = {}
         self._places: dict[NodeId, Place] = {}
-        """Where replaced nodes are now."""
+        """Current addresses of replaced nodes."""
         self._channels: dict[ClusterId, ClusterChannel] = {
             cluster.id: ClusterChannel(cluster, self) for cluster in topology.clusters
         }
@@ -113,7 +113,7 @@ class ClientCore:
             raise ClientError("the client is not started, or closed; connect again")
 
     def now(self) -> float:
-        # uvloop's clock has a resolution of a millisecond and does not advance within a turn.
+        # uvloop's clock has a resolution of a millisecond and does not advance within a loop iteration.
         return time.monotonic()
 
     def call_soon(self, callback: Callable[[], None]) -> None:
@@ -238,7 +238,7 @@ class ClientCore:
     # --- connections (connection.LinkOwner) -------------------------------
 
     def _update_members(self, welcome: Welcome) -> None:
-        """Take over the clusters that were added, and the addresses of nodes that were replaced."""
+        """Record newly added clusters, and the addresses of replaced nodes."""
         for cluster, members in welcome.added.items():
             if cluster not in self._channels:
                 self._add_cluster(cluster, members)

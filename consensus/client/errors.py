@@ -1,7 +1,7 @@
 """Exceptions of the client library; :class:`ClientError` is the base of them all.
 
-A client that :func:`~consensus.client.connect` has made raises :class:`TransactionError` for a transaction
-that did not commit. One made by its constructor returns these outcomes as results.
+A client from :func:`~consensus.client.connect` raises :class:`TransactionError` for a transaction
+that did not commit. A directly constructed client returns these outcomes as results.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class ClientError(Exception):
 
 
 class UnreachableError(ClientError, ConnectionError):
-    """No node, or no site, can be reached; the text says where it was looked for and what to do."""
+    """No node, or no site, can be reached; the message says what was tried and what to do."""
 
 
 class CrossClusterError(ClientError):
@@ -96,7 +96,7 @@ class ReadError(ClientError):
 
 
 class OperatorError(ClientError):
-    """A node refuses an operator's command; the text is its reason."""
+    """A node refuses an operator's command; the message is its reason."""
 
 
 class SecretError(OperatorError, TimeoutError):

@@ -1,4 +1,4 @@
-"""Forms a bank whose nodes wait for that, once.
+"""One-time formation of a bank whose nodes are waiting for ``paxos-bank init``.
 
 A node that finds no data cannot know whether it is new or has lost its disk. If it voted like a new one
 after a loss, the cluster could forget a chosen value. So it waits, and this module looks at all nodes
@@ -6,13 +6,13 @@ together:
 
 1. Every node answers, and none has data: the bank is new.
 2. Every node records durably that it has never voted.
-3. Every node begins. One that misses the command joins as soon as it hears of the others, and votes because
+3. Every node starts. One that misses the command joins as soon as the others contact it, and votes because
    of its record. A node without a record has lost its disk, and joins as a learner.
 
-A cluster that is added to a bank begins in the same way, in the bank's incarnation.
+A cluster that is added to a bank is formed in the same way, in the bank's incarnation.
 
-It can stop at any point and be repeated. ``process`` makes a node refuse the second step if it was restarted
-since the first one, since it may have lost its disk then.
+Formation can be interrupted at any point and repeated. The ``process`` argument makes a node refuse step 2
+if it has restarted since step 1, because it may have lost its disk in between.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ ANSWER_S: Final = 10.0
 
 
 class FormationError(Exception):
-    """The bank was not formed; the text says why and what to do."""
+    """The bank was not formed; the message says why and what to do."""
 
 
 async def form(topology: Topology, secret: str) -> bool:

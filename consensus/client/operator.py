@@ -21,7 +21,7 @@ CALLS_MAX: Final = 1_000
 class Operator:
     """An operator connection to one node, opened by the first call.
 
-    Commands are listed in docs/protocol.md; a node also answers them while it simulates a failure.
+    Commands are listed in docs/protocol.md; a node answers them even while it simulates a failure.
 
     Args:
         host, port: the node's address.
@@ -61,10 +61,10 @@ class Operator:
         """Send a command and return the body of its reply.
 
         Raises:
-            TimeoutError: the node is unreachable or did not answer in time; the text says which.
+            TimeoutError: the node is unreachable or did not answer in time; the message says which.
             SecretError: the node refuses the secret.
             ConnectionError: the connection broke before the reply: the command may have been carried out.
-            OperatorError: the node refuses the command; the text is its reason.
+            OperatorError: the node refuses the command; the message is its reason.
         """
         if len(self._commands) >= CALLS_MAX:
             raise OperatorError(f"{CALLS_MAX} commands to {self._address} have no reply yet")

@@ -11,7 +11,7 @@ from consensus.protocol.types import NodeId, majority
 SILENT_S: Final = 0.3
 """A node that does not answer a WhoLeads for this long counts as down."""
 REPORT_S: Final = 0.8
-"""Validity of a report. While requests are pending, nodes are asked more often than this."""
+"""How long a report stays valid. While requests are pending, nodes are asked more often than this."""
 SECRET_REFUSED: Final = (
     "the bank refuses this secret; the right one is in the file 'secret' of the bank's data folder"
     " (var/secret, unless DATA or --data-dir names another folder)"
@@ -24,9 +24,9 @@ class Outage:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._asked_s: dict[NodeId, float] = {}
-        """By node without an answer: when it was first asked."""
+        """For each node that has not answered, the time when it was first asked."""
         self._reports: dict[NodeId, tuple[float, tuple[NodeId, ...]]] = {}
-        """By node that reaches no majority: when it reported that, and the members that it reaches."""
+        """For each node that cannot reach a majority, the time of its report and the members it reaches."""
 
     def asked(self, now: float) -> None:
         """A WhoLeads was sent to every node of the cluster."""
@@ -47,7 +47,7 @@ class Outage:
             self._reports.pop(node, None)
 
     def sentence(self, now: float) -> str:
-        """A sentence that the cluster has no majority, or "" if that is not established.
+        """A message saying that the cluster has no majority, or "" if that is not established.
 
         It is established when every node has reported so or counts as down, and at least one has reported.
         """
@@ -67,7 +67,7 @@ class Outage:
 
 
 def names(nodes: Iterable[NodeId]) -> str:
-    """Node names for people: ``n1–n3`` for three or more consecutive ids, else ``n1, n3``."""
+    """Node names for display: ``n1–n3`` for three or more consecutive ids, else ``n1, n3``."""
     ordered: Sequence[NodeId] = sorted(nodes)
     if len(ordered) > 2 and ordered[-1] - ordered[0] == len(ordered) - 1:
         return f"n{ordered[0]}–n{ordered[-1]}"

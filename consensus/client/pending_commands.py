@@ -16,7 +16,7 @@ from consensus.protocol.messages.control import Command, CommandReply
 
 
 class PendingCommands:
-    """Commands without a reply. ``len()`` is their number."""
+    """Commands waiting for a reply. ``len()`` gives their count."""
 
     def __init__(self) -> None:
         self._next_id = 1
@@ -28,11 +28,11 @@ class PendingCommands:
     async def call(self, send: Callable[[bytes], Awaitable[None]], name: str, args: dict[str, Any]) -> Any:
         """Pass an encoded command to ``send`` and return the body of its reply.
 
-        Bound the time with ``asyncio.timeout``.
+        There is no built-in timeout; wrap the call in ``asyncio.timeout``.
 
         Raises:
-            OperatorError: the node refuses the command; the text names it and the reason.
-            Exception: the one that :meth:`fail` was given.
+            OperatorError: the node refuses the command; the message names it and the reason.
+            Exception: the error passed to :meth:`fail`.
         """
         number, self._next_id = self._next_id, self._next_id + 1
         future = self._replies[number] = asyncio.get_running_loop().create_future()
@@ -53,7 +53,7 @@ class PendingCommands:
             future.set_result(reply)
 
     def fail(self, error: Exception) -> None:
-        """End every call with ``error``: the connection is gone."""
+        """Fail every pending call with ``error``: the connection is gone."""
         replies, self._replies = self._replies, {}
         for future in replies.values():
             if not future.done():

@@ -19,7 +19,7 @@ from consensus.protocol.types import AccountId, ClusterId
 T = TypeVar("T")
 
 READ_ACCOUNTS_MAX: Final = 1_000
-"""Accounts in one read."""
+"""Maximum number of accounts in one read."""
 WRONG_OWNER: Final = refusal_name(Refusal.WRONG_OWNER)
 
 
@@ -41,7 +41,7 @@ class ReadingClient(ClientCore):
         versions: tuple[int, ...] = (),
         deadline_s: float | None = None,
     ) -> None:
-        """Read; ``on_done`` is called once, on the loop. Errors as :meth:`read`."""
+        """Start a read; ``on_done`` is called once, on the event loop. See :meth:`read` for errors."""
         self.require_running()
         clusters = self.directory.clusters_of_accounts(accounts)
         if len(clusters) > 1:
@@ -72,7 +72,7 @@ class ReadingClient(ClientCore):
 
         Raises:
             ValueError: there are no accounts or too many, or one is not an integer.
-            CrossClusterError: the accounts lie in several clusters; :meth:`balances` reads those.
+            CrossClusterError: the accounts lie in several clusters; use :meth:`balances` instead.
             ReadError, SecretError: there is no answer by the deadline, for a client with ``raises``.
         """
         ids = flatten(accounts, 1, "accounts")
@@ -98,7 +98,7 @@ class ReadingClient(ClientCore):
     ) -> dict[AccountId, int]:
         """The balances of any accounts, by account, with a read for each cluster that owns some.
 
-        Each read has its own moment: a transfer that runs meanwhile may be in one of them and not in another.
+        The reads are not one snapshot: a concurrent transfer may be visible in one and not in another.
 
         Raises:
             ValueError: an account is not an integer.
@@ -114,7 +114,7 @@ class ReadingClient(ClientCore):
                 for account, (_, balance) in values.values.items():
                     found[account] = balance
                     del missing[account]
-                # After that refusal, accounts have moved apart, and the client's shard map is up to date.
+                # WRONG_OWNER means that the accounts moved apart; the shard map is now current, so retry.
                 if values.outcome != "ok" and (values.reason != WRONG_OWNER or self.now() >= until):
                     raise checks.read_error(values)
         return found
@@ -143,6 +143,6 @@ class ReadingClient(ClientCore):
 
 
 def settle(future: asyncio.Future[T], result: T) -> None:
-    """Pass on a result, unless the caller was cancelled."""
+    """Set the future's result, unless the caller was cancelled."""
     if not future.done():
         future.set_result(result)

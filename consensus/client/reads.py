@@ -1,4 +1,4 @@
-"""The pending reads of a client: batched per turn of the loop, retried, and ended at their deadline.
+"""The pending reads of a client: batched per loop iteration, retried, and ended at their deadline.
 
 Linearizable and lease reads go to the leader. While the client cannot reach it, they go to any other node,
 which forwards them. Reads of the other levels are spread over the followers; if a follower cannot answer
@@ -74,7 +74,7 @@ class Reads:
         return request
 
     def submit(self, read: PendingRead) -> None:
-        """Send ``read`` at the end of this turn of the loop, or once a node can take it."""
+        """Send ``read`` at the end of this loop iteration, or once a node can take it."""
         self._pending[read.item.request] = read
         self._fresh.append(read)
         if not self._flush_due:

@@ -52,13 +52,13 @@ class Resolves:
         self._channels = lanes
         self._pending: dict[TxId, PendingResolve] = {}
         self._send_due = False
-        """Whether :meth:`send_due` is called at the end of this turn of the loop."""
+        """Whether :meth:`send_due` is called at the end of this loop iteration."""
 
     def __len__(self) -> int:
         return len(self._pending)
 
     def submit(self, resolve: PendingResolve) -> None:
-        """Send ``resolve`` now, or once the cluster has a leader; join a pending request for the same one."""
+        """Send ``resolve`` once the cluster has a leader, or join a pending request for the same TxId."""
         first = self._pending.setdefault(resolve.tx_id, resolve)
         if first is not resolve:
             first.on_done.extend(resolve.on_done)
@@ -131,7 +131,7 @@ class Resolves:
                 self._follow(ask)
 
     def _route(self, ask: PendingResolve) -> bool:
-        """Redirect ``ask`` if the shard map has a new owner of the payer. Returns whether it has."""
+        """Redirect ``ask`` if the shard map has a new owner for the payer; returns True if so."""
         owner = self._host.owner_of(ask.payer)
         if owner is None or owner == ask.owner:
             return False

@@ -12,25 +12,25 @@ from consensus.client.errors import UnreachableError
 
 BODY_BYTES_MAX: Final = 16 << 20
 SCENARIO_HEADER: Final = "Bank-Scenario"
-"""The title of the scenario whose step sends a request, percent-encoded; the site names it in its events."""
+"""Header with the percent-encoded title of the scenario that sent a request; the site shows it in events."""
 
 
 class Answer(NamedTuple):
-    """The answer to a request: its status, and its body, a JSON object."""
+    """An HTTP response: its status and its body, a JSON object."""
 
     status: int
     body: dict[str, Any]
 
 
 class RestApi:
-    """The REST API of one site. Each request has a connection and, while it runs, a thread.
+    """The REST API of one site. Each request opens its own connection and runs in a thread.
 
     Args:
-        url: the site's address, for example ``http://127.0.0.1:8000``; a ``?token=`` in it counts.
-        token: the token, if the address has none.
+        url: the site's URL, for example ``http://127.0.0.1:8000``; it may include ``?token=``.
+        token: the token, if the URL has none.
 
     Raises:
-        ValueError: ``url`` is not an address.
+        ValueError: ``url`` is not an HTTP or HTTPS URL.
     """
 
     def __init__(self, url: str, token: str = "") -> None:
@@ -56,10 +56,10 @@ class RestApi:
         *,
         timeout_s: float,
     ) -> Answer:
-        """Send a request to ``path`` below ``/api/``.
+        """Send a request to ``path`` under ``/api/``.
 
         Raises:
-            UnreachableError: there is no answer, or one of another kind of server. Unless its cause is a
+            UnreachableError: no response, or the server is not a bank's site. Unless its cause is a
                 ConnectionRefusedError, the site may have received the request.
         """
         try:

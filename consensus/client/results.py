@@ -23,10 +23,10 @@ NO_MAJORITY: Final = "no_majority"
 WRONG_SECRET: Final = "wrong_secret"
 """The nodes refuse the client's secret."""
 TRANSIENT: Final = frozenset(("lock_conflict", "lock_timeout", "participant_unavailable"))
-"""Abort reasons that pass soon: a lock, a cluster without a leader."""
+"""Transient abort reasons: a lock conflict or timeout, or a cluster without a leader."""
 
 VERSION_UNKNOWN: Final = Refusal.VERSION_UNKNOWN.name.lower()
-"""The bank does not have the version that a read requires, or not any more."""
+"""The bank does not have the version that a read requires, or no longer has it."""
 
 _STATUS_NAMES: Final = {int(status): status.name.lower() for status in Status}
 _STATUS_NUMBERS: Final = {name: status for status, name in _STATUS_NAMES.items()}
@@ -34,12 +34,12 @@ _REFUSAL_NAMES: Final = {int(refusal): refusal.name.lower() for refusal in Refus
 
 
 def status_name(status: int) -> str:
-    """The reason word of an abort; ``status_N`` for a number that this version does not define."""
+    """The name of an abort reason; ``status_N`` for a number that this version does not define."""
     return _STATUS_NAMES.get(status, f"status_{status}")
 
 
 def refusal_name(refusal: int) -> str:
-    """The reason word of a refusal; ``unavailable`` when no node ever answered."""
+    """The name of a refusal reason; ``unavailable`` when no node ever answered."""
     return _REFUSAL_NAMES.get(refusal, f"refusal_{refusal}" if refusal else "unavailable")
 
 
@@ -53,7 +53,7 @@ class TxResult(msgspec.Struct, frozen=True):
     * ``unknown``: an attempt has no answer, so the transaction may have committed or may still commit;
       :meth:`BankClient.resolve` makes it final.
 
-    Fields that cost time to build are properties, because a benchmark only counts most results.
+    Fields that are expensive to build are properties, because a benchmark only counts most results.
 
     Attributes:
         id: the transaction's id, the same for all attempts.
@@ -104,7 +104,7 @@ class TxResult(msgspec.Struct, frozen=True):
 
     @property
     def accounts(self) -> dict[AccountId, dict[str, int]]:
-        """Version and balance of each account after the transaction; after an abort, of those it has read."""
+        """Version and balance of each account after the transaction; for an abort, the values it read."""
         if self.stored is None:
             return {}
         values = self.stored.legs
@@ -166,7 +166,7 @@ def from_outcome(
 ) -> TxResult:
     """Build a final result from the outcome that a cluster has stored.
 
-    ``clusters`` are those of the client's shard map, the answering one first. For a committed transaction,
+    ``clusters`` come from the client's shard map, the answering one first. For a committed transaction,
     the stored outcome replaces the others: an account may have moved since the map was updated.
     """
     if stored.status == 0:
@@ -177,7 +177,7 @@ def from_outcome(
 
 
 def from_json(document: Mapping[str, Any], legs: tuple[int, ...]) -> TxResult:
-    """Build the result that :meth:`TxResult.to_json` has described. ``legs``: those that were submitted."""
+    """The inverse of :meth:`TxResult.to_json`. ``legs``: the legs that were submitted."""
     reason, positions, accounts = document["reason"], document["positions"], document["accounts"]
     stored = None
     if positions:

@@ -1,4 +1,4 @@
-"""Restarts the nodes of a running bank one by one, for another version of the program or of the topology.
+"""Restarts the nodes of a running bank one by one, for a new version of the program or of the topology.
 
 A node that stops is started again by whatever runs it: a service manager, or the supervisor on one machine.
 The next node follows once this one votes again and its cluster has a leader, so each cluster keeps its
@@ -17,16 +17,16 @@ from consensus.client.errors import OperatorError
 from consensus.protocol.types import NodeId
 
 BACK_S: Final = 60.0
-"""The longest time in which a node has to come back and catch up."""
+"""Timeout for a node to restart and catch up."""
 ANSWER_S: Final = 10.0
-"""Includes the TLS handshakes with all nodes."""
+"""Timeout for status replies, including the TLS handshakes with all nodes."""
 POLL_S: Final = 0.1
 LAG_MAX: Final = 1_000
-"""A node counts as caught up when it is this many slots behind; under load the others go on meanwhile."""
+"""A node at most this many slots behind counts as caught up, since the others keep advancing under load."""
 
 
 class RolloutError(Exception):
-    """The restart of the nodes has stopped; the text says at which node and what to do."""
+    """The rolling restart has stopped; the message says at which node and what to do."""
 
 
 async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: float = BACK_S) -> None:
@@ -53,15 +53,15 @@ async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: flo
 
 
 async def _healthy_statuses(fleet: AdminClient) -> dict[NodeId, Status]:
-    """The status of every node. If one is down, the restart of another could cost a cluster its majority."""
+    """The status of every node. Raises if one is down: restarting another could lose a majority."""
     statuses = await fleet.statuses(timeout_s=ANSWER_S)
-    away = [
+    not_voting = [
         node
         for node in fleet.topology.nodes
         if node not in statuses or statuses[node]["role"] == "learner" or statuses[node]["state"] != "up"
     ]
-    if away:
-        raise RolloutError(f"nodes {away} do not vote; a restart of others could stop the bank")
+    if not_voting:
+        raise RolloutError(f"nodes {not_voting} do not vote; a restart of others could stop the bank")
     return statuses
 
 
@@ -69,11 +69,11 @@ async def _stop(fleet: AdminClient, node: NodeId) -> None:
     try:
         await fleet.call(node, "stop")
     except ConnectionError:
-        return  # it may end before its reply leaves
+        return  # the node may exit before it sends its reply
 
 
 async def _wait_back(fleet: AdminClient, node: NodeId, stopped: float) -> None:
-    """Wait until another process of ``node`` votes, and its cluster has a leader."""
+    """Wait until a new process of ``node`` votes, and its cluster has a leader."""
     cluster = fleet.topology.cluster_by_node[node]
     while True:
         await asyncio.sleep(POLL_S)

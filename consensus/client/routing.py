@@ -40,7 +40,7 @@ class Directory(ShardMap):
         The cluster of the first debited leg comes first: it coordinates. The rest are in leg order.
         """
         if len(legs) == 4 and legs[1] < 0:
-            # The common case, one pays another.
+            # The common case: one account pays another.
             payer, payee = self.owner(legs[0]), self.owner(legs[2])
             if payer is not None and payee is not None:
                 return self._single[payer] if payer == payee else (payer, payee)
@@ -95,7 +95,7 @@ class Leadership:
         return self.leader != before or reelected
 
     def on_refusal(self, sender: NodeId, hint: NodeId) -> bool:
-        """Process a not_leader refusal of ``sender``, which names ``hint`` (0: no node) as the leader.
+        """Process a not_leader refusal from ``sender``, which names ``hint`` (0: no node) as the leader.
 
         Returns whether the node to ask has changed. A hint has no ballot, so two nodes with stale views
         could redirect the client back and forth. After :data:`REDIRECTS_MAX` in a row, the client therefore

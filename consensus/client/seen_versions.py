@@ -8,7 +8,7 @@ from typing import Any, Final
 from consensus.protocol.types import AccountId
 
 SEEN_MAX: Final = 100_000
-"""Maximum number of accounts; those seen longest ago are dropped first."""
+"""Maximum number of accounts; the least recently seen are dropped first."""
 
 
 class SeenVersions:
@@ -18,7 +18,7 @@ class SeenVersions:
         self._versions: dict[AccountId, int] = {}
 
     def note(self, accounts: Mapping[Any, Mapping[str, int]]) -> None:
-        """Record the accounts of a transaction's result: id (an integer or its digits) to its fields."""
+        """Record the accounts of a transaction's result, a mapping from id (int or string) to fields."""
         self.note_versions((int(account), value["version"]) for account, value in accounts.items())
 
     def note_versions(self, pairs: Iterable[tuple[AccountId, int]]) -> None:

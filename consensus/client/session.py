@@ -41,7 +41,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
         sent_to: the node of the last attempt; 0 before the first.
         resend_s: when the next attempt is due.
         attempts: number of copies sent.
-        unanswered: number of copies sent and not refused. Above 0, the transaction may have been executed.
+        unanswered: number of copies sent and not refused. If above 0, the transaction may have run.
         refusal: the last refusal; 0 for none.
         queued: whether it is in its channel's queue or waits for a delay to pass.
         done: whether ``on_done`` was called.
@@ -105,7 +105,7 @@ class Session:
         return number
 
     def reserve(self) -> int:
-        """The next number, for a transaction that is submitted later. It is open until that is settled."""
+        """Reserve the next number for a later transaction. The number stays open until it is settled."""
         number = self.take_number()
         self._held.add(number)
         return number

@@ -8,7 +8,7 @@ from consensus.protocol.types import SessionId, TxId
 
 
 class Sessions:
-    """The current session, for ids without a prefix, one session per prefix, and earlier sessions."""
+    """Holds the current session (for ids without a prefix), one session per prefix, and earlier sessions."""
 
     def __init__(self) -> None:
         self.current = Session()
@@ -29,7 +29,7 @@ class Sessions:
 
     @property
     def in_use(self) -> list[Session]:
-        """The sessions that take further transactions."""
+        """The sessions that accept new transactions."""
         return [self.current, *self._marked.values()]
 
     @property
@@ -58,7 +58,7 @@ class Sessions:
         return fresh
 
     def retire(self, session: Session) -> None:
-        """Stop using a session with a prefix for further transactions."""
+        """Stop using a prefixed session for new transactions."""
         if self._marked.get(session.prefix) is session:
             del self._marked[session.prefix]
 

@@ -23,9 +23,9 @@ DEADLINE_MS: Final = 6_000
 """Default deadline of a call. The site itself gives up after the topology's client deadline, 3 s."""
 RETRY_S: Final = 0.25
 FAILURES: Final = frozenset((500, 502, 504))
-"""Statuses of a site, or of a proxy before it, that has failed and may have sent the transaction."""
+"""HTTP statuses with which a site or its proxy fails, possibly after the transaction was submitted."""
 REQUESTS_MAX: Final = 10_000
-"""Requests that can be repeated under their keys; the oldest are forgotten."""
+"""Maximum number of requests kept for resending with their idempotency keys; the oldest are dropped."""
 TOKEN_REFUSED: Final = (
     "the site refuses the token; the URL that the start of the bank prints has the right one, and so has the "
     "file 'token' of the data folder"
@@ -72,7 +72,7 @@ class SiteClient(BankClient):
     """A :class:`BankClient` without connections to nodes.
 
     A transaction is sent under an Idempotency-Key until the site answers, so it runs at most once. After an
-    unknown outcome, :meth:`resolve` repeats the request: the transaction runs then, if it has not before.
+    unknown outcome, :meth:`resolve` repeats the request: this runs the transaction if it has not yet run.
     """
 
     accounts_per_read = 1
@@ -87,7 +87,7 @@ class SiteClient(BankClient):
             channel.leadership.leader = 0  # unknown
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        """Make the client usable. It has no connection between two calls."""
+        """Make the client usable. It keeps no connection open between calls."""
         self._loop = asyncio.get_running_loop()
         self._running = True
 
@@ -105,7 +105,7 @@ class SiteClient(BankClient):
         return True
 
     async def close(self) -> None:
-        """End the client. Pending transactions end as ``unknown``."""
+        """Close the client. Pending transactions end as ``unknown``."""
         self._running = False
         for task in self._tasks:
             task.cancel()
@@ -122,7 +122,7 @@ class SiteClient(BankClient):
         tx_id: TxId | None = None,
         age_us: int = 0,
     ) -> TxId:
-        """As :meth:`BankClient.submit_nowait`, without conditions and ages."""
+        """Like :meth:`BankClient.submit_nowait`, but rejects ``conditions`` and ignores ``age_us``."""
         self.require_running()
         if conditions:
             raise ClientError("a site takes no conditions; connect to the bank's data folder instead")
@@ -228,7 +228,7 @@ class SiteClient(BankClient):
     async def _ask(
         self, until_s: float, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> tuple[Answer | UnreachableError, bool]:
-        """Repeat a request while the site is away or busy, until ``until_s``.
+        """Repeat a request while the site is unreachable or busy, until ``until_s``.
 
         Returns the last answer or error, and whether the site may have received a request without answering.
         """
@@ -238,7 +238,7 @@ class SiteClient(BankClient):
             try:
                 left_s = max(until_s - self.now(), RETRY_S)
                 last = await self._api.ask(method, path, body, headers, timeout_s=left_s)
-                # The site itself has asked the bank again and again before it says "refused".
+                # Do not retry "refused": the site has already retried the request on the bank.
                 if last.status not in (409, 503) or last.body.get("code") == "refused":
                     return last, is_sent
             except UnreachableError as error:
@@ -259,4 +259,4 @@ def _detail(answer: Answer) -> str:
     if answer.status == 401:
         return TOKEN_REFUSED
     text = str(answer.body.get("detail") or answer.body.get("title") or f"it answered {answer.status}")
-    return text.partition("; nothing was done")[0]  # the exception says that itself
+    return text.partition("; nothing was done")[0]  # the exception adds this part again

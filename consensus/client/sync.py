@@ -20,7 +20,7 @@ T = TypeVar("T")
 class SyncBankClient:
     """:class:`~consensus.client.bank.BankClient` with blocking calls. It is thread-safe.
 
-    :func:`consensus.client.connect` makes one that raises exceptions, the constructor one that returns every
+    :func:`consensus.client.connect` gives a client that raises exceptions; a constructed one returns every
     outcome as a result::
 
         with SyncBankClient(topology, secret) as bank:
@@ -37,7 +37,7 @@ class SyncBankClient:
 
     @classmethod
     def opened_by(cls, open_client: Callable[[], Coroutine[Any, Any, BankClient]]) -> Self:
-        """Make a client around the one that ``open_client`` returns on the thread's event loop."""
+        """Wrap the async client that ``open_client`` returns when it runs on the background event loop."""
         client = cls.__new__(cls)
         client._begin(open_client, "sync-client")
         return client
@@ -126,7 +126,7 @@ class SyncBankClient:
         return self._run(self._client.balances(accounts, level, deadline_s=deadline_s))
 
     def close(self) -> None:
-        """Close the client and end its thread. A second call does nothing."""
+        """Close the client and stop its thread. A second call does nothing."""
         if self._loop.is_closed():
             return
         self._run(self._client.close())
