@@ -37,7 +37,7 @@ from consensus.benchmark.ycsb_file import PropertyFile, parse_workload, refusal
 
 
 def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
-    """Check the parameters in ``body``; missing ones and null have the value of the preset, or the default.
+    """Check the parameters in ``body``; missing or null ones take the preset's value or the default.
 
     Raises:
         Problem: a parameter is wrong, or two exclude each other (400).
@@ -70,7 +70,7 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
 
 
 def _check_engine(found: dict[str, Any]) -> None:
-    """Check that another engine supports the parameters.
+    """Check that an engine other than the bank supports the parameters.
 
     Raises:
         Problem: it does not (400).
@@ -135,7 +135,7 @@ async def started(body: dict[str, Any], actor: str) -> Benchmark:
     """Queue the run that ``body`` describes.
 
     Raises:
-        Problem: something in it is wrong (400), or too many wait (503).
+        Problem: the body is invalid (400), or the queue is full (503).
     """
     parameters, bank = await asyncio.to_thread(checked, body)
     if "replay" in parameters:
@@ -242,7 +242,7 @@ class BenchmarkDetail(BankView):
 
     @documented("Cancel a benchmark", schemas.Benchmark, errors=(404,))
     async def delete(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """Stops a running one or removes it from the queue. A finished run does not change."""
+        """Stops the run or removes it from the queue. A finished run does not change."""
         read_query(request)
         no_body(request, read_bytes(request))
         row = await benchmarks().cancel(await records.find(benchmark), actor_of(request))
@@ -253,7 +253,7 @@ async def _with_result(benchmark: int) -> Benchmark:
     """The row of a run that has a result.
 
     Raises:
-        Problem: there is no such run (404), or it has none (409).
+        Problem: there is no such run (404), or it has no result (409).
     """
     row = await records.find(benchmark)
     if row.result is None:
@@ -282,7 +282,7 @@ class BenchmarkJson(BankView):
 class BenchmarkHtml(BankView):
     @documented("A benchmark as a report", {(200, "text/html"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """One HTML file with figures, tables and charts that needs no other file: 5 MB, most of it Plotly."""
+        """A self-contained HTML file with results, tables and charts: 5 MB, most of it Plotly."""
         read_query(request)
         row = await _with_result(benchmark)
         about = {
@@ -298,7 +298,7 @@ class BenchmarkHtml(BankView):
 class BenchmarkCsv(BankView):
     @documented("A benchmark's figures as CSV", {(200, "text/csv"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """Rows of section, name, value: parameters, figures, latencies by kind, the timeline."""
+        """Rows of section, name, value: parameters, metrics, latencies by kind, the timeline."""
         read_query(request)
         row = await _with_result(benchmark)
         content = await asyncio.to_thread(csvfile.text, row.result)

@@ -14,7 +14,7 @@ ALIKE: Final = 1.05
 
 
 def title(row: dict[str, Any]) -> str:
-    """Number and name of a run, with the system where that is not the bank."""
+    """The id and name of a run, plus the engine's name if the engine is not the bank."""
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     is_named = system == TITLES[PAXOS] or system in row["name"]
     return f"{row['id']}: {row['name']}" if is_named else f"{row['id']}: {row['name']} on {system}"

@@ -1,4 +1,4 @@
-"""The form that starts a benchmark: every parameter of REST, empty for the preset's value."""
+"""The form that starts a benchmark: a field per REST parameter; empty fields use the preset's value."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from consensus.spreadsheets import NoTextError, printable
 from consensus.text_files import BROKEN, as_text
 
 TEXT_CHARS_MAX = 64 << 20
-"""The most characters of an uploaded file after decompression."""
+"""Maximum number of characters of an uploaded file after decompression."""
 
 
 class EngineField(forms.ChoiceField):
-    """The systems that the site starts; programs of visitors are refused."""
+    """The engines that the site can start; user-supplied commands are refused."""
 
     def validate(self, value: Any) -> None:
         if str(value).startswith(COMMAND):
@@ -106,7 +106,7 @@ class BenchmarkForm(forms.Form):
     @property
     def given(self) -> dict[str, Any]:
         """The fields that are filled in and valid."""
-        # Zero is a value. Only for empty fields and an unticked box, the preset decides.
+        # Zero is a value. The preset applies only to empty fields and unticked boxes.
         found = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
         return {name: value for name, value in found.items() if value is not False}
 
@@ -163,7 +163,7 @@ class BenchmarkForm(forms.Form):
 
 
 def _field(parameter: Parameter) -> forms.Field:
-    """The form field of a parameter; empty, it leaves the value to the preset."""
+    """The form field of a parameter; if it is left empty, the preset's value applies."""
     words = {"required": False, "label": parameter.label, "help_text": parameter.hint}
     if parameter.choices:
         choices = [("", parameter.zero), *((word, word) for word in parameter.choices)]

@@ -15,4 +15,4 @@ class Benchmark(Run):
     commit = models.CharField(max_length=40, default="")
     machine = models.JSONField(default=dict)
     course = models.JSONField(default=list)
-    """Measurements: rows of seconds, and since the previous row operations per second, p50 and p99 in ms."""
+    """Measurements, one row per interval: [elapsed seconds, operations per second, p50 ms, p99 ms]."""

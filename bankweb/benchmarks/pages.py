@@ -31,7 +31,7 @@ from consensus.benchmark.options import chosen
 LISTED: Final = 100
 COMPARED_MAX: Final = 8
 MEASUREMENTS_LISTED: Final = 100
-"""Most rows of measurements on the page of a run, for readers without scripts."""
+"""Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 FIRST: Final = "default"
 """The preset that the form offers first."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
@@ -55,7 +55,7 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         shown_for: the preset whose values are shown.
         waits: nothing was started, because the page has to show the plan first.
         rows: newest first, as :func:`bankweb.benchmarks.api.summary`.
-        unfinished: whether a run waits or runs; the page then refreshes the rows.
+        unfinished: whether any run is queued or running; the page then refreshes the rows.
 
     POST starts a run and goes to its page; a form with errors comes back with status 422. Nothing starts, and
     the page shows the plan, for a form with the field ``look``, with a preset whose values the page did not
@@ -119,7 +119,7 @@ async def _file(request: HttpRequest, form: BenchmarkForm) -> File | None:
 
 
 def _add_error(form: BenchmarkForm, problem: Problem) -> None:
-    """Show the error of REST at the field that it names."""
+    """Show a REST error next to the field that it names."""
     field = problem.field if problem.field in form.fields else None
     form.add_error(field, problem.detail.removeprefix(f"{field}: "))
 
@@ -127,12 +127,12 @@ def _add_error(form: BenchmarkForm, problem: Problem) -> None:
 async def _begun(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:
     bodies = form.bodies(file.body(form.given) if file else None)
     for body in bodies:
-        await asyncio.to_thread(api.checked, body)  # all, before the first of them is queued
+        await asyncio.to_thread(api.checked, body)  # validate all before queuing any
     rows = [await api.started(body, actor_of(request)) for body in bodies]
     return redirect("benchmark", rows[-1].pk)
 
 
-async def _beside(row: dict[str, Any]) -> int | None:
+async def _counterpart_id(row: dict[str, Any]) -> int | None:
     """The id of the run just before or after if it had the same load on another system."""
 
     def load(parameters: dict[str, Any]) -> dict[str, Any]:
@@ -157,10 +157,10 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         load, now: its load and its progress in words.
         measurements: some rows of its measurements.
         beside: id of the run with the same load on another system, or None.
-        sentences: explain the figures, the most important first.
-        kinds: names and figures of each kind of operation.
-        half: the time within which half of the operations ended, with its unit.
-        snippets: the request as curl and Python, and the command for this folder.
+        sentences: explanations of the results, the most important first.
+        kinds: name and metrics of each kind of operation.
+        half: the median latency, with its unit.
+        snippets: the request as curl and Python, and the equivalent shell command.
 
     ``HX-Request``: ``partials/benchmark_state.html``.
     """
@@ -179,7 +179,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         "load": "" if parameters.get("replay") else planned(parameters).words,
         "now": now(progress, row["course"], parameters.get("engine", PAXOS)),
         "measurements": row["course"][:: len(row["course"]) // MEASUREMENTS_LISTED + 1],
-        "beside": await _beside(row),
+        "beside": await _counterpart_id(row),
         "sentences": await asyncio.to_thread(_sentences, row),
         "kinds": _kinds(row["result"]) if row["result"] else [],
         "half": time((row["result"] or {}).get("latency_ms", {}).get("p50")),
@@ -193,7 +193,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 
 def _kinds(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
-    """The figures of all operations, and of each kind that occurred."""
+    """The metrics of all operations, and of each kind that occurred."""
     found = {"all": result, **result["by_kind"]}
     kinds = [(word, found[name]) for name, word in KINDS if found[name]["latency_ms"]["mean"] is not None]
     # Results stored before there were mixes have no "by_operation".
@@ -201,7 +201,7 @@ def _kinds(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
 
 
 def _sentences(row: dict[str, Any]) -> list[str]:
-    """Explain the figures of a run that is over."""
+    """Explain the results of a finished run."""
     if row["result"]:
         return explained(row["result"])
     return [cut_short(row["status"], row["progress"])] if row["status"] in OVER else []
@@ -219,7 +219,7 @@ async def cancel(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_POST
 async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
-    """``/benchmarks/<id>/again/``: run the same once more; no fields; goes to the new run's page."""
+    """``/benchmarks/<id>/again/``: repeat the run; no fields; goes to the new run's page."""
     try:
         row = await records.find(benchmark)
         body = {**row.parameters, "bank": row.bank, "name": row.name}
@@ -231,7 +231,7 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_safe
 async def compare(request: HttpRequest) -> HttpResponse:
-    """``/benchmarks/compare/?run=1&run=2``: figures side by side, curves over each other.
+    """``/benchmarks/compare/?run=1&run=2``: metrics side by side, curves overlaid.
 
     Template ``compare.html``. Context: ``rows``: the chosen runs that have a result, each with ``title``;
     ``runs``: all runs with a result, likewise; ``chosen``: the chosen ids; ``differing``: labels and values

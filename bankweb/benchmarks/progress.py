@@ -1,4 +1,4 @@
-"""The progress of a benchmark, as a share and in words."""
+"""The progress of a benchmark, as a fraction and in words."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from consensus.benchmark.options import BenchOptions
 
 
 def share(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
-    """The finished share of a run, 0 to 1; None before anything is measured."""
+    """The completed fraction of a run, 0 to 1; None before anything is measured."""
     if not progress:
         return None
     of = progress.get("of")

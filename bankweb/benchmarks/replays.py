@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 FOLDER: Final = "replays"
 NAME: Final = re.compile(r"[0-9a-f]{16}\.csv")
 RUN_MAX_S: Final = 3_600.0
-"""Longest replay, because other runs wait for its end."""
+"""Maximum duration of a replay, since it holds up the queue."""
 UNUSED_S: Final = 3_600.0
 """Age at which a file without a benchmark is deleted; a younger one may belong to a run not yet stored."""
 
@@ -49,7 +49,7 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
     """
     parameters = parameters or {}
     name, trace = look(text, parameters)
-    # Files in the project's own form have no limit, as in the first release.
+    # Files in the project's own format have no limit, as in the first release.
     if trace.accounts and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
         proposed = proposal(trace.length_s).replace("--", "")
         raise invalid(

@@ -1,6 +1,6 @@
 """Runs benchmarks one after the other, each in a separate process.
 
-The process is ``manage.py bench``, so the figures are the same as from a shell. By default it starts a
+The process is ``manage.py bench``, so the results are the same as from a shell. By default it starts a
 private bank; a run on the live bank changes its balances.
 """
 
@@ -44,7 +44,7 @@ class Benchmarks(Processes[Benchmark]):
         """Queue a run.
 
         Raises:
-            Problem: too many wait (503).
+            Problem: the queue is full (503).
         """
         row = Benchmark(actor=actor, name=name, bank=bank, parameters=parameters, machine=machine.facts())
         row.commit = await asyncio.to_thread(machine.commit)
@@ -85,7 +85,7 @@ class Benchmarks(Processes[Benchmark]):
         seconds = progress["seconds"] - before["seconds"]
         row.progress = progress
         if seconds < STEP_S_MIN and before["seconds"]:
-            return  # the last report is too close to the one before for a rate
+            return  # the last report is too close to the previous one to compute a rate
         rate = (progress["ended"] - before["ended"]) / seconds if seconds > 0 else 0.0
         self._before = progress
         at_s = round(self._began_s + progress["seconds"], 2)

@@ -96,7 +96,7 @@ class TransferFile:
 
     @property
     def columns(self) -> list[tuple[str, str, str, str]]:
-        """Field, question, column and choice, for the lists of the form."""
+        """For each drop-down of the form: field, label, recognised column and chosen column."""
         return [
             (name, words, self.found.get(name, ""), self.chosen.get(name, ""))
             for name, words in COLUMNS.items()
@@ -105,7 +105,7 @@ class TransferFile:
     @property
     def speed(self) -> int:
         """The default speed, as a multiple of the trace's: long traces take half an hour."""
-        # Files of the project's own form, whose accounts are numbers, run at their own times.
+        # Files in the project's own format (numeric accounts) are replayed at their original speed.
         if self.trace is None or not self.trace.accounts or self.trace.length_s < replays.RUN_MAX_S:
             return 1
         return int(10 ** math.ceil(math.log10(self.trace.length_s / PATIENCE_S)))
@@ -144,7 +144,7 @@ def chosen_columns(sent: Mapping[str, str]) -> dict[str, str]:
 
 
 def mapped(chosen: Mapping[str, str]) -> dict[str, str]:
-    """The parameter ``columns`` for these; none where all columns are recognised."""
+    """The ``columns`` parameter for the chosen columns; empty if none was chosen."""
     text = ",".join(f"{name}={column}" for name, column in chosen.items())
     return {"columns": text} if text else {}
 
@@ -155,9 +155,9 @@ def file_of_form(
     """The file of a form: uploaded now, or with an earlier request. Blocks.
 
     Args:
-        text: that of a file uploaded now; None without one.
+        text: the content of the file uploaded with this request, or None.
         sent: the unchecked fields of the form.
-        name: what the visitor calls the file.
+        name: the file name given by the visitor.
         given: the form's valid values.
 
     Raises:
@@ -180,7 +180,7 @@ def file_of_form(
 
 
 def unrecognised(problem: Problem, sent: Mapping[str, str], name: str) -> TransferFile | None:
-    """A table whose columns are not all found, so that the visitor can say which they are."""
+    """The table if some of its columns were not recognised, so that the visitor can assign them."""
     if "columns" not in problem.extra:
         return None
     kept, names, found = (problem.extra[key] for key in ("replay", "columns", "found"))
