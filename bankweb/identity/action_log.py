@@ -20,7 +20,7 @@ from bankweb.store import Handler, writer
 _log = logging.getLogger(__name__)
 
 WAIT_S: Final = 1.0
-"""The longest time that an answer waits for the log; the write then continues in the background."""
+"""Maximum time that a response waits for the log; the write then continues in the background."""
 _PRUNE_EVERY = 1_000
 _RESULT_MAX = Action._meta.get_field("result").max_length
 
@@ -35,7 +35,7 @@ def actor_of(request: HttpRequest) -> str:
 async def record(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:
     """Add a completed action to the log.
 
-    A failure does not affect the answer: the entry then goes to the site's log file and counts in
+    A failure does not affect the response: the entry then goes to the site's log file and counts in
     :func:`lost`. A change that must be stored together with its entry uses :func:`entry`.
     """
     handler, row = entry(actor, command, arguments, result)
@@ -58,7 +58,7 @@ async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
 
 
 async def end(row: Action, result: str) -> None:
-    """Store the result of an action of :func:`begin`; the whole entry is added if it is missing."""
+    """Store the result of an action started with :func:`begin`; adds the entry if it is missing."""
     row.result = result[:_RESULT_MAX]
     written = writer().put(_end, row)
     written.add_done_callback(partial(_note, row))
@@ -74,12 +74,12 @@ def entry(actor: str, command: str, arguments: dict[str, Any], result: str) -> t
 
 
 def lost() -> int:
-    """The number of actions of this process that are missing in the log."""
+    """The number of actions of this process that are missing from the log."""
     return _lost
 
 
 def _note(row: Action, written: asyncio.Future[None]) -> None:
-    global _lost  # noqa: PLW0603  (a count of the process)
+    global _lost  # noqa: PLW0603  (a per-process counter)
     error = None if written.cancelled() else written.exception()
     if error is not None:
         _lost += 1
@@ -96,7 +96,7 @@ def _note(row: Action, written: asyncio.Future[None]) -> None:
 def _end(rows: list[Action]) -> list[None]:
     missing = []
     for row in rows:
-        # If the entry was not committed, another one may have its number now.
+        # If the entry was not committed, another one may have taken its id.
         begun = Action.objects.filter(pk=row.pk, at=row.at, actor=row.actor, command=row.command)
         if not begun.update(result=row.result):
             row.pk = None

@@ -1,4 +1,4 @@
-"""People and their roles, and the action log, in ``/admin/``."""
+"""Users and their roles, and the action log, in ``/admin/``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ admin.site.unregister(User)
 
 @admin.register(User)
 class PersonAdmin(UserAdmin):
-    """Django's page of users; a new person is a viewer unless another role is chosen."""
+    """Django's user admin; a new user is a viewer unless another role is chosen."""
 
     list_display = ("username", "role", "first_name", "last_name", "is_active", "last_login")
     list_filter = ("groups", "is_superuser", "is_active")
@@ -45,7 +45,7 @@ class PersonAdmin(UserAdmin):
         return {"groups": list(viewers), **super().get_changeform_initial_data(request)}
 
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
-        # Only superusers reach these pages, and Django's admin asks for this mark as well.
+        # Only superusers reach these pages, and Django's admin also requires ``is_staff``.
         obj.is_staff = obj.is_staff or obj.is_superuser
         super().save_model(request, obj, form, change)
 

@@ -1,6 +1,6 @@
-"""Disables the forms of a page whose person may not send them.
+"""Disables the forms on a page that the user is not allowed to submit.
 
-Whether a form may be sent is known from the URL table alone, so no template has to decide it, and none can
+The URLconf alone determines whether a form may be submitted, so no template has to check it, and none can
 forget to. A disabled ``fieldset`` disables everything in it without a script; its title says why.
 """
 
@@ -22,7 +22,7 @@ _ACTION: Final = re.compile(r'\saction="([^"]*)"')
 
 
 def disable(request: HttpRequest, response: HttpResponse, person: Person) -> None:
-    """Disable the forms in an HTML answer that ``person`` may not send."""
+    """Disable the forms in an HTML response that ``person`` may not submit."""
     if response.streaming or not response.get("Content-Type", "").startswith("text/html"):
         return
 

@@ -1,7 +1,7 @@
-"""Access control for the whole site. Each view needs the role with which its URL table marks it.
+"""Access control for the whole site. Each view requires the role that it is marked with in the URLconf.
 
-A request needs a token in its ``Authorization`` header or a session. ``?token=…`` in the address of a page
-opens a session and redirects to the address without it. The marks are those of :mod:`bankweb.identity.roles`.
+A request needs a token in its ``Authorization`` header or a session. ``?token=…`` in a page's URL opens a
+session and redirects to the URL without the token. The marks are defined in :mod:`bankweb.identity.roles`.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Gate:
                 # A page of another site cannot make a browser send this header, so CSRF is impossible.
                 request._dont_enforce_csrf_checks = True
             else:
-                # Open views still answer, and read the user.
+                # Public views still run, and they read ``request.user``.
                 request.user = AnonymousUser()
         elif "token" in request.GET and request.method == "GET" and not is_api(request):
             if await sign_in.sign_in(request, request.GET["token"]):
@@ -76,7 +76,7 @@ class Gate:
                 else "send the bank's token in the header `Authorization: Token …`"
             )
             return to_response(Problem("unauthenticated", detail, headers={"WWW-Authenticate": "Token"}))
-        address = f"{reverse('sign-in')}?{urlencode({'next': _goes_on_at(request)})}"
+        address = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request)})}"
         if request.headers.get("HX-Request"):
             # The browser would follow a redirect and insert the page in place of the fragment.
             return HttpResponse(status=401, headers={"HX-Redirect": address})
@@ -100,8 +100,8 @@ def page_of(request: HttpRequest) -> str:
     return f"{path}?{address.query}" if address.query else path
 
 
-def _goes_on_at(request: HttpRequest) -> str:
-    """The address to open after signing in; for a transfer form, it has the fields (no scripts needed)."""
+def _url_after_sign_in(request: HttpRequest) -> str:
+    """The URL to open after sign-in; it carries a transfer form's values, so no JavaScript is needed."""
     from bankweb.ledger.unsent import is_transfer, resumed  # its forms need the apps
 
     is_kept = "HX-Request" in request.headers
@@ -116,7 +116,7 @@ def _enter(request: HttpRequest, person: Person) -> None:
 
 
 def _without_token(request: HttpRequest) -> str:
-    """The same address on this site, without the token."""
+    """The same URL on this site, without the token."""
     query = request.GET.copy()
     del query["token"]
     # A path that begins with two slashes would name another host.

@@ -23,7 +23,7 @@ class Action(models.Model):
 
 
 class PersonalToken(AbstractAuthToken):
-    """A token for the programs of a person (:mod:`bankweb.identity.personal_tokens`)."""
+    """A user's personal API token (:mod:`bankweb.identity.personal_tokens`)."""
 
     name = models.CharField(max_length=80)
 

@@ -1,6 +1,6 @@
-"""Tokens that people make for their programs, with django-rest-knox.
+"""Personal API tokens, built on django-rest-knox.
 
-A token has the role of its person, expires, and is shown once: the database has its digest only.
+A token has the role of its owner, expires, and is shown once: the database stores only its digest.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from bankweb.identity.roles import Person, role_of
 
 DAYS_MAX: Final = 365
 TOKENS_MAX: Final = 50
-"""The most tokens of a person."""
+"""Maximum number of tokens per user."""
 
 
 def is_personal(token: str) -> bool:
-    """Whether ``token`` looks like one, so that other texts cost no query."""
+    """Whether ``token`` looks like a personal token; other strings need no database query."""
     return token.startswith(settings.REST_KNOX["TOKEN_PREFIX"])
 
 
@@ -42,7 +42,7 @@ def _holder_of(token: str) -> Person | None:
 
 
 def holder_of_digest(digest: str) -> Person | None:
-    """As :func:`holder_of`, for what :func:`knox.crypto.hash_token` made of the token; reads the database."""
+    """As :func:`holder_of`, given the digest from :func:`knox.crypto.hash_token`; reads the database."""
     found = PersonalToken.objects.filter(digest=digest, expiry__gt=timezone.now()).select_related("user")
     row = found.first()
     return _person(row.user) if row else None

@@ -1,12 +1,12 @@
-"""The roles of people, and the role that each address needs.
+"""User roles, and the role that each URL requires.
 
 A **viewer** sees everything and changes nothing. An **operator** also uses the bank: transfers, faults,
 benchmarks, test sets, redistributions, recordings, the lab. An **admin** may do everything, and manages
 people in ``/admin/``. Superusers and the holder of the bank's token are admins; the other roles are Django's
 groups of the same name.
 
-The URL tables, also that of websockets, mark each address with one of the functions ``open_to_…``. An address
-without a mark is open to admins only.
+The URLconfs and the websocket routes mark each URL with one of the ``open_to_…`` functions. An unmarked URL
+is open to admins only.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from asgiref.sync import sync_to_async
 
 
 class Role(IntEnum):
-    """A later role may do everything that an earlier one may."""
+    """Each role includes the permissions of the lower ones."""
 
     NOBODY = 0
     VIEWER = 1
@@ -31,7 +31,7 @@ class Role(IntEnum):
 
 
 class Needs(NamedTuple):
-    """The lowest roles that an address accepts."""
+    """The lowest roles that a URL accepts."""
 
     reading: Role
     """For GET and HEAD, and for opening a websocket."""
@@ -61,7 +61,7 @@ def open_to_all(view: Any) -> Any:
 
 
 def open_to_signed_in(view: Any) -> Any:
-    """Let each person use ``view`` with all methods: it changes only what is that person's own."""
+    """Let any signed-in user call ``view`` with any method: it changes only that user's own data."""
     return _marked(view, Needs(Role.VIEWER, Role.VIEWER))
 
 
@@ -71,7 +71,7 @@ def open_to_viewers(view: Any) -> Any:
 
 
 def open_to_operators(view: Any) -> Any:
-    """Let operators use ``view``, and viewers not even read it."""
+    """Let operators use ``view``; viewers cannot even read it."""
     return _marked(view, Needs(Role.OPERATOR, Role.OPERATOR))
 
 
@@ -82,12 +82,12 @@ def needs_of(view: Any) -> Needs:
 
 
 def refusal(person: Person, needed: Role) -> str:
-    """Why ``person`` may not do what needs ``needed``: a sentence for the answer."""
+    """The error message for a ``person`` who lacks the role ``needed``."""
     return f"{person.user.username} is {person.role.phrase}; this needs {needed.phrase}"
 
 
 def role_of(user: Any) -> Role:
-    """The role of a row of Django's users; reads the database unless it is a superuser."""
+    """The role of a Django user; reads the database unless it is a superuser."""
     if not user.is_active:
         return Role.NOBODY
     if user.is_superuser:
@@ -97,7 +97,7 @@ def role_of(user: Any) -> Role:
 
 
 async def person_of(user: Any) -> Person | None:
-    """``user`` with its role; None without a role, which is as if nobody had signed in."""
+    """``user`` with its role; None if the user has no role, which counts as not signed in."""
     role = Role.ADMIN if user.is_active and user.is_superuser else await sync_to_async(role_of)(user)
     return Person(user, role) if role else None
 

@@ -1,4 +1,4 @@
-"""Sessions of browsers, opened with the bank's token or with a name and a password."""
+"""Browser sessions, opened with the bank's token or with a name and a password."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from bankweb.identity.roles import Person, Role, person_of, role_of
 from bankweb.identity.tokens import digest, is_token
 
 OPENED_WITH: Final = "opened_with"
-"""The session's key for what opened it: the digest of the bank's token, or :data:`PASSWORD`."""
+"""Session entry that records how it was opened: the bank token's digest, or :data:`PASSWORD`."""
 PASSWORD: Final = "password"
 _TOKEN: Final = "token:"
 
@@ -44,17 +44,17 @@ HOLDER = Holder()
 
 
 async def holder_of(token: str) -> Person | None:
-    """The person whose token a header has; None if it is not valid."""
+    """The owner of a token from a request header; None if the token is not valid."""
     return Person(HOLDER, Role.ADMIN) if is_token(token) else await personal_tokens.holder_of(token)
 
 
 async def sign_in(request: HttpRequest, token: str) -> bool:
-    """Open a session for the holder of the bank's token; False if ``token`` is another text."""
+    """Open a session for the holder of the bank's token; False if ``token`` is not that token."""
     if not is_token(token):
         return False
     person = await signed_in(request)
     if person is not None and person.user.username == settings.BANK_ACTOR:
-        # The address was opened again in another tab. With a new session, the site would refuse the forms of
+        # The URL was opened again in another tab. With a new session, the site would refuse the forms of
         # the first tab, and signing out would not end its session.
         return True
     await _open(request, await holders_row(), digest())
@@ -62,7 +62,7 @@ async def sign_in(request: HttpRequest, token: str) -> bool:
 
 
 async def sign_in_by_password(request: HttpRequest, name: str, password: str) -> str:
-    """Open a session for a person of ``/admin/``; returns why that was refused, or ""."""
+    """Open a session for a user created in ``/admin/``; returns the reason for a refusal, or ""."""
     user = await aauthenticate(request, username=name, password=password)
     if user is None:
         return "There is no such name with this password."
@@ -79,14 +79,14 @@ async def _open(request: HttpRequest, user: Any, opened_with: str) -> None:
 
 
 async def holders_row() -> Any:
-    """The row in the database for the holder of the token: an admin, whatever was changed in ``/admin/``."""
+    """The user row of the bank token's holder; always an admin, regardless of edits in ``/admin/``."""
     rights = {"is_staff": True, "is_superuser": True, "is_active": True}
     user, is_new = await get_user_model().objects.aget_or_create(
         username=settings.BANK_ACTOR, defaults=rights
     )
     if is_new or any(not getattr(user, name) for name in rights):
         vars(user).update(rights)
-        # Whoever had a password for this row had fewer rights.
+        # A password set while this user had fewer rights must not grant admin access.
         user.set_unusable_password()
         await user.asave()
     return user
@@ -115,7 +115,7 @@ async def signed_in_with(cookies: Mapping[str, str]) -> tuple[Person | None, str
 
 
 def key_of(token: str) -> str:
-    """What :func:`person_in` takes for a personal token; "" for the bank's token, which does not expire."""
+    """The :func:`person_in` key of a personal token; "" for the bank's token, which does not expire."""
     return "" if is_token(token) else _TOKEN + personal_tokens.digest_of(token)
 
 

@@ -1,4 +1,4 @@
-"""Access control for websockets: :mod:`bankweb.identity.gate` for the table of their routes."""
+"""Access control for websockets: the counterpart of :mod:`bankweb.identity.gate`."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
 
 class SocketGate(URLRouter):
-    """Routes websockets, and opens those only that their person may use.
+    """Routes websockets, and accepts a connection only if its user has the required role.
 
     The application behind a route with a mark other than ``open_to_all`` gets ``scope["session_key"]``: the
-    session or personal token whose end must close the socket; "" if the bank's token opened it.
+    session or personal token whose expiry or revocation must close the socket; "" if the bank's token opened
+    it.
     """
 
     def __init__(self, routes: list[URLPattern]) -> None:
@@ -43,7 +44,7 @@ def _guarded(route: URLPattern) -> URLPattern:
 
 
 class _Guarded:
-    """One application behind its role."""
+    """Wraps an ASGI application in a role check."""
 
     def __init__(self, application: Any, needed: Role) -> None:
         self._application = application

@@ -1,4 +1,4 @@
-"""The page on which people make and revoke tokens for their programs."""
+"""The page on which users create and revoke personal API tokens."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ class TokenForm(forms.Form):
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def tokens(request: HttpRequest) -> HttpResponse:
-    """``/tokens/``: the person's tokens, and a form for another. Template ``tokens.html``.
+    """``/tokens/``: the person's tokens, and a form to create one. Template ``tokens.html``.
 
     Context:
         form: fields ``name`` and ``days``.
-        made: the new token, which only this answer has; else "".
+        made: the new token, shown only in this response; else "".
         rows: the valid tokens (``name``, ``created``, ``expiry``, ``digest``).
         is_shared: whether the bank's token opened this session; its holder needs no other.
     """
@@ -56,7 +56,7 @@ async def tokens(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
-    """``/tokens/<digest>/revoke/``: ends a token of this person and goes to ``tokens``. No fields."""
+    """``/tokens/<digest>/revoke/``: revokes one of the user's tokens and goes to ``tokens``. No fields."""
     _require_session(request, actor_of(request) == settings.BANK_ACTOR)
     name = await sync_to_async(personal_tokens.revoke)(request.user, digest)
     if not name:
@@ -67,6 +67,6 @@ async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
 
 
 def _require_session(request: HttpRequest, is_shared: bool) -> None:
-    """A token must not make another, which could outlive it."""
+    """Require a password session: a token must not create another token, which could outlive it."""
     if is_shared or from_header(request.META.get("HTTP_AUTHORIZATION", "")) is not None:
         raise PermissionDenied("tokens are made and revoked by people who sign in with their password")
