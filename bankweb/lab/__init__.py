@@ -1,1 +1,1 @@
-"""The lab: simulated runs and real banks under faults, and what was found of them."""
+"""The lab: simulated runs and real banks under faults, and the verdicts on these runs."""

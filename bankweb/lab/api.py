@@ -70,7 +70,7 @@ class VerdictDetail(BankView):
 
     @documented("Cancel a run", schemas.Verdict, errors=(404,))
     async def delete(self, request: HttpRequest, verdict: int) -> HttpResponse:
-        """Stops a running one or removes it from the queue. A finished run does not change."""
+        """Stops the run or removes it from the queue. A finished run does not change."""
         read_query(request)
         no_body(request, read_bytes(request))
         row = await lab().cancel(await records.find(verdict), actor_of(request))
@@ -125,7 +125,7 @@ class VerdictNext(BankView):
         errors=(404, 409),
     )
     async def post(self, request: HttpRequest, verdict: int) -> HttpResponse:
-        """For a scenario that was started with `by_step`. `progress.waits` names the step that waits."""
+        """For a scenario that was started with `by_step`. `progress.waits` names the pending step."""
         read_query(request)
         step = read_body(request, schemas.StepRequest).step
         row = await records.find(verdict)

@@ -1,4 +1,4 @@
-"""Lists the runs before a queued one, with an estimate of their time."""
+"""Lists the runs ahead of a queued run, with estimates of their remaining time."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ SEED_S: Final = 2.0
 
 
 class Ahead(NamedTuple):
-    """A run before the queued one.
+    """A run ahead of the queued one.
 
     Attributes:
-        left: how long it still takes, in words; "" if that is unknown.
-        stop: the address that a POST ends it with; "" if it has to be ended on its page.
+        left: the remaining time, in words; "" if that is unknown.
+        stop: the URL that cancels it on POST; "" if it can only be stopped on its own page.
     """
 
     title: str
@@ -37,7 +37,7 @@ class Ahead(NamedTuple):
 
 
 def ahead(row: Verdict) -> list[Ahead]:
-    """The runs before a queued one, in their order."""
+    """The runs ahead of a queued run, in queue order."""
     service = lab()
     waiting = [other for other in service.waiting if other.pk < row.pk]
     first = [service.running] if service.running is not None and service.running.pk != row.pk else []
@@ -72,7 +72,7 @@ def _holder(holder: Experiment) -> Ahead:
 def _time_left(row: Verdict) -> str:
     if by_step(row):
         return f"until its steps are clicked through, or after {PATIENCE_S // 60} minutes without a click"
-    seconds = _takes_s(row.kind, row.parameters)
+    seconds = _estimated_duration_s(row.kind, row.parameters)
     if row.started is not None:
         seconds -= (now() - row.started).total_seconds()
     return _in_words(seconds)
@@ -86,7 +86,7 @@ def _in_words(seconds: float) -> str:
     )
 
 
-def _takes_s(kind: str, parameters: dict[str, Any]) -> float:
+def _estimated_duration_s(kind: str, parameters: dict[str, Any]) -> float:
     if kind == VERIFY:
         return START_S + float(parameters["duration"])
     if kind == SIMULATION:

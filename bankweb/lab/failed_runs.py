@@ -1,4 +1,4 @@
-"""Keeps what repeats failed simulated runs, so that the page of steps opens them under a short address."""
+"""Stores the data needed to replay failed simulations, so that the step page can open them by a short URL."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NAME: Final = re.compile(r"[0-9a-f]{12}")
 
 
 def keep(run: FailedRun) -> str:
-    """Store ``run``, instead of the oldest one if there are too many. Returns its address on the site.
+    """Store ``run``, evicting the oldest run if there are too many. Returns its URL.
 
     Raises:
         OSError: the data folder is not writable.
@@ -35,7 +35,7 @@ def keep(run: FailedRun) -> str:
 
 
 def find(name: str) -> FailedRun | None:
-    """The run of an address; None if it is not stored, or was stored by a version that wrote it otherwise."""
+    """The run stored under ``name``; None if it is missing or has another version's format."""
     if not _NAME.fullmatch(name):
         return None
     try:

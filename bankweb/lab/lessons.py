@@ -25,7 +25,7 @@ NAME_MAX: Final = 60
 
 
 class Lesson(NamedTuple):
-    """A lesson. If its file has mistakes, ``scenario`` is None and ``wrong`` has a line for each."""
+    """A lesson. If its file has errors, ``scenario`` is None and ``wrong`` has a line for each."""
 
     name: str
     scenario: Scenario | None

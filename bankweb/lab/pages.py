@@ -47,7 +47,7 @@ async def lab(request: HttpRequest) -> HttpResponse:
     """``/lab/``: both forms and the list of runs. Template ``lab.html``; POST starts a simulation.
 
     Context: ``simulation``, ``verify``: the two forms; ``scheduled``: kinds of faults; ``troubles``,
-    ``stories``, ``rules``, ``lessons``: lists to choose from; ``rows``: of :func:`bankweb.lab.api.summary`,
+    ``stories``, ``rules``, ``lessons``: lists to choose from; ``rows``: from :func:`bankweb.lab.api.summary`,
     newest first; ``unfinished``. A form with errors comes back with 422. ``HX-Request``:
     ``partials/verdict_rows.html``.
     """
@@ -95,10 +95,10 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/``: a run and its result. Template ``verdict.html``.
 
     Context: ``row`` as :func:`bankweb.lab.api.detail`; ``over``; ``ahead``; ``percent`` or None;
-    ``faults``: drawn by :mod:`bankweb.lab.timeline`; ``hits``: how many a run of verify has had; ``counts``:
-    what the simulated runs saw; ``failures`` and ``failures_left``; ``shell``; ``body``: of the POST that
-    repeats it; ``cases``: of a report, :func:`reports.cases`; ``recorded``: its recording is there;
-    ``panel``: of a scenario, by :func:`bankweb.lab.scenario_panel.scenario_panel`.
+    ``faults``: drawn by :mod:`bankweb.lab.timeline`; ``hits``: the number of faults injected by ``verify``;
+    ``counts``: event counts of the simulated runs; ``failures`` and ``failures_left``; ``shell``; ``body``:
+    the POST body that repeats the run; ``cases``: a report's :func:`reports.cases`; ``recorded``: whether its
+    recording exists; ``panel``: a scenario's panel, from :func:`bankweb.lab.scenario_panel.scenario_panel`.
     ``HX-Request``: ``partials/verdict_state.html``.
     """
     try:
@@ -155,7 +155,7 @@ def _faults(row: dict[str, Any]) -> SafeString | None:
 
 
 def _picture(picture: dict[str, Any]) -> SafeString:
-    """Render a timeline. Callers use a thread, since hundreds of faults take long."""
+    """Render a timeline. Callers use a thread, since hundreds of faults are slow to render."""
     return render_to_string("partials/fault_timeline.html", {"picture": picture})
 
 
@@ -170,7 +170,7 @@ def _counts(row: dict[str, Any]) -> list[tuple[str, int, int]]:
 
 
 def _verified(row: dict[str, Any]) -> list[tuple[str, int, float | None]]:
-    """Each kind of fault with its number and the longest silence of a cluster under it in ms."""
+    """Each kind of fault with its count and the longest cluster outage during it, in ms."""
     if row["kind"] != VERIFY or row["result"] is None:
         return []
     times, silence = row["result"]["faults_injected"], row["result"]["unavailable_ms"]
@@ -191,7 +191,7 @@ def _failures(row: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _schedule_of(failure: dict[str, Any]) -> dict[str, Any]:
-    """Further members of a file for ``simulate --schedule``."""
+    """The remaining fields of a file for ``simulate --schedule``."""
     return {name: failure[name] for name in ("scenario", "invariant", "schedule")}
 
 

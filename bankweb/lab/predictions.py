@@ -10,7 +10,7 @@ from django.http import HttpRequest
 
 RUNS_MAX: Final = 50
 GUESSES_MAX: Final = 5_000
-"""Most answers to the questions of one run, of all visitors."""
+"""Maximum number of answers per run, across all visitors."""
 CHARS_MAX: Final = 40
 
 

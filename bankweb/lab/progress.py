@@ -9,18 +9,18 @@ def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
     """Apply an output line to ``progress`` and return the new one.
 
     ``steps``, ``answers``
-        the steps that are over and the answers to questions: :class:`consensus.scenarios.runner.Done` and
+        the finished steps and the answers to questions: :class:`consensus.scenarios.runner.Done` and
         ``Answer`` as documents.
     ``prepares``
         a sentence about the work before the first step.
     ``begins``
-        caption of the running step; ``doing``: a sentence about how far it is.
+        caption of the running step; ``doing``: a sentence about its progress.
     ``waits``
         the step that waits for a click: ``Wait`` as a document, with ``clicked`` once the click was sent.
     ``first``, ``of``
         index of the step that the last click started, and the number of steps.
     ``looked``
-        the nodes before the next step: ``Look`` as a document.
+        the state of the nodes before the next step: ``Look`` as a document.
     """
     kept = {"steps": progress.get("steps", [])}
     kept |= {

@@ -37,7 +37,7 @@ class ReportForm(forms.Form):
     )
 
     async def begun(self, actor: str) -> int | None:
-        """Begin the report of a valid form; returns its verdict, or None and an error in the form."""
+        """Queue the report and return its verdict's id; on failure, add a form error and return None."""
         upload, accounts = self.cleaned_data["file"], self.cleaned_data["accounts"]
         parameters: dict[str, Any] = {} if accounts is None else {"accounts": accounts}
         try:
@@ -55,7 +55,7 @@ async def report(request: HttpRequest) -> HttpResponse:
     """``/report/``: the course's form. Template ``report.html``; POST runs it and goes to its verdict.
 
     Context: ``form``: a :class:`ReportForm`; ``row``: the newest report as :func:`bankweb.lab.api.detail`, or
-    None; ``seconds``: how long the last whole one took, or None; ``cases``: the cases of the form.
+    None; ``seconds``: how long the last complete report took, or None; ``cases``: the cases of the form.
     A form with errors comes back with 422.
     """
     form = ReportForm()

@@ -19,14 +19,14 @@ from consensus.course.report.cases import CASES
 
 ACCOUNTS: Final = 9_000
 ACCOUNTS_MIN: Final = 25
-"""The least number of accounts; the largest bank of a form has five clusters."""
+"""The minimum number of accounts; the largest bank of a form has five clusters."""
 FILES_KEPT: Final = 50
 NAME_CHARS: Final = 100
 _UPLOAD: Final = re.compile(r"[0-9a-f]{16}")
 
 
 async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
-    """The parameters of a report: its file, and the accounts of its banks.
+    """The parameters of a report: its file, and the number of accounts per bank.
 
     Raises:
         Problem: a field is wrong, or the file is malformed; the detail names line and column (400).

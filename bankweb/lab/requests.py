@@ -1,4 +1,4 @@
-"""Checks the requests of REST and of forms, and queues their runs."""
+"""Checks REST and form requests, and queues their runs."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ MEMBERS: Final = {
     VERIFY: ("duration", "clients", "seed", "faults"),
     REPORT: ("content", "name", "upload", "accounts"),
 }
-"""The members of a :class:`VerdictRequest` by kind."""
+"""The fields of a :class:`VerdictRequest` by kind."""
 SEEDS_MAX: Final = 2_000
 
 
 async def start(wanted: VerdictRequest, actor: str) -> Verdict:
-    """Check a request further than its types, and queue its run.
+    """Check a request beyond its field types, and queue its run.
 
     Raises:
-        Problem: members exclude each other, or one is wrong (400), or too many runs wait (503).
+        Problem: fields conflict or one is invalid (400), or the queue is full (503).
     """
     given = {name: value for name, value in members(wanted).items() if value is not None}
     kind = given.pop("kind")
@@ -91,7 +91,7 @@ async def start_scenario(wanted: ScenarioRequest, actor: str) -> Verdict:
     """Queue a scenario.
 
     Raises:
-        Problem: there is no such scenario (400), it does not fit the live bank (409), or too many runs wait
+        Problem: there is no such scenario (400), it does not fit the live bank (409), or the queue is full
             (503).
     """
     name, bank = wanted.name, wanted.bank
@@ -111,7 +111,7 @@ async def queue(kind: str, parameters: dict[str, Any], actor: str) -> Verdict:
     """Queue a run with checked parameters.
 
     Raises:
-        Problem: too many wait (503).
+        Problem: the queue is full (503).
     """
     row = Verdict(actor=actor, kind=kind, name=name_of(kind, parameters), parameters=parameters)
     return await lab().queue(row)

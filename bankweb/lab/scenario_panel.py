@@ -42,9 +42,9 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     ``looked``
         the nodes by cluster, and balances by account.
     ``score``
-        right answers and given answers; None without any.
+        the number of correct answers and of answers given; None if none were given.
     ``play``, ``next``, ``proof``
-        once the run is over: address of its recording, the next scenario, and the checks at the end.
+        once the run is over: the URL of its recording, the next scenario, and the checks at the end.
     ``seen``
         a checksum of all of this but ``guess``. ``say``: text for screen readers.
     """
@@ -109,7 +109,7 @@ def _begin_us(steps: list[dict[str, Any]]) -> int:
 
 
 def _moment(row: Verdict, at_us: int) -> str:
-    """The address that plays the recording from ``at_us``; empty without a recording."""
+    """The URL that plays the recording from ``at_us``; empty without a recording."""
     if not row.recording or not at_us or recordings.find(row.recording) is None:
         return ""
     return f"{reverse('cluster')}?{urlencode({'recording': row.recording, 't': at_us, 'play': 1})}#story"
@@ -131,7 +131,7 @@ def _marked(answer: dict[str, Any], given: dict[int, str]) -> dict[str, Any]:
 
 
 def _now(row: Verdict) -> str:
-    """A sentence about the present work, while no step waits for a click."""
+    """A sentence about the current activity, for when no step waits for a click."""
     if row.status in OVER or row.status == QUEUED:
         return ""
     progress = row.progress

@@ -24,7 +24,7 @@ NUMBERS: Final[dict[str, tuple[int | None, int, int]]] = {
     "clients": (12, 1, 200),
     "accounts": (reports.ACCOUNTS, reports.ACCOUNTS_MIN, reports.ACCOUNTS_MAX),
 }
-"""Default, least and greatest value of each number in a request."""
+"""Default, minimum and maximum value of each number in a request."""
 
 
 class Verdict(Body):
@@ -63,7 +63,7 @@ def _number(name: str) -> Meta:
 
 
 class VerdictRequest(RequestBody):
-    """A run. Members for other kinds must be null or missing."""
+    """A request for a run. Fields for other kinds of run must be null or missing."""
 
     kind: Annotated[Literal["simulation", "verify", "report"], example("simulation")]
     seed: Annotated[int, _number("seed"), about("simulation, verify: the first seed.")] | None = None

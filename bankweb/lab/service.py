@@ -32,7 +32,7 @@ PRIVATE: Final = "private"
 PAUSE_S: Final = "1.5"
 """Seconds between the steps of a scenario on the live bank, so that people can follow."""
 PATIENCE_S: Final = 300
-"""After this time without a click the other steps of a scenario run, since other runs wait."""
+"""After this long without a click, a scenario runs its remaining steps, to free the queue."""
 RECORDING_PREFIX: Final = "scenario-"
 RECORDINGS_MAX: Final = 20
 """Recordings of scenarios to keep; the oldest are deleted."""
@@ -90,7 +90,7 @@ class Lab(Processes[Verdict]):
         return by_step(row)
 
     def go_on(self, row: Verdict, step: int, rest: bool = False) -> bool:
-        """Run the next ``step`` of a scenario, and with ``rest`` all later ones. False: it does not wait."""
+        """Run a scenario's ``step``, and with ``rest`` all later steps. False if it is not pending."""
         current = self.current(row)
         waits = current.progress.get("waits", {})
         if current is not self.running or waits.get("step") != step or waits.get("clicked"):

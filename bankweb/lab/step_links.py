@@ -1,4 +1,4 @@
-"""Addresses of the page of steps."""
+"""URLs of the step page."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from django.urls import reverse
 
 
 def link(board: dict[str, str], moves: list[str], **more: str) -> str:
-    """The address of the page after ``moves``. ``more``: further parameters."""
+    """The URL of the page after ``moves``. ``more``: further parameters."""
     query = {**board, **({"moves": ",".join(moves)} if moves else {}), **more}
     return f"{reverse('step')}?{urlencode(query, safe=',')}" if query else reverse("step")

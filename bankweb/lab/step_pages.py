@@ -41,9 +41,9 @@ ACTS: Final = {
     "turn": "Process what has arrived",
 }
 MESSAGES_SHOWN: Final = 5
-"""Messages to a node of a simulated run that are always visible."""
+"""In a simulated run, the number of messages per node that are always visible."""
 SEARCHED: Final = ("1", "2")
-"""Possible values of ``search``: the slots that a search proposes."""
+"""Possible values of ``search``: the number of slots that a search proposes."""
 NOT_KEPT: Final = "This run is not stored any more. Simulate its seed again."
 
 
@@ -51,14 +51,15 @@ NOT_KEPT: Final = "This run is not stored any more. Simulate its seed again."
 async def step(request: HttpRequest) -> HttpResponse:
     """``/lab/step/?rule=&commit=&search=&run=&moves=&kept=&next=``: a cluster after ``moves``.
 
-    Each possible next move is a link. ``rule`` is off, unless ``kept`` shows what it prevents. ``next`` is a
-    move to recommend. :func:`_board` explains the others.
+    Each possible next move is a link. ``rule`` is switched off; with ``kept`` it stays on, to show what it
+    prevents. ``next`` is a move to recommend. :func:`_board` explains the other parameters.
 
-    Template ``step.html``; context: ``rules``; ``name`` and ``rule``; ``view``: as played; ``nodes``: with
-    their acts and messages; ``turns``: each with the link to the state after it; ``used``: their number;
-    ``leaders``: nodes that take a payment; ``commit``: on two clusters; ``searched``: as in the exhaustive
-    search; ``next``: the recommended move, or the one that a run makes next; ``others``: moves of a run's
-    clients and faults; ``news``: effects of the last move; links.
+    Template ``step.html``; context: ``rules``; ``name`` and ``rule``; ``view``: the state after the moves;
+    ``nodes``: each with its actions and messages; ``turns``: each with a link to the state after it;
+    ``used``: the number of turns; ``leaders``: nodes that accept a payment; ``commit``: whether there are two
+    clusters; ``searched``: whether the start state is that of the exhaustive search; ``next``: the
+    recommended move, or the one that a run makes next; ``others``: moves of a run's clients and faults;
+    ``news``: effects of the last move; links.
     """
     board, moves = _board(request.GET), _moves(request.GET)
     name = board.get("rule", "")
@@ -160,10 +161,10 @@ def _request(
 
 
 def _board(fields: QueryDict) -> dict[str, str]:
-    """What the moves are made on: a failed ``run``, or a small bank.
+    """The setup that the moves apply to: a failed ``run``, or a small bank.
 
-    It lacks the safety rule ``rule``, or none. With ``commit`` it has two clusters. With ``search`` it begins
-    as in the exhaustive search, with so many proposed slots.
+    ``rule``, if given, is the safety rule to switch off. With ``commit`` the bank has two clusters. With
+    ``search`` it starts as in the exhaustive search, with that many proposed slots.
     """
     if run := fields.get("run", ""):
         return {"run": run}
@@ -178,12 +179,12 @@ def _link(board: dict[str, str], moves: list[str], kept: bool = False) -> str:
 
 
 def _act(board: dict[str, str], moves: list[str], move: str) -> dict[str, str]:
-    """A move that is offered; empty without one."""
+    """The name, label and link of an offered move; empty if ``move`` is empty."""
     return {"name": move, "words": move_in_words(move), "link": _link(board, [*moves, move])} if move else {}
 
 
 def _node(view: View, node: NodeView, board: dict[str, str], moves: list[str]) -> dict[str, Any]:
-    """A node with its acts, and the messages that may arrive at it; new ones first."""
+    """A node with its actions, and the messages that may arrive at it; new ones first."""
     arrives = "" if view.run else "deliver "  # in a run, messages have the names of their moves
     found: list[dict[str, Any]] = [
         {

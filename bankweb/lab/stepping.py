@@ -21,7 +21,7 @@ COMMAND: Final = (sys.executable, "-m", "consensus.simulation.stepping.process")
 
 
 class Player:
-    """One process that plays requests in turn. It starts with the first one and ends itself when idle."""
+    """A subprocess that plays requests one at a time. It starts on first use and exits when idle."""
 
     def __init__(self, timeout_s: float | None = None) -> None:
         self._timeout_s = timeout_s
@@ -32,11 +32,11 @@ class Player:
         """Play ``request``; blocks.
 
         Raises:
-            Problem: the process ended or took too long.
+            Problem: the process exited or timed out.
         """
         line = msgspec.json.encode(request) + b"\n"
         with self._lock:
-            answer = self._ask(line) or self._ask(line)  # an idle process may end while it is asked
+            answer = self._ask(line) or self._ask(line)  # an idle process may exit just as we write to it
         if not answer:
             raise Problem(
                 "unavailable", "These moves could not be played. Take the last one back, or start again."
@@ -44,7 +44,7 @@ class Player:
         return msgspec.json.decode(answer, type=View)
 
     def _ask(self, line: bytes) -> bytes:
-        """Ask the process, or a new one. Empty if it ends without an answer."""
+        """Send a line to the process, starting it if needed. Empty if it exits without replying."""
         process = self._process
         if process is None:
             process = self._process = subprocess.Popen(

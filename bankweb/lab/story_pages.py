@@ -1,4 +1,4 @@
-"""The pages of scenarios: start one, run its steps, answer its questions; and of lessons."""
+"""Pages for scenarios (start one, run its steps, answer its questions) and for lessons."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
 
     POST starts it step by step on ``bank`` (``private`` or ``shown``) and redirects to its run.
 
-    Context: ``name``, ``scenario``; ``steps``: their captions; ``questions``: their number; ``misfit``: why
-    it cannot run on the live bank; ``own``: whether it is a lesson.
+    Context: ``name``, ``scenario``; ``steps``: the step captions; ``questions``: the number of questions;
+    ``misfit``: why it cannot run on the live bank; ``own``: whether it is a lesson.
     """
     if request.method == "POST":
         try:
@@ -75,7 +75,7 @@ def page_of(row: Verdict) -> HttpResponseRedirect:
 async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``.
 
-    Context: ``panel``, from :func:`bankweb.lab.scenario_panel.scenario_panel`. The answer is 204 as long as
+    Context: ``panel``, from :func:`bankweb.lab.scenario_panel.scenario_panel`. The response is 204 as long as
     ``seen`` is the newest state.
     """
     row = await _scenario(verdict)
@@ -89,7 +89,7 @@ async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
 async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/next/``: run ``step``. ``answer`` belongs to its question; ``do=rest`` runs all steps.
 
-    A second request for a step has no effect. With ``HX-Request`` the answer is that of :func:`panel`.
+    A second request for a step has no effect. With ``HX-Request`` the response is that of :func:`panel`.
     """
     row = await _scenario(verdict)
     step = _keep(request, row)
@@ -111,7 +111,7 @@ async def answer(request: HttpRequest, verdict: int) -> HttpResponse:
 
 
 def _keep(request: HttpRequest, row: Verdict) -> int | None:
-    """Store the answer in a form and return its step; None when that step does not wait for a click."""
+    """Store the submitted answer and return its step; None when that step does not wait for a click."""
     text = request.POST.get("step", "")
     waits: dict[str, Any] = lab().current(row).progress.get("waits") or {}
     if not text.isdecimal() or waits.get("step") != int(text[:9]) or waits.get("clicked"):

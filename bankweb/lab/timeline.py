@@ -21,7 +21,7 @@ TICKS_MAX: Final = 10
 
 
 class Family(NamedTuple):
-    """Faults that look alike, by what they hit. ``shape`` is a path around the origin, ``hue`` a colour."""
+    """Faults with the same kind of target. ``shape`` is a path around the origin, ``hue`` a colour."""
 
     about: str
     hue: int
@@ -47,7 +47,7 @@ def _family(kind: str) -> Family:
 
 
 class Bar(NamedTuple):
-    """A fault: its kind, what it hits, and from when to when in seconds."""
+    """A fault: its kind, its target, and its start and end in seconds."""
 
     kind: str
     target: str
@@ -141,7 +141,7 @@ def _bar(bar: Bar, y: int, scale: float) -> dict[str, Any]:
 
 
 def _lanes(bars: list[Bar], least: float) -> list[int]:
-    """For each bar the first line without overlap. ``least``: seconds that a bar takes up at least."""
+    """Assign each bar the first lane without overlap. ``least``: a bar's minimum width in seconds."""
     free: list[float] = []
     lanes = []
     for bar in bars:
