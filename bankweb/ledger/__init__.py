@@ -1,1 +1,1 @@
-"""Transfers, accounts, and the gateway that sends all requests for money to the bank."""
+"""Transfers, accounts, and the gateway that sends all transactions and reads to the bank."""

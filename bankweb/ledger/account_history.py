@@ -1,8 +1,8 @@
 """The history of an account's balance, from the transactions that this site has stored.
 
 Each committed transaction has the account's balance and version after it. Versions count all changes of an
-account, so the site can count the changes that it has not stored: those by benchmarks, batches, test sets and
-its own traffic.
+account, so the site can count the changes that it has not stored: those made by benchmarks, batches, test
+sets and its own traffic.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class History(NamedTuple):
     Attributes:
         rows: newest first, each as :func:`seen_from` gives it, and with ``reset_follows``: the bank was reset
             after it and before the next newer one.
-        next: cursor of the older ones, "" at the end.
-        changes: the committed ones of the bank's present incarnation, oldest first.
+        next: the cursor for older rows, "" at the end.
+        changes: the committed changes in the bank's present incarnation, oldest first.
         oldest: when the oldest stored transaction of any account was answered; None without one.
     """
 
@@ -48,7 +48,7 @@ class History(NamedTuple):
     oldest: datetime.datetime | None
 
     def unlisted(self, version: int | None) -> int:
-        """How many of the account's ``version`` changes are missing in ``changes``."""
+        """How many of the account's ``version`` changes are missing from ``changes``."""
         return max(0, (version or 0) - len({change.version for change in self.changes}))
 
 

@@ -1,4 +1,4 @@
-"""The page of an account. It works without scripts; with them it is updated."""
+"""The page of an account. It works without JavaScript, and updates live with it."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from bankweb.rest.problems import Problem
 
 ROWS: Final = 50
 MISSED_MAX: Final = 3
-"""The most transactions that are listed as missing on a node."""
+"""Maximum number of transactions that are listed as missing on a node."""
 
 
 @require_safe
 async def find_account(request: HttpRequest) -> HttpResponse:
-    """``/accounts/?account=7``: redirects to the account's page, without a number to the transfer form."""
+    """``/accounts/?account=7``: redirects to the account's page; with no number, to the transfer form."""
     asked = request.GET.get("account", "").strip()
     if asked.isascii() and asked.isdecimal() and len(asked) < 19:
         return redirect("account", int(asked))
@@ -43,7 +43,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
         now: as :func:`bankweb.ledger.replicas.replicas_of`; each replica also has ``missed``, changes that it
             has not applied.
         seen: digest of ``now``; a request with ``?seen=`` is answered only if the digest has changed.
-        history: :class:`bankweb.ledger.account_history.History`; ``rows``, the first of them.
+        history: :class:`bankweb.ledger.account_history.History`; ``rows``, its first rows.
         chart: :class:`bankweb.ledger.balance_chart.Chart` or None.
         unlisted: how many of its changes ``history`` lacks.
         is_whole: whether ``history`` has all kept transactions of the account.
@@ -56,7 +56,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     changed. ``?part=history``: ``partials/account_history.html``, which the page loads after that trigger.
     ``?part=home``: a sentence on where the account lives; it needs traffic counts of all nodes, so the
     page loads it afterwards. ``?part=recorded``: ``partials/account_recorded.html``, with ``account``,
-    ``run`` and ``recorded``, as :func:`bankweb.ledger.recorded_changes.changes_from_recording`; to read a
+    ``run`` and ``recorded``, as :func:`bankweb.ledger.recorded_changes.changes_from_recording`; reading a
     long recording takes a moment.
     """
     try:

@@ -63,7 +63,7 @@ class Accounts(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Balances that the leaders have applied. The address of an account reads it linearizably."""
+        """Balances that the leaders have applied. For a linearizable read, use the account's URL."""
         query = read_query(request, FROM, TO, CURSOR, LIMIT)
         last, limit = min(query["to"] or INT64_MAX, topology().accounts), query["limit"]
         after = max(query["from"] - 1, query["cursor"] or 0)
@@ -88,7 +88,7 @@ class Accounts(BankView):
 
 
 def _owners(first: AccountId, last: AccountId) -> list[Cluster]:
-    """Clusters that may own accounts of a range, in the order of their ranges; none of an empty range."""
+    """Clusters that may own accounts of a range, in the order of their ranges; none for an empty range."""
     if first > last:
         return []
     owners = [cluster for cluster in topology().clusters if cluster.first_account <= cluster.last_account]
@@ -100,7 +100,7 @@ def _owners(first: AccountId, last: AccountId) -> list[Cluster]:
 
 
 def _span(owner: Cluster, first: AccountId, last: AccountId) -> dict[str, AccountId]:
-    """The part of a range that a cluster may own accounts of."""
+    """The part of a range in which a cluster may own accounts."""
     if has_moved():
         return {"from": first, "to": last}
     return {"from": max(first, owner.first_account), "to": min(last, owner.last_account)}
@@ -119,7 +119,7 @@ class AccountSummary(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """For a range, by the state that each cluster's leader has applied; not a consistent cut of them."""
+        """Summarises a range from each leader's applied state; not a consistent cut across clusters."""
         query = read_query(request, FROM, TO)
         first, last = query["from"], min(query["to"] or INT64_MAX, topology().accounts)
         calls = [
@@ -144,7 +144,7 @@ class AccountDetail(BankView):
         errors=(404, 409, 503),
     )
     async def get(self, request: HttpRequest, account: int) -> HttpResponse:
-        """Balance, version and the slot they were read at, as new as `consistency` promises.
+        """Balance, version and the slot they were read at, as fresh as `consistency` promises.
 
         `ryw`, `bounded` and `eventual` are answered by followers where they can be. 503 with the reason
         `in_doubt`: a transfer across clusters holds the account, and its decision did not come in time.
@@ -200,7 +200,7 @@ def _read_problem(values: ReadValues, account: AccountId) -> Problem:
 class AccountReplicas(BankView):
     @documented("What each replica holds (PrintBalance)", schemas.AccountReplicas, errors=(404,))
     async def get(self, request: HttpRequest, account: int) -> HttpResponse:
-        """Its balance as each node of its cluster has applied it, and why one differs.
+        """The account's balance as each node of its cluster has applied it, and why one differs.
 
         A failed node answers with its own, outdated state.
         """

@@ -8,7 +8,7 @@ from typing import Final
 PER_S: Final = 50.0
 """Single REST calls per second whose steps are recorded, on average."""
 BURST: Final = 100.0
-"""The most transactions that are recorded at once after a pause."""
+"""Maximum number of transactions that are recorded at once after a pause."""
 
 
 class Allowance:

@@ -36,7 +36,7 @@ RATE_TPS: Final = 10.0
 ACCOUNTS: Final = 20
 """The number of accounts that take part in each cluster; fewer in a small cluster."""
 SPARED: Final = 30
-"""The last accounts of a cluster take no part; neither do the first ones, which users try first."""
+"""This many accounts at the end of a cluster are left out, as are the first ones, which users try first."""
 CROSS_SHARE: Final = 0.25
 AMOUNT_MAX: Final = 3
 IN_FLIGHT_MAX: Final = 20
@@ -47,7 +47,7 @@ SPAN_S: Final = 3.0
 """The time over which other traffic is counted."""
 SWITCH: Final = "ambient"
 FOLLOW_S: Final = 1.0
-"""The time between two reads of a database that has not confirmed a change of the switch."""
+"""Polling interval after the database has failed to confirm a change of the switch."""
 
 OFF, ON, SILENT, YIELDING, WAITING = "off", "on", "silent", "yielding", "waiting"
 MODES: Final = (OFF, ON, SILENT, YIELDING, WAITING)
@@ -74,7 +74,7 @@ def _range(cluster: Cluster) -> Range:
 
 
 class Rate:
-    """Counts events of the last seconds."""
+    """Counts the events of the last few seconds."""
 
     def __init__(self) -> None:
         self._counts: deque[tuple[float, int]] = deque(maxlen=4_096)
@@ -117,7 +117,7 @@ class Ambient:
         self._turn(setting in ("on", "fresh") if stored is None else stored)
 
     async def switch(self, *, on: bool, actor: str) -> None:
-        """Turn it on or off, also for later processes of the site.
+        """Turn it on or off; the setting survives a restart of the site.
 
         Raises:
             StoreError: the change could not be stored and has no effect.
@@ -128,7 +128,7 @@ class Ambient:
         try:
             await switches.write(SWITCH, on=on, actor=actor)
         except StoreError:
-            # The connection may have broken after the commit, and what is stored counts.
+            # The connection may have broken after the commit; the stored value is authoritative.
             following = start(self._follow_store(on))
             self._in_flight.add(following)
             following.add_done_callback(self._in_flight.discard)
@@ -163,7 +163,7 @@ class Ambient:
             self._task.cancel()
 
     async def close(self) -> None:
-        """Stop, without waiting for transfers under way."""
+        """Stop, without waiting for transfers in flight."""
         self._stop()
         under_way = [*self._in_flight, *([self._task] if self._task is not None else [])]
         for task in under_way:
@@ -171,7 +171,7 @@ class Ambient:
         await asyncio.gather(*under_way, return_exceptions=True)
 
     def row(self) -> dict[str, Any]:
-        """For REST and pages."""
+        """The current status, for REST and pages."""
         return {
             "on": self.switched_on,
             "mode": self.mode,

@@ -26,8 +26,8 @@ class Audit(BankView):
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Every cluster logs the cut, and each transaction counts in all of its clusters or in none.
 
-        The total is exact also during transfers. The cut does not order transactions: of two without a common
-        account, either may be the one before it. 503 while a cluster has no majority.
+        The total is exact even during transfers. The cut does not order transactions: of two that share no
+        account, it may include either one without the other. 503 while a cluster has no majority.
         """
         query = read_query(request, TOTALS)
         cut = await cuts.take(accounts=not query["totals"])

@@ -1,4 +1,4 @@
-"""Sends the site's transactions and reads to the bank, by one client per process on Daphne's event loop.
+"""Sends the site's transactions and reads to the bank, using one client per process on Daphne's event loop.
 
 No other module of the site uses ``consensus.client``'s bank client. ``client_factory`` makes it; tests
 put a fake there.
@@ -31,14 +31,15 @@ Legs = tuple[int, ...]
 """Flat: account, delta, account, delta, …"""
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
-"""The most transactions of batches under way at once; the rest of the client's room is for single ones.
+"""Maximum batch transactions in flight; the client's remaining capacity is for single transactions.
 
-Deadlines start with the sending, and a slow machine would miss them for thousands of transactions at once.
+A deadline starts when the transaction is sent, and a slow machine would miss them for thousands of
+transactions at once.
 """
 YIELD_EVERY: Final = 250
 """Transactions of a batch that are handled before other tasks run on the event loop."""
 FORGOTTEN: Final = ("session_expired", "session_unknown")
-"""Reasons of an outcome that stays unknown, because the bank keeps outcomes for a limited time."""
+"""Reasons that mean an outcome stays unknown: the bank keeps outcomes only for a limited time."""
 _NO_ID: Final = TxId(b"", 0)
 
 
@@ -63,13 +64,13 @@ class Reservation:
         self._guard: TxId | None = guard
 
     def release(self) -> None:
-        """The answers are stored."""
+        """Let the bank delete the outcomes; call this once the answers are stored."""
         guard, self._guard = self._guard, None
         if guard is not None:
             _drop(self._client, guard)
 
     def drop(self) -> None:
-        """Nothing was submitted under any of the ids, and nothing will be."""
+        """Give up the ids; nothing was or will be submitted under them."""
         self.release()
         for tx_id in self.tx_ids:
             _drop(self._client, tx_id)
@@ -82,7 +83,7 @@ def _drop(client: Any, tx_id: TxId) -> None:
 
 
 class Gateway:
-    """Submits, reads, resolves. Started by its first use."""
+    """Submits and resolves transactions and reads accounts. The client starts on first use."""
 
     def __init__(self) -> None:
         self._client: Any = None
@@ -147,7 +148,8 @@ class Gateway:
     async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId] | None = None) -> list[TxResult]:
         """Run independent transactions and return their results in order.
 
-        One that this client cannot even submit (too many wait) counts as refused, with the empty id.
+        A transaction that the client cannot even submit (too many are pending) counts as refused, with the
+        empty id.
         """
         client = await self.client()
         results: dict[int, TxResult] = {}

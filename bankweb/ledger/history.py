@@ -16,7 +16,7 @@
 ``created``
     aware datetime.
 ``incarnation``
-    the bank's incarnation in which it ran, None if unknown; in each, versions of accounts start at 0 again.
+    the bank's incarnation in which it ran, None if unknown; account versions restart at 0 in each one.
 ``url``
     its page.
 ``text``
@@ -57,12 +57,12 @@ class Page(NamedTuple):
 
 
 def kept_max() -> int:
-    """The most transactions that are stored."""
+    """Maximum number of transactions that are stored."""
     return int(settings.KEPT_TRANSACTIONS_MAX)
 
 
 async def find(tx: str) -> dict[str, Any] | None:
-    """A transaction by its id, also if it still waits to be stored; None if there is none."""
+    """A transaction by its id, even if it is still waiting to be stored; None if there is none."""
     held = unstored().find(tx)
     if held is not None:
         return describe_ended(*held)
@@ -122,14 +122,14 @@ def describe(row: Kept) -> dict[str, Any]:
 
 
 def describe_ended(ended: Ended, created: datetime.datetime) -> dict[str, Any]:
-    """The same for a transaction that is not read from the database."""
+    """As :func:`describe`, for a transaction that is not read from the database."""
     legs = [list(leg) for leg in zip(ended.legs[::2], ended.legs[1::2], strict=True)]
     body = msgspec.json.decode(ended.body)
     return _describe(body, legs, ended.source, ended.actor, created, ended.incarnation or None)
 
 
 def describe_batch_item(body: dict[str, Any], created: datetime.datetime) -> dict[str, Any]:
-    """The same for a transaction of a batch, whose legs are not stored."""
+    """As :func:`describe`, for a transaction of a batch, whose legs are not stored."""
     return _describe(body, [], "batch", "", created)
 
 

@@ -1,4 +1,4 @@
-"""Tables of transactions that this site has sent. Only the bank itself decides about money."""
+"""Tables of transactions that this site has sent. The bank remains the source of truth for money."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Kept(models.Model):
     steps = models.BinaryField(null=True)
     """Its trace events: zlib of a JSON list; null while none are stored."""
     incarnation = models.IntegerField(null=True)
-    """The bank's incarnation in which it ran, null if unknown; in each, versions start at 0 again."""
+    """The bank's incarnation in which it ran, null if unknown; versions restart at 0 in each one."""
 
     def __str__(self) -> str:
         return f"{self.tx} {self.outcome}"

@@ -1,4 +1,4 @@
-"""The pages of transactions: to send one, to list them, to show one. They work without scripts."""
+"""Pages to send, list and show transactions. They work without JavaScript."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ async def transactions(request: HttpRequest) -> HttpResponse:
     """``/transactions/``: form and list. Template ``transactions.html``.
 
     Context:
-        form: :class:`bankweb.ledger.forms.TransferForm`, with the values from the address.
+        form: :class:`bankweb.ledger.forms.TransferForm`, with the values from the query string.
         outcome: the transaction sent a moment ago (``?tx=<id>``) or None.
         next: ``"transactions"``.
         transactions: newest first, each as :func:`bankweb.ledger.history.describe` documents.
         filters: :class:`bankweb.ledger.forms.FilterForm` (``outcome``, ``account``), bound to the query.
-        next_url: the address of older ones, "" at the end.
-        kept_max: the most transactions that are stored.
+        next_url: the URL of the page with older transactions, "" at the end.
+        kept_max: the maximum number of transactions that are stored.
 
     ``HX-Request`` GET: ``partials/transactions_list.html`` with ``transactions``, ``filters``,
     ``next_url``, ``kept_max``. POST sends a transfer (``sender``, ``receiver``, ``amount``, ``next`` =

@@ -1,7 +1,7 @@
 """Finds an account's transactions that only the recording of this run has.
 
 The site stores what is sent through it. Transactions of scenarios, test sets, benchmarks and its own traffic
-are in its recording: those of scenarios completely, of the others a sample.
+are in its recording: all scenario transactions, and a sample of the others.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 from consensus.protocol.types import TxId
 
 IDS_MAX: Final = 500
-"""The most ids in one query, since databases limit the number of parameters."""
+"""Maximum number of ids in one query, since databases limit the number of parameters."""
 PRUNE_EVERY: Final = 500
 """The number of rows that are written between two deletions of old rows."""
 
@@ -35,7 +35,7 @@ class Claiming(msgspec.Struct, frozen=True, tag=True):
 
 
 class Claimed(msgspec.Struct, frozen=True):
-    """The request that a key belongs to. ``is_new``: the present one. ``answer`` is None until it ends."""
+    """The request that owns a key. ``is_new``: it is the current request. ``answer``: None until done."""
 
     id: int
     is_new: bool
@@ -51,8 +51,8 @@ class Claimed(msgspec.Struct, frozen=True):
 class Ended(msgspec.Struct, frozen=True, tag=True):
     """A transaction from a form or a single call, and its answer.
 
-    ``is_final``: the body answers the key, if it came under one, from now on. ``incarnation``: of
-    the bank, 0 if the site had no report of it.
+    ``is_final``: from now on, ``body`` is the response for the request's Idempotency-Key, if it had one.
+    ``incarnation``: the bank's incarnation, 0 if no node had reported it.
     """
 
     tx: str
@@ -87,7 +87,7 @@ class BatchEnded(msgspec.Struct, frozen=True, tag=True):
     singles: list[Ended] = []
 
 
-# These run for each single call, for which the ORM would take longer than the database.
+# Raw SQL: these run for every single call, and the ORM would take longer than the query itself.
 _INSERT_CLAIM: Final = """
     INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, position, created)
     VALUES (%s, %s, %s, %s, '', %s)
@@ -150,7 +150,7 @@ def _claimed(wish: Claiming, row_id: int, tx_ids: str, own_tx_ids: str) -> Claim
 
 
 def release(wishes: list[Claiming]) -> list[None]:
-    """Delete the keys of requests without any effect, unless they were answered meanwhile."""
+    """Delete the keys of requests that had no effect, unless they were answered meanwhile."""
     for wish in wishes:
         ids = _encode(wish.tx_ids).decode()
         unanswered = Claim.objects.filter(answer__isnull=True, batch__isnull=True)
@@ -239,7 +239,7 @@ _written = 0
 
 
 def _prune(count: int) -> None:
-    """Delete rows beyond the limits of age and number, once every ``PRUNE_EVERY`` rows."""
+    """Delete rows beyond the age and count limits, once every ``PRUNE_EVERY`` rows."""
     global _written  # noqa: PLW0603  (only the writer thread runs this)
     _written += count
     if _written < PRUNE_EVERY:

@@ -11,7 +11,7 @@
     ``version``, ``applied``, ``epoch``, and ``why``: the reason why it differs from the others or does not
     answer, else "".
 ``balance``, ``version``, ``epoch``
-    those of the leader's replica, without a leader of the newest one; None if no node reports the account.
+    from the leader's replica, or else from the newest replica; None if no node reports the account.
 ``moving_to``
     the cluster that it is moving to, or None.
 ``trouble``
@@ -57,7 +57,7 @@ def home_of(account: AccountId) -> Cluster:
 def owner_of(account: AccountId) -> Cluster:
     """The cluster that owns an account, by the latest reports of the nodes.
 
-    The site's client may have an older owner: it learns of a move when a node refuses its request.
+    The site's client may have a stale owner: it learns of a move when a node refuses its request.
 
     Raises:
         Problem: there is no such account (404).

@@ -1,7 +1,7 @@
 """Resolves transactions that ended ``unknown``: asks the bank again until it returns the outcome.
 
-So users see the outcome without another request. It also closes the transaction's number in the client's
-session; while a number is open, the bank has to keep later outcomes.
+This way users see the outcome without another request. It also closes the transaction's number in the
+client's session; while a number is open, the bank has to keep later outcomes.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from consensus.protocol.types import parse_tx_id
 _log = logging.getLogger(__name__)
 
 TOGETHER_MAX: Final = 1_000
-"""The most transactions that are requested at the same time."""
+"""Maximum number of transactions that are requested at the same time."""
 TAKEN_UP_MAX: Final = 20_000
-"""The most unknown transactions that are taken over from earlier processes."""
+"""Maximum number of unknown transactions that are taken over from earlier processes."""
 FIRST_WAIT_S: Final = 1.0
 WAIT_MAX_S: Final = 30.0
 DEADLINE_S: Final = 2.0
-"""The deadline of one request; the next ones wait for its end."""
+"""The deadline of one request; the next round of requests waits for it to finish."""
 
 _tasks: set[asyncio.Task[None]] = set()
 """At most one task, which ends when no transaction is unknown."""

@@ -1,9 +1,10 @@
 """Sends transactions, single or in batches, with or without an Idempotency-Key; each runs at most once.
 
 A key is claimed, with the ids of its transactions, before any of them is submitted, and the bank keeps
-their outcomes until the answer is stored. If a process ends in between, a repeated request finds either the
+their outcomes until the answer is stored. If a process exits in between, a repeated request finds either the
 answer or the ids, whose outcomes the bank returns. Once money may have moved, no error of the site's database
-changes an answer (:mod:`bankweb.ledger.unstored`). A request runs to its end when its client disconnects.
+changes an answer (:mod:`bankweb.ledger.unstored`). A request runs to completion even if its client
+disconnects.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _UNKNOWN: Final = b'"outcome":"unknown"'
 
 
 class Answer(NamedTuple):
-    """An answer of REST: ``status`` 200 or 202, encoded body, headers."""
+    """A REST response: ``status`` 200 or 202, encoded body, headers."""
 
     status: int
     body: bytes
@@ -55,12 +56,12 @@ class FormAnswer(NamedTuple):
 
 
 _running: dict[tuple[str, str], tuple[str, asyncio.Task[Answer]]] = {}
-"""Requests with a key that are under way in this process: a repetition joins the first."""
+"""Keyed requests in flight in this process; a retry waits for the original request."""
 _allowance = Allowance()
 
 
 async def _once(actor: str, key: str, digest: str, work: Coroutine[Any, Any, Answer]) -> Answer:
-    """Run ``work``, or wait for the same request that runs already."""
+    """Run ``work``, or wait for the same request if it is already running."""
     running = _running.get((actor, key))
     if running is not None:
         work.close()
@@ -147,7 +148,7 @@ async def _conclude(
     ended = to_stored(result, legs, source, actor, claimed)
     is_safe = await unstored().keep(ended, on_stored)
     if result.outcome == UNKNOWN and not is_safe:
-        # The next process could not resolve this id, so its outcome is requested before the answer has it.
+        # The next process could not resolve this id, so try to resolve it before returning it.
         result = await gateway().resolve(result.id, legs)
         ended = to_stored(result, legs, source, actor, claimed)
         await unstored().keep(ended)
@@ -380,7 +381,7 @@ async def _repeat_batch(claimed: Claimed, items: list[Legs]) -> Answer:
 
 
 async def from_form(actor: str, legs: Legs, key: str) -> FormAnswer:
-    """Send the transfer of a form; its hidden key prevents that a double click sends it twice."""
+    """Send the transfer of a form; its hidden key prevents a double click from sending it twice."""
     try:
         answer = await single(actor, legs, key, "form")
     except Problem as problem:

@@ -10,7 +10,7 @@ from bankweb.rest.snippets import posting
 
 
 def snippets(request: HttpRequest, about: dict[str, Any]) -> dict[str, str] | None:
-    """``{"curl", "python", "shell"}`` for one of :mod:`bankweb.ledger.history`; None without its legs."""
+    """``{"curl", "python", "shell"}`` for a :mod:`bankweb.ledger.history` dict; None if it has no legs."""
     if not about["legs"]:
         return None
     body: dict[str, Any] = {"legs": about["legs"]}

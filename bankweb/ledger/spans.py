@@ -31,7 +31,7 @@ def tx_ids_of(spans: Spans) -> list[TxId]:
 
 
 def placed(tx_ids: Sequence[TxId]) -> list[tuple[str, int, int, int]]:
-    """The same runs with the index of the first id of each: session (hex), first, last, index."""
+    """As :func:`spans_of`, plus the index of each run's first id: session (hex), first, last, index."""
     found: list[tuple[str, int, int, int]] = []
     place = 0
     for session, first, last in spans_of(tx_ids):

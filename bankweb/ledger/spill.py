@@ -1,7 +1,7 @@
 """A small file beside the site's database, for data that the database cannot store at the moment.
 
-It is written only then, and each change is synced before :meth:`Spill.change` returns. So if the site ends
-meanwhile, the next one has its answers.
+It is written only then, and each change is synced before :meth:`Spill.change` returns. If the site exits
+meanwhile, the next process still has the answers.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Spill:
         self._thread: ThreadPoolExecutor | None = None
 
     def load(self) -> dict[str, bytes]:
-        """The stored items in the order of their storing. Blocks, unless there is no file."""
+        """The stored items in insertion order. Blocks, unless there is no file."""
         if not self._path.exists():
             return {}
         try:

@@ -1,4 +1,4 @@
-"""Collects the trace events of single transactions from the nodes, and stores them with each.
+"""Collects the trace events of single transactions from the nodes, and stores them with the transaction.
 
 Nodes report events of kept transactions at every level (docs/trace.md, "Kept transactions"), each node
 a little later than the last. They are stored once no new event has arrived for :data:`QUIET_S`.
@@ -24,11 +24,11 @@ _log = logging.getLogger(__name__)
 _encode: Final = msgspec.json.Encoder().encode
 
 HELD_MAX: Final = 1_000
-"""The most transactions in memory; beyond that the oldest are dropped, stored or not."""
+"""Maximum number of transactions in memory; beyond that the oldest are dropped, stored or not."""
 STEPS_MAX: Final = 500
-"""The most events of one transaction; further ones, of retries and repeated messages, are left out."""
+"""Maximum events per transaction; later ones, from retries and resent messages, are dropped."""
 QUIET_S: Final = 2.5
-"""The time without a new event, longer than a node's interval of reports without a browser."""
+"""Quiet time before storing; longer than a node's report interval when no browser is connected."""
 TRIES_MAX: Final = 4
 _KEPT_HEX: Final = KEPT_PREFIX.hex()
 
@@ -133,7 +133,7 @@ _steps: Steps | None = None
 
 
 def steps() -> Steps:
-    """The steps of this process; they listen to its node connections."""
+    """The step collector of this process; it listens to the node connections."""
     global _steps  # noqa: PLW0603  (one per process)
     if _steps is None:
         _steps = Steps()
@@ -142,7 +142,7 @@ def steps() -> Steps:
 
 
 async def close() -> None:
-    """Close them; the next use creates new ones. For the end of the process, and for tests."""
+    """Close the collector, at shutdown or in tests; the next use creates a new one."""
     global _steps
     current, _steps = _steps, None
     if current is not None:

@@ -1,4 +1,4 @@
-"""Stores switches that users turn on or off, for later processes of the site."""
+"""Stores switches that users turn on or off, so that they survive a restart of the site."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Restores a filled-in transfer form that was refused because its user had signed out or in again.
 
-The page of transactions fills in its form from the address, with the same hidden key: if the first request
-has run, sending the form again does not repeat it.
+The page of transactions fills in its form from the query string, with the same hidden key: if the first
+request has run, sending the form again does not repeat it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def is_transfer(request: HttpRequest) -> bool:
 
 
 def resumed(request: HttpRequest) -> str:
-    """The address at which a refused request continues: its own, or that of the form with the same fields."""
+    """The URL for resuming a refused request: its own URL, or the transfer form with the same values."""
     if not is_transfer(request):
         return request.get_full_path()
     given = {name: request.POST.get(name, "")[:200] for name in FIELDS}

@@ -51,7 +51,7 @@ class _Spilled(msgspec.Struct):
 
 
 class Held:
-    """An item that waits. ``on_stored`` is called once it is in the database."""
+    """An item waiting to be stored. ``on_stored`` is called once it is in the database."""
 
     __slots__ = ("created", "is_spilled", "item", "name", "on_stored", "size")
 
@@ -185,9 +185,9 @@ class Unstored:
         for held in failed:
             if self._is_current(held):
                 written = writer().put(_handler(held.item), held.item)
-                written.add_done_callback(partial(self._tried_again, held))
+                written.add_done_callback(partial(self._on_retry_done, held))
 
-    def _tried_again(self, held: Held, written: asyncio.Future[Any]) -> None:
+    def _on_retry_done(self, held: Held, written: asyncio.Future[Any]) -> None:
         if not self._is_current(held):
             return
         if written.cancelled() or written.exception() is not None:
@@ -222,7 +222,7 @@ class Unstored:
         return self._by_tx.get(tx)
 
     def newest(self) -> list[Known]:
-        """All of these, newest first."""
+        """All transactions that :meth:`find` can return, newest first."""
         return list(reversed(self._by_tx.values()))
 
     def find_in_batch(self, tx_id: TxId) -> tuple[Any, datetime.datetime] | None:
@@ -237,7 +237,7 @@ class Unstored:
         return None
 
     def under_key(self, actor: str, key: str) -> Item | None:
-        """The answer or the release that waits for an Idempotency-Key."""
+        """The pending answer or release for an Idempotency-Key."""
         held = self._by_key.get((actor, key))
         return None if held is None else held.item
 
@@ -290,7 +290,7 @@ def unstored() -> Unstored:
 
 
 async def close() -> None:
-    """Close it; the next use loads the remaining answers."""
+    """Close the holder of unstored answers; the next use loads the remaining answers."""
     if unstored.cache_info().currsize:
         await unstored().close()
         unstored.cache_clear()
