@@ -14,10 +14,10 @@ from consensus.trace.recorder import Recorder
 _log = logging.getLogger(__name__)
 
 QUEUE_BATCHES_MAX: Final = 400
-"""The most batches (20 a second) that wait for the disk; further ones become a gap in the recording."""
+"""Maximum number of batches (20 a second) queued for the disk; the rest become a gap in the recording."""
 
 Batch = tuple[bytes, int, dict[str, Any]] | dict[str, Any]
-"""Encoded events, their number and the state after them; or a gap."""
+"""Encoded events, their count and the state after them; or a gap."""
 
 
 class AlwaysOn:
@@ -29,7 +29,7 @@ class AlwaysOn:
         self._queue: queue.Queue[Batch | None] = queue.Queue(QUEUE_BATCHES_MAX)
         self._lost: tuple[int, int] | None = None
         self._state: dict[str, Any] | None = None
-        self._thread = threading.Thread(target=self._write_on, name="recording", daemon=True)
+        self._thread = threading.Thread(target=self._write_loop, name="recording", daemon=True)
 
     @property
     def runs(self) -> bool:
@@ -44,7 +44,7 @@ class AlwaysOn:
     def offer(self, events: list[dict[str, Any]], lines: bytes, state: dict[str, Any]) -> None:
         """Queue ``events`` for writing; ``lines`` has them encoded, ``state`` is the state after them.
 
-        Events without room are recorded as a gap once there is room again.
+        Events that do not fit in the queue are recorded as a gap once there is room again.
         """
         if not events:
             return
@@ -70,7 +70,7 @@ class AlwaysOn:
         except queue.Full:
             self._lost = (events[0]["q"], events[-1]["q"])
 
-    def _write_on(self) -> None:
+    def _write_loop(self) -> None:
         try:
             recorder = Recorder(folder() / self.run, self._header)
             if self._state is not None:
@@ -92,7 +92,7 @@ class AlwaysOn:
             _log.error("recording ends, the site goes on: %s", error)
 
     def close(self) -> None:
-        """Write the waiting batches and end."""
+        """Write the queued batches and stop the thread."""
         if self._thread.is_alive():
             self._queue.put(None)
             self._thread.join()

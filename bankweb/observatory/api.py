@@ -210,7 +210,7 @@ class RecordingTransactions(BankView):
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Newest first. A live run has those from forms and single calls, and a sample of the others."""
+        """Newest first. Live runs record transactions from forms and single calls, and sample the rest."""
         query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _ROWS)
         rows, left_out = await _read(recordings.transaction_rows, await path_of(recording))
         wanted = (
@@ -231,7 +231,7 @@ class RecordingTransactions(BankView):
 class RecordingTransaction(BankView):
     @documented("A transaction of a recording", schemas.RecordedSteps, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str, tx_id: str) -> HttpResponse:
-        """Its events from all nodes, as far as the recording has them: the data of its waterfall."""
+        """The transaction's recorded events from all nodes: the data for its waterfall chart."""
         read_query(request)
         found = await _read(recordings.transaction_steps, await path_of(recording), tx_id)
         if found is None:

@@ -1,9 +1,9 @@
 """Requests fewer reports from nodes while this process is too busy for them.
 
-Reports and answers of a node share a socket, so if the site lacks processor time, answers wait behind reports
-and time out. Every second, this module sends a short request to the node that has reported last. If answers
-are late repeatedly although reports arrive, the site is overloaded. Nodes then leave out events of single
-slots and transactions for a while, but keep exact counts and events about nodes.
+Reports and answers of a node share a socket, so if the site is short of CPU time, answers wait behind reports
+and time out. Every second, this module sends a short request to the node that reported most recently. If
+answers are late repeatedly although reports arrive, the site is overloaded. Nodes then leave out per-slot and
+per-transaction events for a while, but keep exact counts and events about nodes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ LOOKS: Final = 2
 """The number of late answers in a row after which fewer reports are requested."""
 HOLD_MIN_S: Final = 5.0
 HOLD_MAX_S: Final = 60.0
-"""The longest time with fewer reports; it doubles each time when full reports overload the site again."""
+"""Cap on the throttling period, which doubles each time full reports overload the site again."""
 SAID: Final = {
     True: "The site lacks processor time: slots and most transactions are counted, not shown singly",
     False: "Slots and transactions are shown singly again",

@@ -1,8 +1,8 @@
-"""Detects that the bank is in another state than the one that pages have shown, after a restored backup.
+"""Detects that the bank's history differs from the one shown on pages, as after restoring a backup.
 
 Restoring an older backup resets slots and balances, and pages that continued would mix two histories. Chosen
 slots are never lost, so a leader with a majority has proposed every slot that was ever chosen; if it has not,
-the history is another one. Reports that were sent earlier prove nothing (a deposed leader still reports for a
+the history has changed. Reports that were sent earlier prove nothing (a deposed leader still reports for a
 moment), so this module requests new ones.
 """
 
@@ -29,12 +29,12 @@ class Past(NamedTuple):
 
 
 def past_of(state: dict[str, Any]) -> Past:
-    """Extract it from a folded state."""
+    """Extract the :class:`Past` from a folded state."""
     return Past(state["inc"], {row["id"]: row["watermark"] for row in state["clusters"].values()})
 
 
 def is_behind(status: dict[str, Any], state: dict[str, Any]) -> bool:
-    """Whether a report suggests another history: a cheap test, often wrong after elections and resets."""
+    """Whether a report suggests a different history; cheap, but often wrong after elections and resets."""
     incarnation = int(status.get("incarnation") or 0)
     if incarnation != state["inc"]:
         return 0 < incarnation < state["inc"]
@@ -43,7 +43,7 @@ def is_behind(status: dict[str, Any], state: dict[str, Any]) -> bool:
 
 
 async def change(past: Past) -> str | None:
-    """Describe the change of the bank; "" if there is none, None while too few nodes answer."""
+    """Describe how the bank's history changed; "" if it did not, None while too few nodes answer."""
     clusters = topology().clusters
     answers = await asyncio.gather(*(_ask(cluster) for cluster in clusters))
     newest = max((int(one["incarnation"]) for statuses in answers for one in statuses), default=0)

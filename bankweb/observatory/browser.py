@@ -49,7 +49,7 @@ class Browser:
         self._ready.set()
 
     def begin_anew(self) -> None:
-        """Drop frames of a run that is over; the next frame is the key of the new run."""
+        """Drop frames of a run that is over; the next frame is the keyframe of the new run."""
         self._frames.clear()
         self._gap = None
         self._needs_key = True
@@ -82,7 +82,7 @@ class Browser:
         self._needs_key = False
         self._sent = self._live.frame_number
         if self._acked is not None:
-            # Dropped frames are never acknowledged; counting continues from the key.
+            # Dropped frames are never acknowledged; counting continues from the keyframe.
             self._acked = self._sent
         gaps = [] if gap is None else [msgspec.json.encode({"type": "gap", "from": gap[0], "to": gap[1]})]
         return [*gaps, self._live.key()]

@@ -4,7 +4,7 @@
     state hashes of a cluster's nodes for the same slot are equal.
 ``Σ balances constant``
     the balances of all accounts in one consistent cut over all clusters, and the money in flight between
-    them, add up to the initial total. This is exact also during transfers.
+    them, add up to the initial total. This is exact even during transfers.
 ``2PC atomic``, ``locks drained``
     :mod:`bankweb.observatory.crosschecks`.
 ``disks have room``
@@ -27,7 +27,7 @@ DISKS_EVERY_S: Final = 1.0
 
 
 async def watch() -> None:
-    """Repeat the checks until cancelled; each result is an event ``check``."""
+    """Repeat the checks until cancelled; each result is a ``check`` event."""
     replicas, atomic, locks = Replicas(), Atomic(), Locks()
     while True:
         found = [
@@ -52,7 +52,7 @@ async def watch_disks(watch: disks.Watch) -> None:
 
 
 class Replicas:
-    """Compares state hashes of replicas: reported ones, one per thousand slots or fewer, and present ones."""
+    """Compares replicas' state hashes: the reported ones (at most one per 1,000 slots) and current ones."""
 
     def __init__(self) -> None:
         self._differed: set[int] = set()
@@ -60,7 +60,7 @@ class Replicas:
     async def look(self) -> dict[str, Any] | None:
         """The result; None while fewer than two nodes of a cluster can be compared.
 
-        A difference of present hashes counts if it occurs twice in a row, since nodes are not reset at the
+        A mismatch of current hashes counts only if it occurs twice in a row, since nodes are not reset at the
         same time.
         """
         replies = await asyncio.gather(*(connections().ask(node, "hash") for node in topology().nodes))

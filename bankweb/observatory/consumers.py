@@ -16,7 +16,7 @@ from bankweb.sockets import BusySocket
 
 CLOSE_MALFORMED: Final = 4400
 MESSAGE_BYTES_MAX: Final = 8_000
-"""Enough for the slots of some hundred clusters."""
+"""Enough for the slots of a few hundred clusters."""
 COMPARE_EVERY_S: Final = 1.0
 
 
@@ -29,7 +29,7 @@ class LiveConsumer(BusySocket):
         self._sender: asyncio.Task[None] | None = None
         self._comparing: asyncio.Task[None] | None = None
         self._session_key = ""
-        """The session or personal token whose end closes this socket; "" for the bank's token."""
+        """The session or personal token that must stay valid for this socket; "" for the bank's token."""
 
     async def connect(self) -> None:
         await self.accept()
@@ -37,20 +37,20 @@ class LiveConsumer(BusySocket):
         if self._session_key:
             open_sockets().add(self._session_key, self._signed_out)
         self._browser = live_feed().join()
-        self._sender = asyncio.get_running_loop().create_task(self._send_on(self._browser))
+        self._sender = asyncio.get_running_loop().create_task(self._send_loop(self._browser))
 
     async def _signed_out(self) -> None:
         if self._sender is not None:
             self._sender.cancel()
         await self.close(CLOSE_NOT_SIGNED_IN)
 
-    async def _send_on(self, browser: Browser) -> None:
+    async def _send_loop(self, browser: Browser) -> None:
         while True:
             for frame in await browser.next():
                 await self.send_encoded(frame)
 
     async def _compare(self, past: bank_identity.Past) -> None:
-        """Report if the bank has another history than this browser has shown, once enough nodes answer."""
+        """Once enough nodes answer, notify the browser if the bank's history differs from its own."""
         while (change := await bank_identity.change(past)) is None:  # noqa: ASYNC110  (it sends requests)
             await asyncio.sleep(COMPARE_EVERY_S)
         if change:

@@ -1,4 +1,4 @@
-"""The context that every page gets, besides the keys that are described at its view.
+"""The context that every page gets, besides the keys documented in its view.
 
 Keys of every page:
 
@@ -6,7 +6,8 @@ Keys of every page:
     ``cluster``, ``consensus``, ``transactions``, ``transaction``, ``testsets``, ``testset``,
     ``testset-print``, ``shards``, ``redistributions``, ``redistribution``, ``benchmarks``, ``benchmark``,
     ``compare``, ``recordings``, ``recording``, ``help``,
-    ``reset``, ``sign-in`` or ``error``. ``mode``
+    ``reset``, ``sign-in`` or ``error``.
+``mode``
     ``live`` (``replay`` and ``sim`` come with their pages).
 ``bank``
     ``{"id": str, "clusters": int, "nodes": int, "accounts": int, "initial_balance": int}``; ``id``
@@ -35,9 +36,9 @@ Names of URLs (``{% url %}``): ``cluster``, ``consensus-first``, ``consensus`` (
 action), ``link-fault``, ``heal``, ``reset``, ``help``, ``sign-in``, ``sign-out``, ``api-docs``,
 ``api-schema``.
 
-A request with ``HX-Request`` gets the fragment named at the view instead of the page. After a change, the
-answer has ``HX-Trigger``: ``transaction-kept`` (the list of transactions changed) or ``nodes-changed`` (an
-action on nodes or links). Fragments after a change also get ``messages``, to swap the toasts out of band.
+A request with ``HX-Request`` gets the fragment documented in the view instead of the page. After a change,
+the response has ``HX-Trigger``: ``transaction-kept`` (the list of transactions changed) or ``nodes-changed``
+(an action on nodes or links). Fragments after a change also get ``messages``, to swap the toasts out of band.
 """
 
 from __future__ import annotations

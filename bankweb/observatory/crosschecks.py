@@ -1,8 +1,8 @@
-"""Checks transactions across clusters, by the entries that their leaders have applied.
+"""Checks transactions across clusters, using the entries that their leaders have applied.
 
 ``2PC atomic``
     participants have the outcome (committed, aborted) that the coordinator decided. Nodes are queried one
-    after the other, so a difference counts if it occurs twice in a row.
+    after the other, so a difference counts only if it occurs twice in a row.
 ``locks drained``
     no prepared transaction holds its locks for longer than :data:`HELD_S` while all its clusters have
     leaders. If one of them has no majority, the locks must stay.
@@ -25,7 +25,7 @@ REMEMBERED_MAX: Final = 10_000
 
 
 def verdict(name: str, detail: str, *, ok: bool = True) -> dict[str, Any]:
-    """An event ``check``, without its time."""
+    """A ``check`` event without a timestamp."""
     return {"k": "check", "name": name, "ok": ok, "detail": detail}
 
 
@@ -113,12 +113,12 @@ class Locks:
         self._since = {key: self._since.get(key, now) for key in held}
         waits = [key for key, coordinator in held.items() if coordinator not in leading]
         for key in waits:
-            # Two-phase commit blocks without a majority; the time starts when there is one again.
+            # Two-phase commit blocks without a majority; the timer restarts when there is one again.
             self._since[key] = now
         stuck = sorted(key for key, since in self._since.items() if now - since > HELD_S)
         if stuck:
-            told_of = ", ".join(f"{tx} in cluster {cluster}" for cluster, tx in stuck[:3])
-            detail = f"held for more than {HELD_S:g} s with all clusters led: {told_of}"
+            examples = ", ".join(f"{tx} in cluster {cluster}" for cluster, tx in stuck[:3])
+            detail = f"held for more than {HELD_S:g} s with all clusters led: {examples}"
             return verdict("locks drained", detail, ok=False)
         detail = (
             f"{len(held)} held at the moment, each for less than {HELD_S:g} s" if held else "none is held"

@@ -16,8 +16,8 @@ Browser to site:
   the first ack on, at most ``FRAMES_AHEAD_MAX`` unacknowledged frames are under way; newer ones wait, and if
   more than ``QUEUE_FRAMES_MAX`` wait, they are dropped: gap, then key. A browser that never acknowledges gets
   frames as fast as its connection accepts them; the others wait and are dropped likewise.
-* ``{"type":"seen","inc":int,"slots":{"<cluster>":int}}``: the state on view before the key of another run
-  arrived: incarnation, and the last chosen slot of each cluster. If the bank now has another history, the
+* ``{"type":"seen","inc":int,"slots":{"<cluster>":int}}``: the state displayed before another run's keyframe
+  arrived: incarnation, and the last chosen slot of each cluster. If the bank now has a different history, the
   answer is ``{"type":"history","text":str}`` (:mod:`bankweb.observatory.bank_identity`).
 * ``{"type":"watch","level":1|2}``: 2 asks the workers for single messages (``msg.*``) as well.
 
@@ -59,14 +59,14 @@ _encode = msgspec.json.Encoder().encode
 
 TICK_S: Final = 1 / 20
 EVENTS_PER_FRAME_MAX: Final = 1_000
-"""The most events of one tick; further ones are counted. Events with priority have twice the limit."""
+"""Maximum events per tick; the rest are dropped and counted. Priority events get twice the limit."""
 QUIET_S: Final = 1.0
 """Seconds without an event after which an empty frame shows that the connection works."""
 BUSY_HZ: Final = 2.0
 """Reports of each node per second while this process is busy."""
 RECORD_AGAIN_S: Final = 10.0
-"""Seconds after which a recording that ended with a full disk is begun again, if there is room."""
-_OF_THE_SITE: Final = ("cuts", "checks", "experiments", "ambient")
+"""Seconds before a recording stopped by a full disk is restarted, if there is space again."""
+_SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 """Parts of a state that do not come from the bank's nodes."""
 
 
@@ -114,7 +114,7 @@ class LiveFeed:
     # --- runs --------------------------------------------------------------
 
     def _begin_run(self, state: dict[str, Any]) -> None:
-        """Continue from ``state`` as a new run: browsers get a key, and the recording gets a new folder."""
+        """Continue from ``state`` as a new run: browsers get a keyframe, and the recording a new folder."""
         self.run, self.header = _new_run()
         self.state = {**state, "run": self.run}
         for browser in self._browsers:
@@ -136,12 +136,12 @@ class LiveFeed:
             self._begin_run(self.state)
 
     async def _compare(self) -> None:
-        """Begin a new run if the bank has another history. After a reset this is not needed."""
+        """Begin a new run if the bank has a different history. After a reset this is not needed."""
         change = await bank_identity.change(bank_identity.past_of(self.state))
         if not change or change == bank_identity.RESET:
             return
         before, after = self.state, fold.begin(_new_run()[1])
-        after |= {name: before[name] for name in _OF_THE_SITE}
+        after |= {name: before[name] for name in _SITE_STATE_KEYS}
         after |= {"q": before["q"], "ts": before["ts"]}
         for key, node in after["nodes"].items():
             node["up"] = before["nodes"][key]["up"]
@@ -186,7 +186,7 @@ class LiveFeed:
 
     def _add(self, event: dict[str, Any]) -> None:
         if len(self._buffer) < EVENTS_PER_FRAME_MAX or (
-            _is_dear(event) and len(self._buffer) < 2 * EVENTS_PER_FRAME_MAX
+            _has_priority(event) and len(self._buffer) < 2 * EVENTS_PER_FRAME_MAX
         ):
             self._buffer.append(event)
         else:
@@ -195,7 +195,7 @@ class LiveFeed:
     # --- folding -----------------------------------------------------------
 
     def _fold(self) -> tuple[int, bytes]:
-        """Number, fold and record the waiting events; returns how many there are, and them as JSON lines."""
+        """Number, fold and record the waiting events; returns their count and their JSON lines."""
         waiting, self._buffer = self._buffer, []
         waiting += self._status_events()
         numbered = [self._numbering.number(event) for event in waiting]
@@ -245,14 +245,14 @@ class LiveFeed:
     # --- browsers ----------------------------------------------------------
 
     def join(self) -> Browser:
-        """Add a browser. The first one starts the ticker and more detailed reports of the nodes."""
+        """Add a browser. The first one starts the ticker and requests more detailed node reports."""
         self._fold()
         browser = Browser(self)
         self._browsers.add(browser)
         self.ask_workers()
         if self._ticker is None:
             loop = asyncio.get_running_loop()
-            self._ticker = loop.create_task(self._tick_on(), name="live tick")
+            self._ticker = loop.create_task(self._tick_loop(), name="live tick")
             self._watchers = [
                 loop.create_task(checks.watch(), name="live checks"),
                 loop.create_task(checks.watch_disks(self._disks), name="live disks"),
@@ -261,7 +261,7 @@ class LiveFeed:
         return browser
 
     def leave(self, browser: Browser) -> None:
-        """Remove a browser. After the last one nodes report their status only."""
+        """Remove a browser. Once the last one has left, nodes report only their status."""
         self._browsers.discard(browser)
         self.ask_workers()
         if not self._browsers and self._ticker is not None:
@@ -279,7 +279,7 @@ class LiveFeed:
         else:
             connections().watch(IDLE_HZ, 0)
 
-    async def _tick_on(self) -> None:
+    async def _tick_loop(self) -> None:
         loop = asyncio.get_running_loop()
         due = loop.time()
         while True:
@@ -298,7 +298,7 @@ class LiveFeed:
             return
         self._framed_at = now
         self.frame_number += 1
-        # Encoded once, for the recording and for every browser; encoded JSON has no line ends.
+        # Encoded once, for the recording and for every browser; encoded JSON has no newlines.
         inner = lines.rstrip().replace(b"\n", b",")
         head = b'{"type":"frame","f":%d,"events":[' % self.frame_number
         frame = b'%b%b],"dropped":%d}' % (head, inner, dropped)
@@ -306,14 +306,14 @@ class LiveFeed:
             browser.offer(self.frame_number, first, self._numbering.last, frame)
 
 
-_DEAR: Final = frozenset(("agg", "map.epoch", "map.moved", "mig.start", "mig.flip"))
+_PRIORITY_KINDS: Final = frozenset(("agg", "map.epoch", "map.moved", "mig.start", "mig.flip"))
 """Events with priority: exact counts and changes of ownership, which no later event repeats."""
 
 
-def _is_dear(event: dict[str, Any]) -> bool:
+def _has_priority(event: dict[str, Any]) -> bool:
     """Whether an event has priority over events of single slots and messages."""
     kind = events.KINDS.get(event.get("k", ""))
-    return kind is not None and (kind.notable or event["k"] in _DEAR)
+    return kind is not None and (kind.notable or event["k"] in _PRIORITY_KINDS)
 
 
 def _new_run() -> tuple[str, dict[str, Any]]:

@@ -1,4 +1,4 @@
-"""Writes the web page of a recording that is in no site's data folder."""
+"""Writes the web page of a recording that is stored outside any site's data folder."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def write_page(recording: Path, page: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="paxos-bank-page-") as folder:
         path = Path(folder) / f"{page.stem}{SEGMENT_SUFFIX}"
         shutil.copyfile(recording, path)
-        labels.contents(path)  # names it
+        labels.contents(path)  # gives the recording a name
         about, topology = described(path), Recording(path).header["topology"]
         context = {**shown(about, topology), "clusters": cluster_rows(topology)}
         html = saved_page(None, context, path, about["start"], about["end"])

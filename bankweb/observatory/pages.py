@@ -72,7 +72,7 @@ async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
     Template ``consensus.html``; scripts draw its content from the displayed state.
 
     Context:
-        cluster: its number; ``clusters``: the numbers of all.
+        cluster: its number; ``clusters``: the numbers of all clusters.
         hue: its index among them, which gives its colour.
         known: without a recording, :func:`bankweb.orchestration.nodes.cluster_row` of the cluster.
         for a recording, also the keys of :func:`bankweb.observatory.recording_pages.moment`.
@@ -96,8 +96,8 @@ async def help_page(request: HttpRequest) -> HttpResponse:
     """``/help/``: legend, glossary, shortcuts, the API. Template ``help.html``.
 
     Context:
-        problems: errors of REST, a list of ``{"code", "status", "title"}``; each document's ``type`` points
-            to ``#problem-<code>`` of this page.
+        problems: the REST error codes, a list of ``{"code", "status", "title"}``; each document's ``type``
+            points to ``#problem-<code>`` of this page.
     """
     await processes.refresh()
     problems = [{"code": code, **kind._asdict()} for code, kind in KINDS.items()]

@@ -28,7 +28,7 @@ from consensus.trace.reader import Recording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
 PATIENCE_S: Final = 0.7
-"""A page waits this long for the summary of its recordings, then opens with their last names."""
+"""A page waits this long for its recordings to be summarized, then uses their last known names."""
 _UNKNOWN: Final[dict[str, Any]] = {
     **dict.fromkeys(NODE_STATUS, 0),
     "state": "unknown",
@@ -102,7 +102,7 @@ async def upload(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def rename(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/rename/``: field ``name``; empty: the name of its contents."""
+    """``/recordings/<id>/rename/``: field ``name``; if empty, the name is derived from the contents."""
     path = await asyncio.to_thread(recordings.find, recording)
     if path is None:
         raise Http404(f"There is no recording {recording[:80]}.")
@@ -196,11 +196,11 @@ async def moment(recording: str) -> dict[str, Any]:
     """The context of every page of a recording, which overrides :func:`bankweb.observatory.context.shell`.
 
     ``recording``
-        as over REST; ``topology`` of its header; ``begun``, ``ended``: times.
+        as returned by REST; ``topology``: from its header; ``begun``, ``ended``: times.
     ``mode``
         ``replay`` or ``sim``: the page follows no live stream. ``badge`` REPLAY or SIM.
     ``judged``
-        whether it is of a judged program, whose nodes report neither ballots nor slots.
+        whether it records a program tested by ``judge``, whose nodes report neither ballots nor slots.
     ``named``
         whether its nodes have names of their own: then the page shows their messages.
     ``exports``
@@ -223,7 +223,7 @@ async def moment(recording: str) -> dict[str, Any]:
 
 
 def shown(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
-    """The context of :func:`moment`, from the recording as over REST and the topology of its header."""
+    """The context of :func:`moment`, from the recording's REST body and the topology in its header."""
     is_sim, is_judged = about["src"] == "sim", about["src"] == JUDGED
     return {
         "recording": about,

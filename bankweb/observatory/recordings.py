@@ -37,12 +37,12 @@ SAVED_MAX: Final = 100
 SAVED_BYTES_MAX: Final = 1 << 30
 SPANS_MAX: Final = 256
 STEPS_MAX: Final = 500
-"""The most events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
+"""Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
 QUIET_LINES: Final = 50_000
-"""The search for a transaction's events ends after this many others in a row."""
+"""The search for a transaction's events ends after this many unrelated events in a row."""
 LISTS_MAX: Final = 4
 TX_KIND: Final = b'"k":"tx.'
-"""A part of every stored line with a transaction's event, also in uploaded recordings."""
+"""Substring of every stored line that holds a transaction event, in uploaded recordings too."""
 PIECE_BYTES: Final = 1 << 18
 PACK_LEVEL: Final = 4
 """The compression level of downloads that are compressed while they are sent."""
@@ -88,7 +88,7 @@ def paths() -> list[Path]:
 
 
 def _written(path: Path) -> float:
-    """When the last event was written. The time of a run's folder also changes with its label."""
+    """When the last event was written. A folder's mtime is no use: writing the label changes it too."""
     newest = max(path.glob(f"*{SEGMENT_SUFFIX}"), default=path) if path.is_dir() else path
     return newest.stat().st_mtime
 
@@ -122,7 +122,7 @@ def _span(path: Path, recording: Recording) -> tuple[int, int, int, int]:
 
 
 def described(path: Path) -> dict[str, Any]:
-    """A recording as in lists.
+    """The summary of a recording, as shown in lists.
 
     Raises:
         TraceError: it cannot be read.
@@ -311,7 +311,7 @@ def _store(head: dict[str, Any], lines: Iterable[bytes]) -> Path:
 
 
 def trim_saved(prefix: str, keep: int) -> None:
-    """Delete the oldest saved recordings with a ``prefix``; with the next one there are at most ``keep``."""
+    """Delete the oldest saved recordings with ``prefix``, leaving room for one more within ``keep``."""
     saved = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
     for path in sorted(saved, key=lambda path: path.stat().st_mtime)[: max(0, len(saved) - keep + 1)]:
         _unlink(path)
@@ -334,6 +334,6 @@ def remove(name: str) -> bool:
 
 def _unlink(path: Path) -> None:
     path.unlink()
-    # Deleted after the recording, so that a thread that still reads it stores neither of them again.
+    # Deleted after the recording, so that a thread still reading it cannot recreate label or index.
     labels.forget(path)
     index_file.forget(path)

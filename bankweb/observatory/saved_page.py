@@ -1,7 +1,7 @@
 """A recording as one HTML file, which plays in any browser without a site or a network.
 
-The file is the page of the recording with its styles, scripts and icons inside, and with the events of the
-recording. ``static/js/saved.js`` answers what the scripts would ask the site for.
+The file is the page of the recording with its styles, scripts and icons inlined, and with the events of the
+recording. ``static/js/saved.js`` answers the requests that the scripts would send to the site.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from consensus.trace.export import FORMS
 from consensus.trace.reader import Recording
 
 PAGE: Final = "page"
-"""Its name among the forms of an export."""
+"""The name of this export format."""
 USE: Final = "a web page: one HTML file that plays in any browser, without a site"
 EXPORTS: Final = {PAGE: USE, **{name: form.use for name, form in FORMS.items()}}
 EVENTS_MAX: Final = 200_000
@@ -37,7 +37,7 @@ _STYLE: Final = re.compile(r'<link rel="stylesheet"\s+href="[^"]*/(css/\w+)[^"]*
 _SCRIPT: Final = re.compile(r"<script\b.*?</script>", re.DOTALL)
 _ICON_FILE: Final = re.compile(r'"[^"#]*icons[^"#/]*\.svg(#|")')
 _MENU_ICON: Final = re.compile(r'<symbol id="(?:menu|keys)".*?</symbol>')
-"""Icons of the menu, which is left out; their ids are those of other parts of the page."""
+"""Icons of the menu, which is left out; their ids would clash with other elements on the page."""
 _TOKEN: Final = re.compile(r'<input type="hidden" name="csrfmiddlewaretoken"[^>]*>')
 _LINK: Final = re.compile(r'\b(?:href|action|hx-[a-z]+)="/[^"]*"')
 _FONT: Final = re.compile(r"@font-face \{.*?\}", re.DOTALL)
@@ -50,7 +50,7 @@ def saved_page(
 
     Args:
         request: None outside of the site.
-        context: of the recording's own page.
+        context: the context of the recording's own page.
 
     Raises:
         Problem: there are too many events for a page.
@@ -98,7 +98,7 @@ def _modules() -> dict[str, str]:
 
 
 def _packed(context: dict[str, Any], path: Path, first: int, last: int) -> str:
-    """What ``saved.js`` answers with: gzip of a JSON object, in Base64."""
+    """The data that ``saved.js`` serves: a gzipped JSON object, in Base64."""
     recording = Recording(path)
     try:
         state = recording.state_at_time(first - 1)

@@ -59,7 +59,7 @@ class RecordedState(Body):
 
 
 class _RecordedTransaction(Body):
-    """The members that a transaction has in lists and by itself."""
+    """The fields shared by the list and detail views of a transaction."""
 
     id: str
     ts: Annotated[int, about("Time of its earliest event.")]

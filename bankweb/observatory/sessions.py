@@ -43,7 +43,7 @@ class OpenSockets:
             self._looking = self._loop.create_task(self._look_after(), name="sessions")
 
     def remove(self, session_key: str, end: End) -> None:
-        """The socket is closed."""
+        """Unregister ``end`` after its socket has closed."""
         ends = self._ends.get(session_key, set())
         ends.discard(end)
         if not ends:

@@ -1,4 +1,4 @@
-"""Recordings that are uploaded on the page: each is checked in the background, page open or not.
+"""Checks uploaded recordings in the background, whether or not the upload page stays open.
 
 A file is copied out of its request first, so its check does not depend on the browser. :meth:`Uploads.rows`
 gives the progress of each upload and, for a while, its result.
@@ -27,7 +27,7 @@ from consensus.trace.recorder import SEGMENT_SUFFIX
 _log = logging.getLogger(__name__)
 
 KEPT_S: Final = 600.0
-"""An upload stays on the page this long after its end."""
+"""An upload stays on the page this long after it has finished."""
 UNDER_WAY_MAX: Final = 4
 """Each check keeps a core busy and a copy of the file on the disk."""
 
@@ -37,10 +37,10 @@ class Upload:
 
     Attributes:
         key: identifies it on the page.
-        name: of the file.
+        name: the file name.
         recording: id of the new recording; "" until the file is checked.
         error: why the file was refused; "" unless it was.
-        share: the checked part of the file, 0 to 1.
+        share: the fraction of the file checked so far, 0 to 1.
     """
 
     def __init__(self, name: str) -> None:
@@ -103,7 +103,7 @@ class Uploads:
             self._end(upload, "the file did not arrive whole; send it again")
             return upload
         except OSError as error:
-            self._end(upload, _unwritten(error))
+            self._end(upload, _write_error_text(error))
             return upload
         start(self._check(upload, file, actor))
         return upload
@@ -114,7 +114,7 @@ class Uploads:
         except (TraceError, recordings.FullError) as error:
             self._end(upload, str(error))
         except OSError as error:
-            self._end(upload, _unwritten(error))
+            self._end(upload, _write_error_text(error))
         except Exception:  # nothing awaits this task, so the page would show the check as under way for ever
             _log.exception("the upload %s could not be checked", upload.name)
             self._end(upload, "the site failed while it checked the file; its log says how")
@@ -126,12 +126,12 @@ class Uploads:
         upload.error, upload.ended_s = error, time.monotonic()
 
 
-def _unwritten(error: OSError) -> str:
+def _write_error_text(error: OSError) -> str:
     return f"the site could not write it to its disk: {error.strerror or error}"
 
 
 def _copied(body: IO[bytes]) -> IO[bytes]:
-    """A copy without a name, which the system deletes when this process ends."""
+    """Copy ``body`` to an anonymous temporary file, which the OS deletes when this process exits."""
     recordings.folder().mkdir(parents=True, exist_ok=True)
     file = tempfile.TemporaryFile(dir=recordings.folder())  # noqa: SIM115  (_save_recording closes it)
     try:

@@ -1,7 +1,7 @@
 """``{{ reason|in_words }}``: the meaning of a code (:mod:`consensus.trace.words`).
 
-``{{ reason|explained }}``: a sentence on it, without its full stop, or "".
-``{{ cluster.nodes|have_majority }}``: whether they can decide anything.
+``{{ reason|explained }}``: a sentence explaining the code, without its full stop, or "".
+``{{ cluster.nodes|have_majority }}``: whether a majority of them is available.
 ``{{ cluster.nodes|lag_of:node }}``: the chosen slots that a node has not applied.
 """
 
@@ -42,6 +42,6 @@ def have_majority(nodes: list[dict[str, Any]]) -> bool:
 def lag_of(nodes: list[dict[str, Any]], node: dict[str, Any]) -> int:
     """The slots that a cluster has chosen and ``node`` has not applied, as ``lagOf`` in ``select.js``.
 
-    A node's own figure lacks slots that it does not know of yet.
+    The lag that a node reports omits slots that it does not know of yet.
     """
     return max(node["lag"], max(row["watermark"] for row in nodes) - node["applied"])
