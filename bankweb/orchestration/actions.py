@@ -1,4 +1,4 @@
-"""Actions of users on nodes and links. Each is logged before it is carried out, and shown on pages after."""
+"""User actions on nodes and links. Each is logged before it runs and shown on pages afterwards."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def scenario_of(request: HttpRequest) -> str:
 async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "") -> str:
     """Fail, recover, kill, restart, pause or resume a node; returns what happened, as a sentence.
 
-    Here and below, ``scenario`` is the title of the scenario that asks, or "".
+    Here and below, ``scenario`` is the title of the scenario that requested the action, or "".
 
     Raises:
         Problem: no such node or action (404), or it could not be done (409, 503).
@@ -68,7 +68,7 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
 
 
 async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> str:
-    """Replace the faults of links.
+    """Set link faults, replacing any earlier ones on the same links.
 
     Raises:
         Problem: a node did not confirm its fault (503).
@@ -112,7 +112,7 @@ async def _heal() -> None:
         state = state_of(node)
         if state in ("paused", "killed"):
             work.append(_wake(node, "resume" if state == "paused" else "restart"))
-        # A node that is down is only relevant if it may return with faults of its links.
+        # A node that is down is only relevant if it may return with link faults.
         elif state != "down" or node in faulty:
             work.append(_heal_node(node, is_failed=state == "failed"))
     results = await asyncio.gather(*work, return_exceptions=True)
@@ -204,7 +204,7 @@ async def _logged(
     doing: Callable[[], Awaitable[Any]],
     scenario: str = "",
 ) -> None:
-    """Log an action, carry it out, log its result and show it on pages, also when the browser disconnects."""
+    """Log an action, carry it out, log its result and show it on pages, even if the browser disconnects."""
     asked = {**arguments, "scenario": scenario} if scenario else arguments
     await finish(_act(actor, command, asked, doing))
 

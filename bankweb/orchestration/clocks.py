@@ -1,8 +1,8 @@
 """Measures the offset of each node's wall clock from the site's, and the error of event times.
 
-The site requests the node's time. The node has read it between request and answer, so the offset is its
+The site requests the node's time. The node reads its clock between request and answer, so the offset is its
 distance from the middle of that interval, with an error of at most half the round trip (Cristian,
-Probabilistic clock synchronization, 1989). The shortest of several rounds is the most exact.
+Probabilistic clock synchronization, 1989). The shortest of several rounds is the most accurate.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ _log = logging.getLogger(__name__)
 
 EVERY_S: Final = 5.0
 ROUNDS_KEPT: Final = 12
-"""The number of stored rounds, one minute: clocks drift, so older ones are less exact."""
+"""Rounds to keep (one minute's worth); clocks drift, so older ones are less accurate."""
 ASK_DEADLINE_S: Final = 1.0
 
 
 class Reading(NamedTuple):
-    """A node's clock minus the site's, and the greatest error of that."""
+    """A node's clock minus the site's, and the error bound of that offset."""
 
     offset_us: int
     within_us: int

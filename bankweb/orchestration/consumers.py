@@ -1,7 +1,8 @@
 """``/ws/worker/``: the control connections of nodes.
 
-Frames are binary, those of :mod:`consensus.protocol.codec`. This is the operator protocol, but the node opens
-the connection. It sends ``Hello`` and gets ``Welcome``; then it answers ``Command`` and sends ``Telemetry``.
+Frames are binary, encoded by :mod:`consensus.protocol.codec`. This is the operator protocol, but the node
+opens the connection. It sends ``Hello`` and gets ``Welcome``; then it answers ``Command`` and sends
+``Telemetry``.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class WorkerConsumer(BusySocket):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._connection: Connection | None = None
-        self._impatience: asyncio.TimerHandle | None = None
+        self._hello_timer: asyncio.TimerHandle | None = None
         self._open = False
 
     async def connect(self) -> None:
@@ -46,16 +47,18 @@ class WorkerConsumer(BusySocket):
         await self.accept()
         self._open = True
         loop = asyncio.get_running_loop()
-        self._impatience = loop.call_later(HELLO_WITHIN_S, lambda: loop.create_task(self._without_hello()))
+        self._hello_timer = loop.call_later(
+            HELLO_WITHIN_S, lambda: loop.create_task(self._on_hello_timeout())
+        )
 
-    async def _without_hello(self) -> None:
+    async def _on_hello_timeout(self) -> None:
         if self._connection is None and self._open:
             await self._refuse(CLOSE_HELLO, "no hello came")
 
     async def disconnect(self, code: int) -> None:
         self._open = False
-        if self._impatience is not None:
-            self._impatience.cancel()
+        if self._hello_timer is not None:
+            self._hello_timer.cancel()
         if self._connection is not None:
             connections().detach(self._connection)
             self._connection = None

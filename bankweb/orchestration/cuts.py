@@ -13,7 +13,7 @@ from consensus.protocol.types import NodeId
 from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
 
 TAKERS_MAX: Final = 20
-"""The most waiting callers. Cuts are made one after the other, so that none replaces another."""
+"""Maximum number of waiting callers. Cuts are made one at a time, so that none replaces another."""
 
 _takers = 0
 

@@ -2,8 +2,8 @@
 
 REST, readiness and a banner on all pages show the result. This module checks the bank's data folder, where
 the site writes, and the folders of the nodes on this machine, which may be on other disks. A node whose disk
-fails ends, and the supervisor restarts it until there is room. Its exit status also shows quotas and limits,
-which the free space does not.
+fails exits, and the supervisor restarts it until there is room. Its exit status also reveals exceeded quotas
+and limits, which the free space does not.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from consensus.protocol.types import NodeId
 CHECK: Final = "disks have room"
 """The name of the check on live pages; its detail has one sentence per line."""
 ROOM_BYTES: Final = 1 << 20
-"""The least free space; with less, the site's database soon cannot write."""
+"""The minimum free space; with less, the site's database soon cannot write."""
 _SITE: Final = 0
-"""Stands for the site among numbers of nodes."""
+"""The pseudo node id of the site."""
 
 
 class Trouble(NamedTuple):
@@ -41,7 +41,7 @@ class Trouble(NamedTuple):
 
 
 def troubles() -> list[Trouble]:
-    """The present troubles; empty if every process can write."""
+    """The current disk problems; empty if every process can write."""
     try:
         return list(_look())
     except OSError as error:
@@ -56,7 +56,7 @@ class Watch:
         self._reported = ""
 
     async def look(self) -> dict[str, Any] | None:
-        """An event ``check`` after a change, else None."""
+        """A ``check`` event after a change, else None."""
         await processes.refresh()
         now = "\n".join(one.text for one in troubles())
         if now == self._reported:
@@ -76,7 +76,7 @@ def _look() -> Iterator[Trouble]:
         folder = folders[users[0]]
         free = _free(folder)
         ended = [user for user in users if processes.disk_failure(user)]
-        # A running node has reserved room; one that has ended needs room for another segment of its journal.
+        # A running node has reserved its space; one that has exited needs space for a new journal segment.
         needed = ROOM_BYTES + topology().limits.segment_bytes
         if free < (needed if ended else ROOM_BYTES):
             who = _names(users if free < ROOM_BYTES else ended)

@@ -4,7 +4,7 @@ Only a benchmark and a redistribution may share the bank, because a redistributi
 experiment waits for its turn (:meth:`Experiments.turn`) or is refused with the name of the running one
 (:meth:`Experiments.take`). Commands with ``--bank`` are experiments, too; they and the site share locks
 (:mod:`consensus.supervisor.experiment_lock`). Pages show the running experiments in a banner, from the
-context and from events ``experiment``.
+context and from ``experiment`` events.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _TOGETHER: Final = frozenset((BENCHMARK, REDISTRIBUTION))
 
 
 class Experiment(NamedTuple):
-    """``what``: one of the words above. ``title``: its name. ``path``: its page, which also identifies it."""
+    """``what``: one of the kinds above. ``title``: its name. ``path``: its page, which also identifies it."""
 
     what: str
     title: str
@@ -90,7 +90,7 @@ class Experiments:
         self._under_way.add(experiment)
 
     async def have(self, wanted: Experiment) -> None:
-        """Wait for the bank in the order of calls, and reserve it until :meth:`give`."""
+        """Wait for the bank (first come, first served), and reserve it until :meth:`give`."""
         if wanted in self.holders:
             return
         if not self._waiting and self._begin(wanted) is None:
@@ -118,7 +118,7 @@ class Experiments:
             self.give(wanted)
 
     def give(self, experiment: Experiment) -> None:
-        """Release the bank. Without effect if ``experiment`` has not reserved it."""
+        """Release the bank. Does nothing if ``experiment`` has not reserved it."""
         if experiment in self.holders:
             self.holders.remove(experiment)
             self._under_way.discard(experiment)
@@ -136,7 +136,7 @@ class Experiments:
         return held
 
     def _claim(self, wanted: Experiment) -> Experiment | None:
-        """Lock the bank for commands of this machine, or return the one that uses it."""
+        """Lock the bank against commands on this machine, or return the experiment that holds the lock."""
         try:
             found = claim(Path(settings.BANK_DATA), wanted._asdict())
         except OSError as error:
@@ -155,19 +155,19 @@ class Experiments:
                 self._waiting.pop(0)
                 continue
             if self._begin(wanted) is not None:
-                self._look_again()
+                self._schedule_poll()
                 return
             self._waiting.pop(0)
             freed.set_result(None)
 
-    def _look_again(self) -> None:
-        """Check again later, since commands do not report their end."""
+    def _schedule_poll(self) -> None:
+        """Poll again later, since commands do not notify the site when they exit."""
         if self._poll is not None:
             self._poll.cancel()
         self._poll = asyncio.get_running_loop().call_later(POLL_S, self._next)
 
     def row(self) -> dict[str, Any]:
-        """For REST and pages."""
+        """The running and waiting experiments, for REST and pages."""
         return {
             "running": [experiment._asdict() for experiment in self.holders],
             "waiting": [experiment._asdict() for experiment in self.waiting],

@@ -11,7 +11,7 @@ from consensus.protocol.types import NodeId
 
 
 class FaultyLink(NamedTuple):
-    """The fault of the messages that node ``source`` sends to ``target``."""
+    """A fault that affects the messages that node ``source`` sends to ``target``."""
 
     source: NodeId
     target: NodeId
@@ -38,7 +38,7 @@ def note_link(link: FaultyLink) -> None:
 
 
 def forget_links(node: NodeId | None = None) -> None:
-    """Delete the faults of links on which ``node`` sends, or all faults."""
+    """Delete the faults on the outgoing links of ``node``, or on all links."""
     for key in [key for key in _links if node is None or key[0] == node]:
         del _links[key]
 

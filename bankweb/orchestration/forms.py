@@ -1,4 +1,4 @@
-"""The form that makes links faulty."""
+"""The form that injects link faults."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault
 
 
 class LinkForm(forms.Form):
-    """A fault of the link from ``source`` to ``target``, with a field for each of :class:`LinkFault`.
+    """A fault on the link from ``source`` to ``target``, with the fields of :class:`LinkFault`.
 
-    Without any of these the link is healed.
+    If none of those fields is set, the link is healed.
     """
 
     source = forms.IntegerField(min_value=1)

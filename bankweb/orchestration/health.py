@@ -94,7 +94,7 @@ def _ping() -> None:
 class Metrics(BankView):
     @documented("Figures for Prometheus", {(200, "text/plain"): OpenApiTypes.STR})
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Counters of each node as `bank_…_total{node,cluster}`, its state as gauges, and the site's own."""
+        """Node counters as `bank_…_total{node,cluster}`, node state as gauges, and the site's counters."""
         read_query(request)
         await processes.refresh()
         return HttpResponse(generate_latest(_registry), CONTENT_TYPE_LATEST)

@@ -1,4 +1,4 @@
-"""The hosts of a bank over several machines, and what to run there when its nodes are gone."""
+"""The hosts of a multi-host bank, and the command that restarts a host's nodes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from consensus.protocol.types import NodeId
 
 
 def host_rows() -> list[dict[str, Any]]:
-    """A row per host: ``host``, ``nodes``, ``is_gone`` (no node there answers), ``start`` (the way back).
+    """A row per host: ``host``, ``nodes``, ``is_gone`` (no node there answers), ``start`` (restart command).
 
     Empty for a bank on one host, whose supervisor starts the nodes again.
     """

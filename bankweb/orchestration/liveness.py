@@ -4,11 +4,11 @@ A machine that loses its power or its network does not close its connections, an
 nodes report at least once a second, so a missing report shows the failure. Two other causes of silence must
 not count:
 
-* This process was blocked. :class:`Listening` measures silence without the time in which the event loop was
+* This process was blocked. :class:`Listening` measures silence excluding the time in which the event loop was
   blocked.
 * The node is slow, for example on a busy laptop. A report may be two seconds late. If a node returns soon
-  after it was reported as down, it was only slow, and has twice the time for the next minute: a failure
-  detector that was wrong waits longer (Chandra and Toueg, 1996), so a slow node does not alternate between up
+  after it was reported as down, it was only slow, and gets twice the timeout for the next minute: a failure
+  detector that was wrong waits longer (Chandra and Toueg, 1996), so a slow node does not flap between up
   and down.
 """
 
@@ -21,12 +21,12 @@ from typing import Final
 LOOK_S: Final = 0.25
 """The interval at which all nodes are checked."""
 SILENT_S: Final = 3.5
-"""The longest silence: a second between reports, two seconds of delay, half a second for the transport."""
+"""The silence timeout: 1 s between reports, plus 2 s of delay, plus 0.5 s for transport."""
 WATCHED_SILENT_S: Final = 2.5
-"""The same while a page is open, when reports come at least twice a second."""
+"""The timeout while a page is open, when reports come at least twice a second."""
 PATIENT_S: Final = 2 * SILENT_S
 CALM_S: Final = 60.0
-"""How long a slow node is allowed the longer silence."""
+"""How long a slow node keeps the longer timeout."""
 
 
 class Listening:
@@ -38,7 +38,7 @@ class Listening:
         self._seconds = 0.0
 
     def seconds(self) -> float:
-        """The time so far. Between two calls of :meth:`look`, two intervals count at most."""
+        """The time so far. A gap between two calls of :meth:`look` counts as two intervals at most."""
         return self._seconds + min(self._now() - self._looked_at, 2 * LOOK_S)
 
     def look(self) -> None:
@@ -47,7 +47,7 @@ class Listening:
 
 
 class Pulse:
-    """The reports of one node. All times are those of one :class:`Listening`."""
+    """Tracks when one node last reported. All times come from the same :class:`Listening`."""
 
     def __init__(self) -> None:
         self._last_s = 0.0
@@ -55,16 +55,16 @@ class Pulse:
         """When the node was last slow."""
 
     def beat(self, now_s: float, silent_s: float = SILENT_S) -> None:
-        """The node has sent a message. ``silent_s``: the longest silence."""
+        """Record a message from the node. ``silent_s``: the silence timeout."""
         if silent_s < now_s - self._last_s <= PATIENT_S:
             self._late_s = now_s
         self._last_s = now_s
 
     def rest(self, now_s: float) -> None:
-        """No message is expected, since the node's process is paused or stopped on purpose."""
+        """Reset the timeout, since the node's process is paused or stopped on purpose."""
         self._last_s = now_s
 
     def is_silent(self, now_s: float, silent_s: float = SILENT_S) -> bool:
-        """Whether the node counts as down. ``silent_s``: the longest silence."""
+        """Whether the node counts as down. ``silent_s``: the silence timeout."""
         patience_s = PATIENT_S if now_s - self._late_s < CALM_S else silent_s
         return now_s - self._last_s > patience_s

@@ -28,7 +28,7 @@ _log = logging.getLogger(__name__)
 CALL_DEADLINE_S: Final = 3.0
 ASK_DEADLINE_S: Final = 1.0
 OUTSTANDING_MAX: Final = 256
-"""The most commands to one node without a reply."""
+"""Maximum number of unanswered commands per node."""
 IDLE_HZ: Final = 1.0
 LIVE_HZ: Final = 10.0
 CLOSE_REPLACED: Final = 4409
@@ -143,7 +143,7 @@ class NodeConnections:
 
     @property
     def _silent_s(self) -> float:
-        """The longest silence of a node that is up."""
+        """How long a node may be silent and still count as up."""
         return WATCHED_SILENT_S if self._hz > IDLE_HZ else SILENT_S
 
     async def _look_after(self) -> None:
@@ -218,7 +218,7 @@ class NodeConnections:
             raise Problem("conflict", f"node {node} refused {error}") from None
 
     async def ask(self, node: NodeId, name: str, *, deadline_s: float = ASK_DEADLINE_S, **args: Any) -> Any:
-        """As :meth:`call`, but returns None without an answer."""
+        """As :meth:`call`, but returns None instead of raising."""
         try:
             return await self.call(node, name, deadline_s=deadline_s, **args)
         except Problem:
@@ -227,7 +227,7 @@ class NodeConnections:
     # --- telemetry ---------------------------------------------------------
 
     def watch(self, hz: float, level: int) -> None:
-        """Set rate and level of detail of the reports, also for nodes that connect later."""
+        """Set the report rate and level of detail, including for nodes that connect later."""
         if (hz, level) == (self._hz, self._level):
             return
         self._hz, self._level = hz, level
@@ -268,6 +268,6 @@ def connections() -> NodeConnections:
 
 
 def forget() -> None:
-    """Drop the connections; the next use opens new ones. For the end of the process, and for tests."""
+    """Drop the connections; the next use opens new ones. Used at shutdown and in tests."""
     global _connections  # noqa: PLW0603
     _connections = None

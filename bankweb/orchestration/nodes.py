@@ -9,7 +9,8 @@
 ``age_s``
     seconds since its last status, None if there was none.
 ``state``
-    ``up``, ``failed`` (by F), ``paused``, ``killed`` (on purpose), or ``down`` (not connected, or silent).
+    ``up``, ``failed`` (by ``fail``), ``paused``, ``killed`` (on purpose), or ``down`` (not connected, or
+    silent).
 ``role``
     ``leader``, ``follower``, ``candidate``, ``learner``; "" unknown.
 ``ballot``
@@ -22,7 +23,7 @@
 ``uptime_s``
     float.
 ``actions``
-    the possible actions now, of ``fail recover kill restart pause resume``, in this order.
+    the currently possible actions among ``fail recover kill restart pause resume``, in this order.
 ``reason``
     why it is down, if that is known; "" in every other state.
 """
@@ -136,7 +137,7 @@ def cluster_rows() -> list[dict[str, Any]]:
 
 
 def best_node(cluster: ClusterId) -> NodeId:
-    """The node of ``cluster`` with the newest state: its leader, else the connected one with most applied.
+    """The node of ``cluster`` with the newest state: its leader, else the connected node furthest ahead.
 
     Raises:
         Problem: none is connected (503).

@@ -56,7 +56,7 @@ class Nodes(BankView):
 class NodeDetail(BankView):
     @documented("One node", schemas.NodeDetail, params=(SLOT,), errors=(404, 409, 503))
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
-        """Its role, ballot, slots, lag, queue and counters; with `slot` the hash of its state there.
+        """Role, ballot, slots, lag, queue and counters; with `slot`, the state hash at that slot.
 
         Replicas that hold the same state at a slot have the same hash.
         """
@@ -109,7 +109,7 @@ class NodeLog(BankView):
         errors=(404, 409, 503),
     )
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
-        """The slots that it still has, in order, with their contents."""
+        """The slots that the node still has, in order, with their contents."""
         query = read_query(request, AFTER, CURSOR, LOG_LIMIT)
         _require_node(node)
         after = query["after"] if query["cursor"] is None else query["cursor"]
@@ -167,7 +167,7 @@ class NodeExport(BankView):
 
 
 def stored(row: list[int]) -> dict[str, int]:
-    """An account from a node's answer, with names."""
+    """Convert an account row from a node's answer to a dict."""
     number, balance, version, epoch = row
     return {"id": number, "balance": balance, "version": version, "epoch": epoch}
 

@@ -1,6 +1,6 @@
 """Forms that act on nodes and links. They are POST only, redirect to ``/`` and leave a message.
 
-With ``HX-Request`` the answer is ``partials/nodes.html`` with ``clusters``
+With ``HX-Request`` the response is ``partials/nodes.html`` with ``clusters``
 (:func:`bankweb.orchestration.nodes.cluster_rows`) and ``messages``, and carries
 ``HX-Trigger: nodes-changed``.
 """
@@ -56,7 +56,7 @@ async def heal(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def reset(request: HttpRequest) -> HttpResponse:
-    """``/reset/``: GET asks (template ``reset.html``), POST does it. No fields, no further context."""
+    """``/reset/``: GET asks to confirm (template ``reset.html``), POST resets. No fields or context."""
     if request.method != "POST":
         return render(request, "reset.html")
     try:

@@ -27,7 +27,7 @@ STEADY_S: Final = 15.0
 
 _states: dict[NodeId, str] = {}
 _ends: dict[NodeId, tuple[int | None, str]] = {}
-"""Exit status and reason of the last unexpected end, until the process has run steadily again."""
+"""Exit status and reason of the last unexpected exit, kept until the process has run steadily again."""
 _asked_at = 0.0
 
 
@@ -41,12 +41,12 @@ def state(node: NodeId) -> str:
 
 
 def reason(node: NodeId) -> str:
-    """The supervisor's reason for an unexpected end of the process; "" if it runs."""
+    """The supervisor's reason for an unexpected exit of the process; "" if it runs."""
     return _ends.get(node, (None, ""))[1]
 
 
 def disk_failure(node: NodeId) -> str:
-    """As :func:`reason`, but only for a process that a disk failure has ended; else ""."""
+    """As :func:`reason`, but only if the process exited because of a disk failure; else ""."""
     status, words = _ends.get(node, (None, ""))
     return words or "its disk failed" if status == DISK_FAILURE else ""
 
@@ -54,7 +54,7 @@ def disk_failure(node: NodeId) -> str:
 async def refresh() -> None:
     """Request the state of the processes from the supervisor, unless that was done a moment ago.
 
-    Without a supervisor here (nodes on other machines) the state is unknown, which is no error.
+    Without a supervisor here (nodes on other machines) the state is unknown, which is not an error.
     """
     global _asked_at  # noqa: PLW0603  (one supervisor per process)
     if time.monotonic() - _asked_at < FRESH_S:
@@ -94,7 +94,7 @@ async def act(operation: str, node: NodeId) -> None:
 
 
 def start_command(nodes: list[NodeId]) -> str:
-    """Starts nodes on their own host, if they were set up as docs/howto/hosts.md says."""
+    """The shell command that starts nodes on their host, if set up as in docs/howto/hosts.md."""
     numbers = ",".join(map(str, nodes))
     return f"systemctl restart paxos-bank-node@{numbers if len(nodes) == 1 else f'{{{numbers}}}'}"
 

@@ -1,4 +1,4 @@
-"""``paxos-bank node``: becomes the process ``python -m consensus.node``, without anything of the site."""
+"""``paxos-bank node``: execs ``python -m consensus.node``, which loads none of the site's code."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Command(LightCommand):
         node.add_arguments(parser)
 
     def run_from_argv(self, argv: list[str]) -> None:
-        self.create_parser(argv[0], argv[1]).parse_args(argv[2:])  # this prints the help, or what is wrong
+        self.create_parser(argv[0], argv[1]).parse_args(argv[2:])  # this prints the help, or a usage error
         folder = project.folder()
         if (folder / "consensus").is_dir():  # a checkout, which may not be the current folder
             os.environ["PYTHONPATH"] = os.pathsep.join(

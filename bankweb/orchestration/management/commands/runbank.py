@@ -144,7 +144,7 @@ class Command(BaseCommand):
 
 
 def _drop_unwritten_output() -> None:
-    """Discard unwritten output, since Python would try to write it again at the end and fail."""
+    """Discard unwritten output, since Python would try to write it again at exit and fail."""
     try:
         sys.stdout.flush()
     except OSError:
@@ -188,7 +188,7 @@ def _site(folder: DataFolder, host: str, port: int, near: str, ambient: str) -> 
 
 
 def _names(host: str, near: str, given: str) -> list[str]:
-    """Host names under which the site answers: those ``given``, and always the one of the printed URL."""
+    """Host names under which the site answers: those ``given``, and always the host in the printed URL."""
     names = ["localhost", "127.0.0.1", "[::1]"]
     if given:
         names += [name for name in given.split(",") if name not in names]

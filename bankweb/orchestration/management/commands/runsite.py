@@ -70,7 +70,7 @@ class Command(BaseCommand):
 
 
 def _check_deployment() -> None:
-    """Run Django's checks of a deployment.
+    """Run Django's deployment checks.
 
     Raises:
         ImproperlyConfigured: something is wrong; runbank then does not start the site again.
@@ -82,7 +82,7 @@ def _check_deployment() -> None:
 
 
 def _tls_endpoint(certificates: Path, host: str, port: int) -> str:
-    """Twisted's description of a port with TLS."""
+    """Twisted's endpoint string for a TLS port."""
     from twisted.internet.endpoints import quoteStringArgument
 
     values = {

@@ -1,4 +1,4 @@
-"""``manage.py simulate``: simulates banks under virtual time, with faults drawn from seeds."""
+"""``manage.py simulate``: simulates banks under virtual time, with seeded random faults."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ class Command(BaseCommand):
             sys.exit(EXIT_FAILED)
 
     def _keep(self, run: FailedRun) -> str:
-        """The address of the page that opens ``run`` a step before its violation."""
+        """Store ``run``; returns the URL of the page that opens it one step before its violation."""
         try:
             return failed_runs.keep(run)
         except OSError as error:
@@ -135,7 +135,7 @@ class Command(BaseCommand):
         failed = False
         for scope in names:
             with switched_off(rule):
-                search = search_of(scope, self._tell_found)
+                search = search_of(scope, self._print_search_progress)
                 found = search.run()
             failed = failed or bool(found.violation)
             step = step_before(search, rule) if found.violation else None
@@ -158,7 +158,7 @@ class Command(BaseCommand):
         if failed:
             sys.exit(EXIT_FAILED)
 
-    def _tell_found(self, found: exhaustive.Found) -> None:
+    def _print_search_progress(self, found: exhaustive.Found) -> None:
         if found.states % EXHAUSTIVE_TOLD_EVERY == 0:
             self.stderr.write(
                 f"{found.scope}: {found.states:,} states, {found.transitions:,} transitions so far"

@@ -1,6 +1,6 @@
-"""``paxos-bank site``: serves the site of a bank over several hosts, whose nodes run by themselves.
+"""``paxos-bank site``: serves the site of a multi-host bank, whose nodes are started separately.
 
-It becomes the process ``manage.py runsite``, which ``runbank`` starts, too, with settings for such a bank.
+It execs ``manage.py runsite`` (which ``runbank`` also uses) with the settings for a multi-host bank.
 """
 
 from __future__ import annotations
