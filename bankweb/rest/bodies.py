@@ -1,7 +1,7 @@
 """REST bodies as msgspec structs: one definition for checks, for JSON and for the OpenAPI document.
 
 Each app has its structs in ``schemas.py``. :func:`read_body` reads and checks a request body.
-:func:`bankweb.rest.views.answer` encodes an answer. :func:`bankweb.rest.schema.documented` describes both.
+:func:`bankweb.rest.views.answer` encodes a response. :func:`bankweb.rest.schema.documented` describes both.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _STEP: Final = re.compile(r"\.(\w+)|\[(\d+)\]", re.ASCII)
 
 
 class Body(Struct, kw_only=True):
-    """A JSON object in an answer. Later releases may add members."""
+    """A JSON object in a response. Later releases may add members."""
 
     def __init_subclass__(cls, **config: Any) -> None:
         super().__init_subclass__(**config)
@@ -47,9 +47,10 @@ class RequestBody(Body, kw_only=True, forbid_unknown_fields=True):
 
 
 class OneOf:
-    """A request body of one of several kinds: the last kind whose first member the body has, else the first.
+    """A request body of several possible kinds, told apart by their first field.
 
-    ``name`` is its name in the OpenAPI document.
+    The last kind whose first field is present is used; by default, the first kind. ``name`` is the name in
+    the OpenAPI document.
     """
 
     def __init__(self, name: str, *kinds: type[RequestBody]) -> None:
@@ -77,7 +78,7 @@ def example(value: Any) -> Meta:
 
 
 def words(values: Iterable[str]) -> Meta:
-    """The possible values of a text in an answer, if they are defined elsewhere."""
+    """The possible values of a string in a response, if they are defined elsewhere."""
     return Meta(extra_json_schema={"enum": list(values)})
 
 

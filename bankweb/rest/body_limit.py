@@ -1,7 +1,8 @@
 """Limits the size of request bodies; larger ones are refused while they arrive.
 
-:class:`BodyLimit` wraps the ASGI application and lets it answer without a body. A server that reads the whole
-body before it calls the application needs another limit; for Daphne, that is :mod:`bankweb.rest.daphne_http`.
+:class:`BodyLimit` wraps the ASGI application and passes it oversized requests without their body. A server
+that reads the whole body before it calls the application needs another limit; for Daphne, that is
+:mod:`bankweb.rest.daphne_http`.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class _TooLargeError(Exception):
 
 
 def is_upload(path: str) -> bool:
-    """Whether this address accepts uploads, which are stored in pieces and may be larger."""
+    """Whether this path accepts uploads, which are stored in chunks and may be larger."""
     return f"{path.rstrip('/')}/" in settings.UPLOAD_PATHS
 
 
@@ -42,10 +43,10 @@ def bytes_max(path: str) -> int:
 
 
 class BodyLimit:
-    """Refuses bodies over the limit before Django stores them, also those sent in chunks.
+    """Refuses bodies over the limit before Django stores them, including chunked ones.
 
-    The application still answers, with an empty body and ``scope["body_max"]``: clients that have not signed
-    in are asked to do so, others get :func:`refusal`.
+    The application still gets the request, with an empty body and ``scope["body_max"]``: clients that have
+    not signed in are asked to do so, others get :func:`refusal`.
     """
 
     def __init__(self, app: Any) -> None:
@@ -112,7 +113,7 @@ def shows_refusal(view: View) -> View:
 
 
 def refusal(request: HttpRequest, view: Any = None) -> HttpResponse | None:
-    """The answer to a request with a refused body; None for others, or if ``view`` answers itself."""
+    """The response if the body was refused; None otherwise, or if ``view`` handles that itself."""
     most = refused_at(request)
     if most is None or getattr(view, "shows_refusal", False):
         return None

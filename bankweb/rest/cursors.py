@@ -1,4 +1,4 @@
-"""Lists in pages: ``{"results": […], "next": address or null}``."""
+"""Paginated lists: ``{"results": […], "next": URL or null}``."""
 
 from __future__ import annotations
 

@@ -1,17 +1,17 @@
-"""Limits the size of requests and of buffered answers under Daphne.
+"""Limits the size of requests and of buffered responses under Daphne.
 
-Daphne reads the whole body of a request, a long one into a file, before it calls the application. It buffers
-everything that the application sends in memory, even if the client reads slowly. With this module
+Daphne reads the whole body of a request (spooling a long one to a file) before it calls the application. It
+buffers everything that the application sends in memory, even if the client reads slowly. With this module
 
-* a too long body is refused as early as possible: by its Content-Length after the headers, else while it
+* an oversized body is refused as early as possible: by its Content-Length after the headers, else while it
   arrives;
 * a client that has not signed in may send :data:`~bankweb.rest.body_limit.STRANGER_BYTES_MAX`, and nothing to
-  an address that takes uploads;
-* an application that streams its answer waits until the client has read most of it, and a client that reads
+  a path that takes uploads;
+* an application that streams its response waits until the client has read most of it, and a client that reads
   nothing for :data:`STALLED_S` is disconnected.
 
 A refused request goes to the application at once, without its body (:mod:`bankweb.rest.body_limit`). The rest
-of the body is read and discarded for a moment, since closing the connection could lose the answer.
+of the body is read and discarded for a moment, since closing the connection could lose the response.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ from bankweb.rest.body_limit import CUT_HEADER, STRANGER_BYTES_MAX, bytes_max, i
 _log = logging.getLogger(__name__)
 
 STALLED_S: Final = 60.0
-"""The time after which a client that does not read its answer is disconnected."""
+"""The time after which a client that does not read its response is disconnected."""
 LINGER_S: Final = 5.0
 LINGER_BYTES: Final = 128 << 20
-"""The most bytes to discard after a refusal: a browser sends its whole form before it reads the answer."""
+"""Maximum bytes to discard after a refusal: a browser sends its whole form before it reads the response."""
 LINGER_STRANGER_BYTES: Final = 1 << 20
 
 _send: Final = server.Server.handle_reply
@@ -58,7 +58,7 @@ async def _handle_reply(daphne: Any, protocol: Any, message: dict[str, Any]) -> 
 
 
 class Room:
-    """Whether a client has read enough to get more: a push producer of Twisted."""
+    """Whether a client has read enough to get more: a Twisted push producer."""
 
     def __init__(self, transport: Any) -> None:
         self._transport = transport
@@ -104,8 +104,8 @@ class BoundedRequest(http_protocol.WebRequest):
     _most = 0
     _free = 0
     """Bytes that are accepted before the sender is known."""
-    _is_asked = False
-    """Whether the request's user is being read, or was read."""
+    _auth_started = False
+    """Whether the lookup of the request's user has started."""
     _length: int | None = 0
     _taken = 0
     _is_cut = False
@@ -117,7 +117,7 @@ class BoundedRequest(http_protocol.WebRequest):
     # --- the body ------------------------------------------------------------------
 
     def gotLength(self, length: int | None) -> None:
-        """The headers have arrived; ``length`` is None for a body in chunks."""
+        """The headers have arrived; ``length`` is None for a chunked body."""
         if length == 0:
             super().gotLength(0)
             return
@@ -128,7 +128,7 @@ class BoundedRequest(http_protocol.WebRequest):
         if length is not None and length > self._most:
             self._cut(self._most, LINGER_BYTES)
         elif not self._free or (length or 0) > self._free:
-            self._ask_who()
+            self._authenticate_sender()
         super().gotLength(0 if self._is_cut else length)
 
     def handleContentChunk(self, data: bytes) -> None:
@@ -138,8 +138,8 @@ class BoundedRequest(http_protocol.WebRequest):
         if self._taken > self._most:
             self._cut(self._most, LINGER_BYTES)
             return
-        if self._taken > self._free and not self._is_asked:
-            self._ask_who()
+        if self._taken > self._free and not self._auth_started:
+            self._authenticate_sender()
         super().handleContentChunk(data)
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
@@ -150,9 +150,9 @@ class BoundedRequest(http_protocol.WebRequest):
             self.content = io.BytesIO()
         super().requestReceived(command, path, version)
 
-    def _ask_who(self) -> None:
+    def _authenticate_sender(self) -> None:
         """Refuse the body unless its sender has signed in; reading pauses until that is known."""
-        self._is_asked = True
+        self._auth_started = True
         token = tokens.from_header(" ".join(self._texts(b"authorization")))
         cookies = parse_cookie("; ".join(self._texts(b"cookie")))
         if token is not None and tokens.is_token(token):
@@ -173,7 +173,7 @@ class BoundedRequest(http_protocol.WebRequest):
             else:
                 is_known = (await sign_in.signed_in_with(cookies))[0] is not None
         except Exception:
-            # The application has the same error and answers it.
+            # The application will hit the same error and report it to the client.
             _log.exception("the sender of a body cannot be identified")
             is_known = False
         if self._is_whole or self._is_cut or self._disconnected:
@@ -189,7 +189,7 @@ class BoundedRequest(http_protocol.WebRequest):
         self.requestHeaders.setRawHeaders(CUT_HEADER, [b"%d" % most])
         self.responseHeaders.setRawHeaders(b"connection", [b"close"])
         self.channel.persistent = False
-        # Twisted closes the connection after the answer, as it is the last one.
+        # Twisted closes the connection after the response, as it is the last one.
         close, self.channel.loseConnection = self.channel.loseConnection, self._linger
         self._close, self._left = close, linger
         # Twisted may be processing a part of the body.
@@ -200,7 +200,7 @@ class BoundedRequest(http_protocol.WebRequest):
             self.channel.allContentReceived()
 
     def _linger(self) -> None:
-        """After the answer, read until the client has sent everything, sends too much, or the time is up."""
+        """After responding, read until the client has sent everything, sends too much, or the time is up."""
         taken = self._taken + sum(map(len, self.channel._dataBuffer))
         if self._length is not None:
             self._left = min(self._left, self._length - taken)

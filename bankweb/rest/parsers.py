@@ -107,7 +107,7 @@ class StrictJsonParser(BaseParser):
 
 
 class JsonOnly(BaseContentNegotiation):
-    """Answers are always JSON, independent of the request's ``Accept``."""
+    """Responses are always JSON, regardless of the request's ``Accept``."""
 
     def select_parser(self, request: Any, parsers: Any) -> Any:
         return parsers[0]

@@ -1,6 +1,6 @@
 """Errors as RFC 9457 problem documents, the only form of errors over REST.
 
-A document has ``type`` (a part of the help page), ``code``, ``title``, ``status``, ``detail``, and, for an
+A document has ``type`` (a link into the help page), ``code``, ``title``, ``status``, ``detail``, and, for an
 error in a field, ``field`` (``amount``, ``items[3].sender``, a query parameter, a header).
 """
 
@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 CONTENT_TYPE: Final = "application/problem+json"
 RETRY_AFTER_S: Final = 1
 BRIEF_MAX: Final = 80
-"""The most characters of a wrong value in an error message."""
+"""Maximum number of characters of a wrong value in an error message."""
 
 
 class Kind(NamedTuple):
@@ -60,7 +60,7 @@ class Problem(Exception):
         code: a key of ``KINDS``.
         detail: the error and the remedy, in one sentence.
         field: the wrong field, or "".
-        headers: headers to add to the answer.
+        headers: headers to add to the response.
         extra: further members of the document.
     """
 
@@ -97,7 +97,7 @@ class Problem(Exception):
 
 
 def invalid(field: str, detail: str) -> Problem:
-    """The problem of a wrong field."""
+    """The problem for an invalid field."""
     return Problem("invalid", f"{field}: {detail}", field)
 
 
@@ -117,7 +117,7 @@ def to_response(problem: Problem) -> HttpResponse:
         response["Retry-After"] = str(RETRY_AFTER_S)
     for name, value in problem.headers.items():
         response[name] = value
-    # Django logs each 5xx answer as an error, but a busy bank is not an error of the site.
+    # Django logs each 5xx response as an error, but a busy bank is not an error of the site.
     response._has_been_logged = True
     return response
 

@@ -140,11 +140,11 @@ def documented(
 
     Args:
         summary: one sentence; the handler's docstring has the details.
-        ok: struct of the 200 answer, or a dict as ``extend_schema(responses=…)`` takes it.
+        ok: struct of the 200 response, or a dict as ``extend_schema(responses=…)`` takes it.
         body: struct of the request body; None for none.
         params: query parameters and headers.
         errors: statuses of problem documents besides 400, 401 and 403.
-        more: further answers that are no problems, by status.
+        more: other non-error responses, by status.
     """
     statuses = {*_ALWAYS, *errors, *((413, 415) if body is not None else ())}
     responses: dict[Any, Any] = {**(ok if isinstance(ok, dict) else {200: ok}), **(more or {})}

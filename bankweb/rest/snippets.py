@@ -10,7 +10,7 @@ from django.urls import reverse
 
 
 def posting(request: HttpRequest, view: str, body: dict[str, Any]) -> dict[str, str]:
-    """``{"curl", "python"}`` that POST ``body`` to the address of ``view``, on the site that was asked.
+    """``{"curl", "python"}`` that POST ``body`` to the URL of ``view`` on the request's host.
 
     The code has a variable instead of the token, since users paste it elsewhere.
     """

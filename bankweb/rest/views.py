@@ -1,4 +1,4 @@
-"""The base of REST views: a view of DRF that runs on the event loop."""
+"""The base of REST views: a DRF view that runs on the event loop."""
 
 from __future__ import annotations
 
@@ -45,12 +45,12 @@ class BankView(APIView):
 
 
 def answer(body: Any, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:
-    """A JSON answer."""
+    """A JSON response."""
     return raw_answer(_encoder.encode(body), status, headers)
 
 
 def raw_answer(body: bytes, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:
-    """An answer with encoded JSON."""
+    """A response from already encoded JSON."""
     return HttpResponse(body, "application/json", status, headers=headers)
 
 
