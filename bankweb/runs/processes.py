@@ -55,7 +55,7 @@ class Processes(Generic[Row]):
     # --- hooks of a subclass ---------------------------------------------------------------
 
     def options(self, row: Row) -> list[str]:
-        """Command of ``manage.py`` and its options."""
+        """The ``manage.py`` command and its options."""
         raise NotImplementedError
 
     def experiment(self, row: Row) -> Experiment | None:
@@ -90,7 +90,7 @@ class Processes(Generic[Row]):
     async def failure_of(self, row: Row, result: dict[str, Any], status: int) -> str:
         """Why the run counts as failed, although there is a result; empty when it does not.
 
-        May set what :meth:`extra_fields` stores.
+        May set the fields that :meth:`extra_fields` stores.
         """
         return ""
 
@@ -100,7 +100,7 @@ class Processes(Generic[Row]):
         """Store a new row, with its entry in the action log, and run it when its turn comes.
 
         Raises:
-            Problem: too many wait (503).
+            Problem: the queue is full (503).
         """
         if len(self.waiting) >= QUEUE_MAX:
             raise Problem("overloaded", f"{QUEUE_MAX} {self.noun}s wait; cancel one or come back later")
@@ -131,7 +131,7 @@ class Processes(Generic[Row]):
             row = self.running
             if self._process is None or self._process.returncode is None:
                 self._cancelled = True
-                # Stored before the answer: the site may be killed while the command ends.
+                # Stored before responding: the site may be killed while the command is exiting.
                 await insist(partial(self._records.write, row, status=CANCELLED, ended=now()))
                 if self._process is not None and self._process.returncode is None:
                     self._process.send_signal(signal.SIGTERM)
@@ -185,7 +185,7 @@ class Processes(Generic[Row]):
                     self._process = None
 
     async def _turn(self, held: contextlib.AsyncExitStack, row: Row, wanted: Experiment) -> bool:
-        """Wait for the live bank, held until ``held`` ends; False: ``row`` was cancelled."""
+        """Wait for the live bank and reserve it until ``held`` exits; False if ``row`` was cancelled."""
         entering = self._entering = asyncio.ensure_future(
             held.enter_async_context(experiments().turn(wanted))
         )
@@ -212,7 +212,7 @@ class Processes(Generic[Row]):
             preexec_fn=ending_with_this(),
             env=os.environ if self.experiment(row) is None else {**os.environ, HELD: "1"},
         )
-        if self._cancelled:  # while it was started
+        if self._cancelled:  # cancelled while the process was starting
             process.send_signal(signal.SIGTERM)
         assert process.stdout is not None
         try:
@@ -242,7 +242,7 @@ class Processes(Generic[Row]):
         await insist(partial(self._records.change, row, **kept, **values))
 
     async def _read_stderr(self, row: Row, stderr: Any) -> list[str]:
-        """Pass lines of progress on, and return the last other lines, which may explain a failure."""
+        """Forward progress lines and return the tail of the other output, which may explain a failure."""
         lines: deque[str] = deque(maxlen=STDERR_LINES_MAX)
         while line := await stderr.readline():
             if line.startswith(b"{"):

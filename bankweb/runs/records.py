@@ -54,7 +54,7 @@ class Run(models.Model):
         return f"{self.pk} {self.name} {self.status}"
 
     def to_json(self) -> dict[str, Any]:
-        """The members of every run over REST."""
+        """The REST fields common to all runs."""
         return {
             "id": self.pk,
             "name": self.name,
@@ -78,9 +78,9 @@ class Records(Generic[Row]):
     Args:
         model: the model of the rows.
         noun: the name of a run in messages.
-        kept_max: the most stored runs; the oldest finished ones are deleted first.
+        kept_max: the maximum number of stored runs; the oldest finished ones are deleted first.
         deferred: large fields, which lists leave out.
-        figures: fields that lists have instead, by name, as paths into the result.
+        figures: summary values that lists load instead; maps each name to a path into the result.
     """
 
     def __init__(
@@ -149,7 +149,7 @@ class Records(Generic[Row]):
         return row
 
     async def newest(self, limit: int, before: int | None = None) -> list[Row]:
-        """The newest runs, without deferred fields and with the figures instead."""
+        """The newest runs, with the ``figures`` in place of the deferred fields."""
         query = self._rows.order_by("-id").defer(*self._deferred).annotate(**self._figures)
         if before is not None:
             query = query.filter(id__lt=before)
