@@ -9,8 +9,8 @@
 ``PAXOS_BANK_TOKEN``
     token for signing in, also for scripts; default: the data folder's file ``token``.
 ``PAXOS_BANK_HOSTS``
-    host names the site answers to, separated by commas; default: the names of loopback, which
-    ``runbank`` adds to others.
+    host names the site answers to, separated by commas; default: the loopback names, which
+    ``runbank`` always adds to the given ones.
 ``PAXOS_BANK_DJANGO_SECRET``
     key that signs cookies; default: the data folder's file ``django-secret``.
 ``PAXOS_BANK_AMBIENT``
@@ -58,9 +58,9 @@ UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
 KEY_HOURS = 24
 """How long an Idempotency-Key is remembered."""
 KEPT_TRANSACTIONS_MAX = 20_000
-"""The most stored transactions from forms and single REST calls; the oldest are deleted first."""
+"""Maximum number of stored transactions from forms and single REST calls; the oldest are deleted first."""
 KEPT_BATCHES_MAX = 200
-"""The most stored batches without a key."""
+"""Maximum number of stored batches without a key."""
 AUDIT_ROWS_MAX = 100_000
 BANK_AMBIENT = os.environ.get("PAXOS_BANK_AMBIENT", "")
 if BANK_AMBIENT not in ("", "on", "off", "fresh"):
@@ -105,7 +105,7 @@ INSTALLED_APPS = [
     "bankweb.lab",
 ]
 
-# All of these run on the event loop without a change of thread (bankweb/middleware.py says why).
+# All of these run on the event loop without switching threads (bankweb/middleware.py says why).
 MIDDLEWARE = [
     "bankweb.middleware.SecureHeaders",
     "bankweb.middleware.StaticFiles",
@@ -202,7 +202,7 @@ LOGGING = {
     "root": {"handlers": ["stderr"], "level": "WARNING"},
     "loggers": {
         "bankweb": {"level": "INFO"},
-        # Answers with 4xx are no errors of the site, so only its failures are logged.
+        # 4xx responses are not errors of the site, so only server errors are logged.
         "django.request": {"level": "ERROR"},
         "django.channels.server": {"level": "WARNING"},
     },

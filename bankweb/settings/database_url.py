@@ -1,4 +1,4 @@
-"""Reads the address of the site's database, a URL as ``psql`` takes it."""
+"""Parses the URL of the site's database, in the format that ``psql`` accepts."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ def database(url: str) -> dict[str, Any]:
     """The entry of Django's ``DATABASES`` for ``url``.
 
     Parameters of the query (``sslmode``, ``sslrootcert``, ``connect_timeout`` and so on) reach libpq, which
-    refuses unknown ones. As for libpq, ``host`` may be there, too: a folder with a Unix socket.
+    refuses unknown ones. As in libpq, ``host`` may also be a query parameter: the folder of a Unix socket.
 
     Raises:
-        ValueError: it is no such URL.
+        ValueError: ``url`` is not a valid PostgreSQL URL.
     """
     parts = urlsplit(url)
     if parts.scheme not in ("postgres", "postgresql"):

@@ -4,7 +4,7 @@
     ``postgresql://user:password@host:port/name?sslmode=verify-full``, with any parameter of libpq.
 ``PAXOS_BANK_ORIGINS``
     origins that forms may come from, such as ``https://bank.example:8443``, separated by commas; needed only
-    if the proxy does not pass on the ``Host`` header as it came.
+    if the proxy does not pass on the ``Host`` header unchanged.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ except ValueError as error:
 DATABASES = {
     "default": {
         **_database,
-        # Three threads of the site use the database, each with one connection. They try it before its use,
+        # Three threads of the site use the database, each with one connection. They check it before use,
         # since the server may have been restarted.
         "CONN_MAX_AGE": 60,
         "CONN_HEALTH_CHECKS": True,
