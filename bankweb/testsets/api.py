@@ -33,7 +33,7 @@ _SIZES: Final = ("clusters", "nodes", "accounts", "balance")
 class Testsets(BankView):
     @documented("List the runs of test files", schemas.TestsetRunPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Newest first. The last 20 runs are stored, fewer of very large files."""
+        """Newest first. The last 20 runs are stored, fewer if the files are very large."""
         read_query(request)
         return answer(listed(request, [run.summary() for run in runs().newest_first()]))
 
@@ -41,8 +41,8 @@ class Testsets(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Either `file`, the name of a shipped one, or `content`. No set runs yet; `next` starts the first.
 
-        A malformed file is refused with `line` and `column` of the fault. A set that does not fit the sizes
-        runs on the smallest bank that it fits, which `notes` of its report mention.
+        A malformed file is refused with `line` and `column` of the error. A set that does not fit the sizes
+        runs on the smallest bank that it fits, and the `notes` of its report say so.
         """
         read_query(request)
         run = await _added(read_body(request, schemas.TestsetFile))
@@ -93,7 +93,7 @@ class TestsetNext(BankView):
 class TestsetSkip(BankView):
     @documented("Skip the next set", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
-        """The set after it is the next one."""
+        """Advances to the following set without running this one."""
         read_query(request)
         no_body(request, read_bytes(request))
         found = runs().get(run)
@@ -119,7 +119,7 @@ class TestsetReshard(BankView):
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """Partition the transfers that committed in the last set, and move accounts.
 
-        `resharded` says which, once it is over.
+        Once it has finished, `resharded` lists the moved accounts.
         """
         read_query(request)
         no_body(request, read_bytes(request))
@@ -132,7 +132,7 @@ class TestsetReshard(BankView):
 class TestsetRelease(BankView):
     @documented("Release the bank", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
-        """A private bank is stopped. The live bank is released, and its faults are ended."""
+        """A private bank is stopped. The live bank is released, and its faults are healed."""
         read_query(request)
         no_body(request, read_bytes(request))
         found = runs().get(run)

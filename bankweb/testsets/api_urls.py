@@ -1,4 +1,4 @@
-"""Addresses below ``/api/``."""
+"""URLs under ``/api/``."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
 
 NODES_MAX: Final = 25
-"""Processes of one private bank."""
+"""Maximum number of node processes in one private bank."""
 CLUSTERS_MAX: Final = 25
 ACCOUNTS_MAX: Final = 90_000
 BALANCE_MAX: Final = 1_000_000
@@ -28,7 +28,7 @@ COURSE_FILE: Final = "course-testcases.csv"
 
 
 class Sizes(msgspec.Struct, frozen=True):
-    """Sizes of a private bank: clusters, nodes of each, accounts in all, initial balance."""
+    """Sizes of a private bank: clusters, nodes per cluster, total accounts, initial balance."""
 
     clusters: int = 3
     nodes: int = 3
@@ -57,7 +57,7 @@ class Sizes(msgspec.Struct, frozen=True):
             raise invalid("accounts", str(error)) from error
 
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
-        """The bank for a set, with a remark if it has other sizes than these.
+        """The bank for a set, with a remark if its sizes differ from these.
 
         Raises:
             Problem: there are too few accounts for it (400).
@@ -72,7 +72,7 @@ def shown_sizes() -> Sizes:
 
 
 class ShippedFile(msgspec.Struct, frozen=True):
-    """A shipped file, with the numbers of its sets and commands, and the sizes of the bank it needs."""
+    """A shipped file, with its set and command counts, and the sizes of the bank it needs."""
 
     name: str
     sets: int

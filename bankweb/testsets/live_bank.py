@@ -1,4 +1,4 @@
-"""Runs test sets on the live bank: resets it before each set, and ends all faults afterwards."""
+"""Runs test sets on the live bank: resets it before each set, and heals all faults afterwards."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class LiveBank:
 
 
 async def open_shown(topology: Topology) -> LiveBank:
-    """End all faults of the live bank and connect to it.
+    """Heal all faults of the live bank and connect to it.
 
     Raises:
         OperatorError: something could not be healed.

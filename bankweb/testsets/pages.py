@@ -28,7 +28,7 @@ from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.parser import TestSet
 
 ROWS_MAX: Final = 60
-"""Longer sets are shown with this many commands, and the first further ones that did not commit."""
+"""Commands shown of a long set; after these, only the first ones that did not commit are shown."""
 FAULTY_MAX: Final = 300
 BALANCES_MAX: Final = 60
 SETS_MAX: Final = 50
@@ -46,10 +46,10 @@ async def testsets(request: HttpRequest) -> HttpResponse:
         shipped: :func:`bankweb.testsets.files.shipped`.
         shown_sizes: the sizes of the live bank; files for a bank of those sizes can be run there.
         runs: newest first, each a :class:`bankweb.testsets.run.Run`.
-        bytes_max: the limit of the form if more was sent, else None.
+        bytes_max: the size limit if the upload exceeded it, else None.
 
     POST creates a run of a shipped file (field ``shipped``) or an upload, and redirects to it. A
-    form with errors is shown again with status 422; those of the file name line and column.
+    form with errors is shown again with status 422; errors in the file give the line and column.
     """
     form, bytes_max = UploadForm(), refused_at(request)
     if request.method == "POST" and bytes_max is None:

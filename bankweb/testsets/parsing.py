@@ -22,7 +22,7 @@ async def parsed(data: bytes) -> list[TestSet]:
     """Parse a file as :func:`consensus.course.testset.parser.parse` does.
 
     Raises:
-        FaultError: the first fault, with its line and column.
+        FaultError: the first error, with its line and column.
     """
     if len(data) <= SMALL_BYTES:
         return await asyncio.to_thread(parse, data)

@@ -17,7 +17,7 @@ COMMANDS_MAX: Final = 30
 ACCOUNTS_MAX: Final = 24
 """Larger sets have no form: it would have hundreds of cells."""
 ANSWER_MAX: Final = 9
-"""The most characters of a balance; the form takes no more."""
+"""Maximum number of characters of a balance; the form takes no more."""
 COMMITS: Final = {"yes": True, "no": False}
 
 

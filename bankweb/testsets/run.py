@@ -30,7 +30,7 @@ class Ended(NamedTuple):
     """The visitor's prediction."""
 
     def kept(self) -> KeptEnd:
-        """The record of it in the data folder."""
+        """Its record in the data folder."""
         return KeptEnd(Sizes.of(self.topology), self.report, self.guess)
 
 
@@ -41,14 +41,15 @@ class Run:
         state: ``ready``, ``starting`` (its bank), ``running`` (a set), ``resharding`` (PrintReshard),
             ``stopping`` (one of these, on request) or ``failed`` (the last attempt; another may succeed).
         resharded: the output of PrintReshard after the last set; empty if it did not run.
-        topology: that of its bank. The sizes may differ from the chosen ones, so that they fit the set.
-        commands: how many the file has.
+        topology: the topology of its bank. The sizes may differ from the chosen ones, so that they fit the
+            set.
+        commands: the number of commands in the file.
         at: index of the next set.
-        over: commands of the running set that are over.
+        over: the number of finished commands in the running set.
         on_show: whether it uses the live bank instead of a private one.
         ended: the sets that were run or skipped, in order.
         guess: the visitor's prediction for the next set.
-        shown: some ended sets as the page shows them, by place in ``ended``.
+        shown: cached HTML of finished sets, by index in ``ended``.
     """
 
     def __init__(
@@ -99,7 +100,7 @@ class Run:
         return next((each.report for each in reversed(self.ended) if each.report is not None), None)
 
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
-        """The bank for one of its sets, and a remark if that has other sizes than chosen.
+        """The bank for one of its sets, and a remark if its sizes differ from the chosen ones.
 
         Raises:
             Problem: there are too few accounts for it (400).
@@ -134,7 +135,7 @@ class Run:
         return {**self.summary(), "sets": sets, "skipped": skipped}
 
     def kept(self) -> KeptRun:
-        """The record of the run in the data folder; its sets have their own."""
+        """The record of the run in the data folder; its sets have separate records."""
         return KeptRun(self.id, self.name, self.created, self.sizes, self.on_show)
 
     @classmethod

@@ -30,9 +30,9 @@ from consensus.supervisor.ports import PortBusyError
 _log = logging.getLogger(__name__)
 
 KEPT_MAX: Final = 20
-"""Most stored runs. The oldest one that is not in use is deleted first."""
+"""Maximum number of stored runs. The oldest one that is not in use is deleted first."""
 KEPT_COMMANDS_MAX: Final = 300_000
-"""The most commands of all runs together; with their reports that is about 200 MB."""
+"""Maximum number of commands across all runs; with their reports that is about 200 MB."""
 READ_TOGETHER: Final = 2
 """Files that are parsed at the same time; further ones wait."""
 IDLE_S: Final = 900.0
@@ -49,7 +49,7 @@ _FAULTS: Final = (
 
 bank_factory: Callable[[Topology], Awaitable[Bench]] = open_bank
 shown_factory: Callable[[Topology], Awaitable[Bench]] = open_shown
-"""Tests replace it by a fake."""
+"""Tests replace it with a fake."""
 
 
 class Runs:
@@ -106,7 +106,7 @@ class Runs:
         """Create the run of a file. With ``on_show`` it uses the live bank, and not ``sizes``.
 
         Raises:
-            Problem: the file is malformed, with line and column, or the sizes are (400).
+            Problem: the file is malformed, with line and column, or the sizes are invalid (400).
         """
         if on_show:
             sizes = shown_sizes()
@@ -206,7 +206,7 @@ class Runs:
         return text
 
     def reshard(self, run: Run) -> None:
-        """Begin PrintReshard: partition the transfers of the last set, move accounts, print which.
+        """Begin PrintReshard: partition the transfers of the last set, move accounts and list them.
 
         Raises:
             Problem: no set was run, its bank is gone, or something is under way (409).
@@ -234,7 +234,7 @@ class Runs:
         return run.bench
 
     async def _execute(self, run: Run, bench: Bench, line: str) -> tuple[bool, str]:
-        """Run a command of the shell on the run's bank; returns its output, and whether it succeeded."""
+        """Run a bankshell command on the run's bank; returns whether it succeeded, and its output."""
         from rich.console import Console  # imported here, since only this function needs them
 
         from consensus.cli.shell.commands import Shell
@@ -246,7 +246,7 @@ class Runs:
         return done, "\n".join(row.rstrip() for row in out.getvalue().splitlines())
 
     async def close(self) -> None:
-        """Stop what is under way, and the bank."""
+        """Stop any running work and the bank."""
         if self._idle is not None:
             self._idle.cancel()
         tasks = [run.task for run in self._runs.values() if run.task is not None]
@@ -295,7 +295,7 @@ class Runs:
             self._touch(run)
 
     async def _fitting_bank(self, run: Run, test_set: TestSet) -> tuple[Bench, str]:
-        """The bank of a run for its next set, and a remark if it has other sizes than chosen."""
+        """The bank of a run for its next set, and a remark if its sizes differ from the chosen ones."""
         topology, remark = run.fitting(test_set)
         if run.bench is not None and topology == run.topology:
             return run.bench, remark
@@ -312,10 +312,10 @@ class Runs:
         if self._idle is not None:
             self._idle.cancel()
         self._idle = asyncio.get_running_loop().call_later(
-            SHOWN_IDLE_S if run.on_show else IDLE_S, self._idle_over, run
+            SHOWN_IDLE_S if run.on_show else IDLE_S, self._on_idle_timeout, run
         )
 
-    def _idle_over(self, run: Run) -> None:
+    def _on_idle_timeout(self, run: Run) -> None:
         if run.busy:
             self._touch(run)
             return
@@ -328,7 +328,7 @@ class Runs:
         try:
             if bench is not None:
                 await bench.close()
-        except Problem as problem:  # of the live bank: a node could not be recovered
+        except Problem as problem:  # live bank only: a node could not be recovered
             run.error = problem.detail
         finally:
             experiments().give(run.experiment)

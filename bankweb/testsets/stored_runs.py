@@ -1,6 +1,6 @@
 """Stores the runs of test sets in the data folder, a file each, so that they outlive a restart of the site.
 
-A file is a list of records, each after its length: the run, its sets, and the result of each set that has
+A file is a sequence of length-prefixed records: the run, its sets, and the result of each set that has
 ended. Records are small, so that encoding one does not delay the site. A record that a crash cut short is
 dropped, and its set is the next one again.
 """
@@ -107,7 +107,7 @@ def _records(ended: KeptEnd) -> Iterator[Record]:
 
 
 def _append(path: Path, records: Iterable[Record]) -> None:
-    """Add records, or none of them."""
+    """Append all of the records, or none if a write fails."""
     before = path.stat().st_size if path.exists() else 0
     try:
         with path.open("ab") as file:
@@ -140,7 +140,7 @@ def read_all() -> list[tuple[KeptRun, list[TestSet], list[KeptEnd]]]:
 
 
 def _read(path: Path) -> tuple[KeptRun, list[TestSet], list[KeptEnd]]:
-    """Read a file, and cut off what follows the last whole result."""
+    """Read a file, and truncate it after the last complete result."""
     run: KeptRun | None = None
     sets: list[TestSet] = []
     rows: list[CommandResult] = []
