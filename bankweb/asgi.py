@@ -23,7 +23,7 @@ from bankweb import lazy_imports
 
 with lazy_imports.without(
     "requests", "pygments"
-):  # only tests and DRF's HTML pages need them, which the site does not have
+):  # DRF needs them only for tests and for its HTML pages, which the site does not serve
     import rest_framework.compat  # noqa: F401
 
 from channels.generic.websocket import AsyncWebsocketConsumer
@@ -63,15 +63,15 @@ SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
 CLOSE_NOWHERE: Final = 4404
 GC_THRESHOLDS: Final = (50_000, 20, 50)
-"""Thresholds of garbage collection: the live state has many objects without cycles, which only take time."""
+"""High GC thresholds: the live state has many acyclic objects, and scanning them wastes time."""
 
 
 class Handler(ASGIHandler):
     """Django's handler, without a new thread for each request.
 
-    Django starts a thread for the synchronous code of each request and waits for its end, which takes longer
-    than the rest of a small request. Here, all requests share asgiref's single thread and do not use it
-    before they are answered: unusable database connections are closed at the end of a request, not at its
+    Django starts a thread for the synchronous code of each request and waits for it to finish, which takes
+    longer than the rest of a small request. Here, all requests share asgiref's single thread and do not use
+    it before they are answered: unusable database connections are closed at the end of a request, not at its
     start.
     """
 
@@ -81,12 +81,12 @@ class Handler(ASGIHandler):
         request_started.disconnect(reset_queries)
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
-        if not _is_programs(scope):
+        if not _is_from_program(scope):
             await self.handle(scope, receive, send)
             return
         # This is Django's ``handle`` without two parts: a task that waits for the client to disconnect
-        # (requests run to their end anyway), and the closing of database connections in a thread (views use
-        # those of the store).
+        # (requests run to completion anyway), and closing database connections in a thread (views use the
+        # store's connections).
         try:
             body = await self.read_body(receive)
         except RequestAborted:
@@ -99,7 +99,7 @@ class Handler(ASGIHandler):
             response.close()
 
 
-def _is_programs(scope: Scope) -> bool:
+def _is_from_program(scope: Scope) -> bool:
     """As :func:`bankweb.middleware.is_program`, but for a scope, without a request object."""
     return scope["path"].startswith("/api/") and any(
         name == b"authorization" and value.startswith(b"Token ") for name, value in scope["headers"]
@@ -107,7 +107,7 @@ def _is_programs(scope: Scope) -> bool:
 
 
 class Nowhere(AsyncWebsocketConsumer):
-    """A websocket address that does not exist."""
+    """Closes websockets opened on an unknown path."""
 
     async def connect(self) -> None:
         await self.accept()
@@ -115,7 +115,7 @@ class Nowhere(AsyncWebsocketConsumer):
 
 
 async def close() -> None:
-    """Close the client of the bank, then the store."""
+    """Close the services and the bank client, then the store."""
     await live_feed().close()
     await clocks().close()
     await ambient().close()
@@ -149,7 +149,7 @@ def _close_with_daphne() -> None:
 
 
 def _adapt_daphne() -> None:
-    """Limit the requests that Daphne accepts, and skip work of Twisted whose result Daphne ignores.
+    """Limit the requests that Daphne accepts, and skip Twisted processing whose result Daphne ignores.
 
     Importing Daphne installs a reactor, which only the serving process may have.
     """
@@ -167,13 +167,13 @@ def _adapt_daphne() -> None:
 
 
 async def _collect_rarely() -> None:
-    """Exempt the objects that exist after the start from garbage collection; requests create few cycles."""
+    """Exempt the objects that exist after startup from garbage collection; requests create few cycles."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
 
 
-# The store's writer thread must not wait five milliseconds for its turn while the loop is busy.
+# The store's writer thread must not wait five milliseconds for the GIL while the loop is busy.
 sys.setswitchinterval(0.001)
 live_feed()
 steps.steps()

@@ -1,6 +1,6 @@
 """Describes errors of the site's database and their remedies, in texts that any visitor may read.
 
-The messages of drivers have names of hosts, ports and users, so only the log and signed-in users get them.
+Driver messages name hosts, ports and users, so only the log and signed-in users get them.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ _AWAY: Final = "it cannot be reached; start it, or wait until the network is bac
 
 
 def described(error: BaseException) -> str:
-    """The reason of a failure, as the rest of a sentence whose subject is the database.
+    """The reason for a failure, as the rest of a sentence whose subject is the database.
 
-    ``error``: Django's error, whose cause is the driver's, or an error that Django's has caused.
+    ``error``: a Django error that wraps the driver's error, or an error raised from that Django error.
     """
     cause: Any = error
     while cause.__cause__ is not None:

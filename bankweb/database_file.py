@@ -1,6 +1,6 @@
-"""Detects that a connection to the database is of no use any more.
+"""Detects stale database connections.
 
-SQLite would keep writing to the file that was replaced, and a restart of PostgreSQL ends its connections.
+SQLite would keep writing to a file that has been replaced, and a PostgreSQL restart drops its connections.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Any
 
 from django.db import OperationalError, connection
 
-_of_thread = threading.local()
+_thread_state = threading.local()
 """``opened``: identifies the file that the thread's connection has opened."""
 
 
 def follow() -> None:
-    """Reconnect this thread if the database's path has another file now, or its server has restarted.
+    """Reconnect this thread if the database file has been replaced or the database server has restarted.
 
     Raises:
         OperationalError: there is no file. This does not create one, which would have no tables; the next
@@ -25,7 +25,7 @@ def follow() -> None:
     """
     database: Any = connection
     if database.vendor != "sqlite":
-        # Django does so between requests; it also makes the next query try the connection first.
+        # Django does so between requests; it also makes the next query check the connection first.
         database.close_if_unusable_or_obsolete()
         return
     if database.is_in_memory_db():
@@ -38,6 +38,6 @@ def follow() -> None:
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
         raise OperationalError("the database's file is gone") from cause
     now = (found.st_dev, found.st_ino)
-    if database.connection is not None and getattr(_of_thread, "opened", now) != now:
+    if database.connection is not None and getattr(_thread_state, "opened", now) != now:
         database.close()
-    _of_thread.opened = now
+    _thread_state.opened = now

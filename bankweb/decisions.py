@@ -23,7 +23,7 @@ T = TypeVar("T")
 RETRY_S: Final = 1.0
 """Seconds between two attempts to reach the database."""
 ANSWER_S: Final = 15.0
-"""The longest time in seconds that an answer waits until the database confirms a write."""
+"""Maximum time in seconds that a response waits for the database to confirm a write."""
 
 
 async def stored(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
@@ -59,7 +59,7 @@ async def insist(write: Callable[[], Awaitable[Any]]) -> None:
 
 
 async def decided(work: Coroutine[Any, Any, T]) -> T:
-    """Run ``work``, which stores a decision and then acts on it, to its end, and return its result.
+    """Run ``work`` to completion and return its result; it stores a decision and then acts on it.
 
     Raises:
         Problem: it is not known yet whether the decision is stored (503).

@@ -1,4 +1,4 @@
-"""Answers for errors outside of views: problem documents under ``/api/``, pages elsewhere.
+"""Responses for errors outside of views: problem documents under ``/api/``, pages elsewhere.
 
 The context of the templates ``403.html``, ``404.html``, ``500.html`` and ``503.html`` is ``reason``, a
 sentence, and ``back``: the page of a refused form, or "".
@@ -57,14 +57,14 @@ def internal(request: HttpRequest) -> HttpResponse:
     """Django's ``handler500``, called while the exception is being handled.
 
     A full, locked or unreachable database is not an error of the site, but some pages need it, such as the
-    one to sign in. The answer then says what to do, in a text that any visitor may read.
+    sign-in page. The response then says what to do, in a text that any visitor may read.
     """
     error = sys.exception()
     if isinstance(error, DatabaseError | StoreError):
         _log.error("%s %s: the site's database: %s", request.method, request.path, error)
         response = _answer(request, "unavailable", f"The site's database failed: {described(error)}.")
         response["Retry-After"] = str(RETRY_AFTER_S)
-        response._has_been_logged = True  # Django's mark: it then logs no traceback
+        response._has_been_logged = True  # stops Django from logging a traceback
         return response
     return _answer(request, "internal", "the site's log has the reason")
 

@@ -1,9 +1,9 @@
 """Runs Django's middlewares on the event loop.
 
 Under ASGI, Django runs synchronous hooks of middlewares in a thread, twice per request for each middleware.
-The hooks here do no input or output (sessions and users are read later, on demand), so changing the thread
-takes longer than they do: too long for 300 requests a second with nine nodes on the same two cores.
-:class:`Inline` calls them on the loop, and skips those that only browsers need for requests of programs.
+The hooks here do no I/O (sessions and users are read later, on demand), so switching threads takes longer
+than the hooks themselves: too long for 300 requests a second with nine nodes on the same two cores.
+:class:`Inline` calls them on the loop, and skips browser-only middlewares for REST requests with a token.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Inline:
     """Mix-in over a ``MiddlewareMixin`` class: its hooks run on the loop."""
 
     for_browsers = True
-    """Whether requests of programs skip it."""
+    """Whether REST requests with a token skip this middleware."""
     get_response: Handler
 
     async def __acall__(self, request: HttpRequest) -> Any:
@@ -54,7 +54,7 @@ class Inline:
 
 
 class Sessions(Inline, SessionMiddleware):
-    """Saves sessions in a thread; that is rare, and only then it writes to the database."""
+    """Switches to a thread only to save a session, which is rare and the only database write here."""
 
     async def __acall__(self, request: HttpRequest) -> Any:
         if is_program(request):
@@ -71,9 +71,10 @@ class Sessions(Inline, SessionMiddleware):
 class Common(Inline, CommonMiddleware):
     """Django's ``CommonMiddleware``, with two more rules for all views.
 
-    If the last slash of an address is missing, only GET and HEAD are redirected, since a redirect loses the
-    body of a POST; other methods are answered as with the slash. For htmx, pages answer with a fragment under
-    the same address, so caches (also that of the browser's Back button) must distinguish the two.
+    If the trailing slash of a URL is missing, only GET and HEAD are redirected, since a redirect loses the
+    body of a POST; other methods are handled as if the slash were there. For htmx, pages answer with a
+    fragment under the same URL, so caches (including the browser's back/forward cache) must distinguish the
+    two.
     """
 
     for_browsers = False
@@ -136,7 +137,7 @@ class StaticFiles(WhiteNoiseMiddleware):
 
 
 class Nonce:
-    """A random text for one page, created when a template first uses it."""
+    """A random string for one page, created when a template first uses it."""
 
     __slots__ = ("_text",)
 
@@ -199,4 +200,4 @@ def _policy(nonce: Nonce, changes: dict[str, str]) -> str:
 
 
 _STRICT: Final = _policy(Nonce(), {})
-"""The policy of most answers: only content of this site."""
+"""The policy for most responses: only content from this site."""

@@ -13,18 +13,18 @@ RUN: Final = "run"
 """The command of ``paxos-bank`` without arguments."""
 ALIASES: Final = {RUN: "runbank"}
 HIDDEN: Final = frozenset({"runbank", "runsite"})
-"""Commands that the list leaves out: the first is called ``run`` there, the bank itself starts the other."""
+"""Commands not listed in the help: ``runbank`` appears as ``run``, and ``runsite`` is internal."""
 WITHOUT_APPS: Final = frozenset(
     (
         *("runbank", "node", "init", "certificates", "site", "units"),
         *("backup", "restore", "replace", "rollout", "grow"),
     )
 )
-"""Commands that use none of Django's apps, whose import takes longer than the rest of their start."""
+"""Commands that use none of Django's apps, whose import takes longer than the rest of startup."""
 DJANGOS_OPTIONS: Final = frozenset(
     ("--version", "--verbosity", "--settings", "--pythonpath", "--traceback", "--no-color", "--force-color")
 )
-"""Options of each command that its help leaves out."""
+"""Django's common options, which are hidden from each command's help."""
 
 
 def data_folder(arguments: list[str]) -> str:
@@ -37,7 +37,7 @@ def data_folder(arguments: list[str]) -> str:
 def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None) -> None:
     """Run a command. ``arguments`` begin with the name of the program.
 
-    ``run``: carries it out; None for Django's command line.
+    ``run``: the function that runs the command; None for Django's command line.
     """
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     folder = data_folder(arguments[1:])

@@ -29,7 +29,7 @@ class BusySocket(AsyncWebsocketConsumer):
     """A consumer whose messages do not use the database.
 
     Channels closes old database connections before each message, in another thread. With nine nodes that
-    report twenty times a second, that is a fifth of the site's processor time.
+    report twenty times a second, that is a fifth of the site's CPU time.
     """
 
     async def dispatch(self, message: dict[str, Any]) -> None:
@@ -52,11 +52,11 @@ Application = Callable[[dict[str, Any], Any, SendMessage], Awaitable[None]]
 
 
 class Paced:
-    """ASGI middleware: sending a message to a websocket waits until earlier ones have left.
+    """ASGI middleware: sending a message to a websocket waits until earlier ones have been sent.
 
     Daphne accepts everything at once, and buffers messages for a slow reader in memory without a limit. Its
-    transport reports when more than 64 KiB wait, as consumers of Twisted do. Nothing changes for servers that
-    wait themselves.
+    transport reports when more than 64 KiB are buffered, as Twisted consumers do. This has no effect on
+    servers that apply backpressure themselves.
     """
 
     def __init__(self, application: Application) -> None:
@@ -83,7 +83,7 @@ class Paced:
 
 
 class Outflow:
-    """A push producer of Twisted (``IPushProducer``), which the transport pauses and resumes."""
+    """A Twisted push producer (``IPushProducer``), which the transport pauses and resumes."""
 
     def __init__(self, transport: Any) -> None:
         self.free = asyncio.Event()
@@ -92,7 +92,7 @@ class Outflow:
         self._is_plain = hasattr(transport, "writeSomeData")  # not under TLS
 
     async def write(self, frame: bytes) -> None:
-        """Send a whole frame once there is room. After the end of the connection it goes nowhere."""
+        """Send a whole frame once there is room. It is discarded if the connection has closed."""
         await self.free.wait()
         transport = self._transport
         if self._is_plain and transport.connected and not (transport.dataBuffer or transport._tempDataBuffer):

@@ -96,7 +96,7 @@ class Writer:
         await self.write(_together, parts)
 
     def close(self) -> None:
-        """Complete the waiting writes, then end the thread. Called once, from any thread but the writer's."""
+        """Complete the waiting writes, then stop the thread. Call once, from any thread but the writer's."""
         with self._wake:
             self._closed = True
             self._wake.notify()

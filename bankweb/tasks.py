@@ -12,12 +12,12 @@ _tasks: set[asyncio.Task[Any]] = set()
 
 
 async def finish(work: Coroutine[Any, Any, T]) -> T:
-    """Run ``work`` to its end, even if the caller is cancelled meanwhile; returns its result."""
+    """Run ``work`` to completion, even if the caller is cancelled meanwhile; returns its result."""
     return await asyncio.shield(start(work))
 
 
 def start(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-    """Run ``work`` in the background, and keep a reference to its task, which the event loop does not."""
+    """Run ``work`` in the background, keeping a strong reference to its task (the event loop does not)."""
     task = asyncio.get_running_loop().create_task(work)
     _tasks.add(task)
     task.add_done_callback(_tasks.discard)
