@@ -33,7 +33,7 @@ Legs = tuple[int, ...]
 BATCH_OUTSTANDING_MAX: Final = 1_000
 """Maximum batch transactions in flight; the client's remaining capacity is for single transactions.
 
-A deadline starts when the transaction is sent, and a slow machine would miss them for thousands of
+Deadlines start when transactions are sent, and a slow machine would miss them for thousands of
 transactions at once.
 """
 YIELD_EVERY: Final = 250
