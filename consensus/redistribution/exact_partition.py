@@ -2,7 +2,7 @@
 
 The planner of a live bank (:mod:`consensus.redistribution.partitioner.planner`) predicts future traffic from
 a sample, and refuses a sample that is too small. A test set is the whole traffic: each of its transactions
-counts, ten as well as ten thousand. The result leaves the fewest of them across clusters, with few moves.
+counts, however few there are. The result minimises cross-cluster transactions, with few moves.
 
 It reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin and writes
 one line of JSON to stdout.

@@ -1,7 +1,7 @@
 """Carries out a plan on a running bank, in small batches of accounts.
 
 A batch is identified by (plan, number). The log of its source cluster has its outcome, so the request for a
-batch can be repeated, also by another process after a crash, and the batch is moved once. The caller has to
+batch can be repeated, even by another process after a crash, and the batch is moved once. The caller has to
 store which accounts a number stands for before the first request; :class:`Mover` calls ``save`` then, and
 again with the outcome.
 
@@ -25,10 +25,10 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 ACCOUNTS_MAX: Final = 64
-"""Most accounts in a batch."""
+"""Maximum number of accounts in a batch."""
 START_SIZE: Final = 16
 TOGETHER: Final = 4
-"""Most batches at the same time; each is between another pair of clusters."""
+"""Maximum number of concurrent batches; each is between a different pair of clusters."""
 ATTEMPTS_MAX: Final = 60
 """An account is given up after this many batches without success."""
 AGAIN_S: Final = 0.02
@@ -42,7 +42,7 @@ CALM_S: Final = 2.0
 PAUSE_MIN_S: Final = 0.005
 PAUSE_MAX_S: Final = 1.0
 OUTLOOK_S: Final = 10.0
-"""The estimate of the remaining time uses the rate over this time."""
+"""The ETA is based on the rate of moves during this many seconds."""
 
 RUNNING: Final = "running"
 PAUSED: Final = "paused"
@@ -198,7 +198,7 @@ class Mover:
         """Run until all accounts are moved or given up, or until :meth:`abort`; returns the last state."""
         resumed, self._open = self._open, []
         if resumed:
-            await self._all(resumed)
+            await self._run_batches(resumed)
         if self._next:
             # In a resumed run the latency without moves is not known yet.
             await asyncio.sleep(CALM_S)
@@ -210,7 +210,7 @@ class Mover:
             while self._later and self._later[0][0] <= time.monotonic():
                 self._waiting.append(heappop(self._later)[1])
             self._throttle.look()
-            await self._all(self._parts())
+            await self._run_batches(self._next_batches())
             await asyncio.sleep(self._pause_s())
         if self.state != ABORTED:
             self.state = DONE
@@ -223,7 +223,7 @@ class Mover:
         due_s = self._later[0][0] - time.monotonic()
         return max(self._throttle.pause_s, min(due_s, AGAIN_MAX_S))
 
-    def _parts(self) -> list[MoveBatch]:
+    def _next_batches(self) -> list[MoveBatch]:
         """Take the next batches. Moves between the same two clusters share one."""
         groups: dict[tuple[ClusterId, ClusterId], list[AccountId]] = {}
         size = self._throttle.size
@@ -245,15 +245,15 @@ class Mover:
             self._next += 1
         return parts
 
-    async def _all(self, parts: list[MoveBatch]) -> None:
+    async def _run_batches(self, parts: list[MoveBatch]) -> None:
         for part in parts:
             part.began_s = time.time()
             await self._save(part)
         async with asyncio.TaskGroup() as group:
             for part in parts:
-                group.create_task(self._one(part))
+                group.create_task(self._run_batch(part))
 
-    async def _one(self, part: MoveBatch) -> None:
+    async def _run_batch(self, part: MoveBatch) -> None:
         """Repeat the request for a batch until it is over."""
         begun = time.monotonic()
         members = list(self._topology.cluster_by_id[part.source].members)
@@ -288,9 +288,9 @@ class Mover:
         gone = set(part.moved)
         for account in part.accounts:
             if account not in gone:
-                self._again(AccountMove(account, part.source, part.target), part.phase)
+                self._retry_later(AccountMove(account, part.source, part.target), part.phase)
 
-    def _again(self, step: AccountMove, phase: str) -> None:
+    def _retry_later(self, step: AccountMove, phase: str) -> None:
         tried = self._attempts[step.account] = self._attempts.get(step.account, 0) + 1
         if tried < ATTEMPTS_MAX:
             pause_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(tried, 10))

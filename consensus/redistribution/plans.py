@@ -31,7 +31,7 @@ EVENTS_MAX: Final = 5_000
 INTERPRETED_MAX: Final = 100
 """Up to this many transactions, interpreted code is faster: loading the compiled code takes longer."""
 ROUNDS_MAX: Final = 64
-"""Most answers read from one node in a call of :func:`gather`; the next call reads on."""
+"""Maximum answers read from one node in a call of :func:`gather`; the next call continues."""
 
 
 class PlanError(Exception):
@@ -117,7 +117,7 @@ async def is_warm() -> bool:
 async def warm() -> None:
     """Compile the partitioner at the lowest priority, unless it is compiled, so that the first plan is quick.
 
-    A plan that begins meanwhile ends this process and compiles the rest itself, at normal priority.
+    A plan that begins meanwhile kills that process and compiles the rest itself, at normal priority.
 
     Raises:
         PlanError: the compilation failed.
@@ -147,7 +147,7 @@ async def warm() -> None:
 
 @renamed.arguments(tell="report")
 async def compile_first(report: Callable[[str], None]) -> None:
-    """Compile the partitioner before work that a compilation beside it would slow down.
+    """Compile the partitioner up front, so that compiling does not slow down the work that follows.
 
     ``report`` receives a message for the user if there is something to compile.
 
@@ -185,8 +185,8 @@ async def make_plan(
 
     request = request_of(sample, placement.blocks, len(placement.clusters), **options)
     _end_warming()
-    made, events = await _planned("consensus.redistribution.partitioner.planning", request, on_event)
-    return _by_number(made, placement.clusters), events
+    made, events = await _run_partitioner("consensus.redistribution.partitioner.planning", request, on_event)
+    return _with_bank_ids(made, placement.clusters), events
 
 
 async def partition_exactly(
@@ -194,7 +194,7 @@ async def partition_exactly(
 ) -> tuple[list[tuple[AccountId, ClusterId, ClusterId]], float, float]:
     """Find the moves that leave the fewest of these transactions across clusters.
 
-    Unlike :func:`make_plan` this takes any number of transactions, ten as well as ten thousand.
+    Unlike :func:`make_plan` this accepts any number of transactions, however small.
 
     Returns:
         The moves as (account, from, to), and percent of the transactions across clusters before and after.
@@ -217,7 +217,7 @@ async def partition_exactly(
         environment["NUMBA_DISABLE_JIT"] = "1"
     else:
         _end_warming()
-    made, _events = await _planned(
+    made, _events = await _run_partitioner(
         "consensus.redistribution.exact_partition", request, environment=environment
     )
     clusters = placement.clusters
@@ -232,7 +232,7 @@ def _end_warming() -> None:
             warming.kill()
 
 
-async def _planned(
+async def _run_partitioner(
     module: str,
     request: Request,
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
@@ -241,7 +241,7 @@ async def _planned(
     """Send a request to ``python -m module``; returns the plan and the events before it.
 
     Raises:
-        PlanError: the process ended without a plan, or took too long.
+        PlanError: the process exited without a plan, or took too long.
     """
     process = await asyncio.create_subprocess_exec(
         sys.executable,
@@ -257,9 +257,9 @@ async def _planned(
     )
     try:
         async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-            errors = group.create_task(_all(process.stderr))
+            errors = group.create_task(_read_all(process.stderr))
             group.create_task(_feed(process.stdin, msgspec.msgpack.encode(request)))
-            reading = group.create_task(_lines(process.stdout, on_event))
+            reading = group.create_task(_read_output(process.stdout, on_event))
         await process.wait()
     except TimeoutError:
         raise PlanError(f"no plan within {TIMEOUT_S:g} s") from None
@@ -275,7 +275,7 @@ async def _planned(
     return made, events
 
 
-def _by_number(made: dict[str, Any], clusters: list[ClusterId]) -> dict[str, Any]:
+def _with_bank_ids(made: dict[str, Any], clusters: list[ClusterId]) -> dict[str, Any]:
     """Replace vertices and blocks in a plan by ids of accounts and clusters."""
     for move in made["moves"]:
         move[0], move[1], move[2] = move[0] + 1, clusters[move[1]], clusters[move[2]]
@@ -293,16 +293,16 @@ async def _feed(stdin: Any, data: bytes) -> None:
         await stdin.drain()
         stdin.close()
     except (BrokenPipeError, ConnectionResetError):
-        # The process ended before it had read everything; its status and stderr say why.
+        # The process exited before it had read everything; its status and stderr say why.
         return
 
 
-async def _all(stream: Any) -> bytes:
+async def _read_all(stream: Any) -> bytes:
     data: bytes = await stream.read()
     return data
 
 
-async def _lines(
+async def _read_output(
     stdout: Any, on_event: Callable[[dict[str, Any]], None]
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     last: dict[str, Any] = {}

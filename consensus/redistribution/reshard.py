@@ -44,8 +44,8 @@ async def reshard(
 
     Args:
         fleet: the bank.
-        max_moves: the most accounts that may move; only without ``transactions``.
-        transactions: the accounts of each transaction to plan by, in any number. Without them the plan uses
+        max_moves: maximum number of accounts to move; ignored with ``transactions``.
+        transactions: the accounts of each transaction to plan for, however few. Without them the plan uses
             the transactions that the nodes have counted, and is refused if these are too few.
         on_progress: called with a message for the user at each stage.
 
@@ -58,14 +58,16 @@ async def reshard(
         await placement.read(node, fleet.ask_one)
     if transactions is not None:
         exact, before, predicted = await partition_exactly(transactions, placement)
-        return await _moved(fleet, [AccountMove(*move) for move in exact], before, predicted, on_progress)
+        return await _move_accounts(
+            fleet, [AccountMove(*move) for move in exact], before, predicted, on_progress
+        )
     on_progress("The bank searches for a better place for each account.")
     plan = await _plan(fleet, placement, max_moves)
     before, predicted = plan["before"]["cross_shard_pct"], plan["predicted"]["cross_shard_pct"]
     if plan["status"] == "refused":
         return Reshard("refused", plan["reason"], before, predicted, 0, [])
     moves = [AccountMove(*move[:3]) for move in plan["moves"]]
-    return await _moved(fleet, moves, before, predicted, on_progress)
+    return await _move_accounts(fleet, moves, before, predicted, on_progress)
 
 
 async def remembered(fleet: AdminClient) -> list[tuple[AccountId, ...]]:
@@ -94,7 +96,7 @@ async def _plan(fleet: AdminClient, placement: Placement, max_moves: int | None)
     return plan
 
 
-async def _moved(
+async def _move_accounts(
     fleet: AdminClient,
     planned: list[AccountMove],
     before: float,

@@ -3,4 +3,4 @@
 from typing import Final
 
 K_MAX: Final = 64
-"""The most blocks of a partition."""
+"""Maximum number of blocks in a partition."""

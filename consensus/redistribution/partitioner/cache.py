@@ -2,7 +2,7 @@
 
 Numba keys its cache by the file of a function, not by the files of the functions it calls, so after a change
 of a helper its callers would run old code. The folder's name therefore has a digest of all files with
-compiled functions. This module does not import Numba, which takes long.
+compiled functions. This module does not import Numba, which is slow to import.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def _digest() -> str:
 
 @cache
 def folder() -> Path | None:
-    """The first folder that can be written; None if there is none, and each process compiles everything."""
+    """The first folder that can be written; if there is none, None, and each process recompiles."""
     cache_home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     for base in (Path(__file__).parent / "__pycache__", cache_home / "paxos-bank"):
         place = base / f"numba-{_digest()}"

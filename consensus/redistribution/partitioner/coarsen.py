@@ -31,7 +31,7 @@ class Level(NamedTuple):
 def cluster(
     graph: Rows, part: Ids, locked: Flags, heaviest: Ints, fewest: int, seeds: Seeds
 ) -> tuple[Ids, int]:
-    """Join vertices until ``fewest`` clusters are left; returns each vertex's cluster, and their number."""
+    """Join vertices until ``fewest`` clusters are left; returns each vertex's cluster, and the count."""
     vertices = len(graph.vertex_weight)
     into = np.arange(vertices).astype(np.int32)
     weight = graph.vertex_weight.copy()

@@ -34,8 +34,8 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
     """Compile ``function`` at its first call, for the types of the arguments of that call.
 
     Compiled functions use loops and ``fill`` instead of arithmetic on whole rows and assignments to ``[:]``:
-    those also compile a formatter of error texts, which takes ten seconds of the minute before an
-    installation's first plan.
+    those make Numba compile an error-message formatter too, which costs ten seconds of the roughly
+    one-minute compilation before an installation's first plan.
     """
     if INTERPRETED:
         return function

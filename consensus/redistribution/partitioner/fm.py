@@ -1,10 +1,10 @@
 """k-way Fiduccia-Mattheyses refinement (FM): passes of single moves, each cut off after its best prefix.
 
-A pass moves each vertex at most once. It always takes the best move that keeps the limits, even one that
-costs, and so leaves local optima. It ends when nothing can move or when the last ``stall`` moves brought no
-new best. Then the moves after the best prefix are undone, so a pass never worsens a partition (Fiduccia and
-Mattheyses 1982, sections 3 and 4). "Best" compares overload first and cost second, so that a partition above
-a limit comes below it where single moves suffice.
+A pass moves each vertex at most once. It always takes the best move within the limits, even one with a
+negative gain, and so escapes local optima. It ends when nothing can move or when the last ``stall`` moves
+brought no new best. Then the moves after the best prefix are undone, so a pass never worsens a partition
+(Fiduccia and Mattheyses 1982, sections 3 and 4). "Best" compares overload first and cost second, so a pass
+also removes an overload if single moves can do so.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds, comp
 from consensus.redistribution.partitioner.gains import Rows, State, Terms, fits, gain_of, move, overload
 
 SCAN: Final = 64
-"""Moves tried into one block before the block counts as full; it does until a vertex leaves it."""
+"""After this many moves fail to fit into a block, it counts as full until a vertex leaves it."""
 
 
 EXCHANGES: Final = 40
@@ -66,7 +66,7 @@ def _first_that_fits(graph: Rows, state: State, term: Terms, buckets: Buckets, t
 
 @compiled
 def _choose(graph: Rows, state: State, term: Terms, buckets: Buckets, full: Ids, k: int) -> tuple[int, int]:
-    """The best move (vertex, target) that fits, or (-1, -1); of equal ones, that into the lightest block."""
+    """The best move (vertex, target) that fits, or (-1, -1); ties go to the lightest block."""
     best_vertex, best_target, best_gain, best_load = -1, -1, 0, 0.0
     for target in range(k):
         if full[target]:

@@ -36,10 +36,10 @@ class Terms(NamedTuple):
     """The constraints of a refinement.
 
     Attributes:
-        limit: shape (2,): the most accounts and load of a block.
+        limit: shape (2,): maximum accounts and load per block.
         pull: shape (n, k), or (0, k) for none.
         home: shape (n,): the block that a vertex is in now; (0,) if moves are not counted.
-        budget: the most accounts that may be in another block than ``home``.
+        budget: maximum number of accounts outside their ``home`` block.
         locked: shape (n,), or (0,) for none: vertices that stay.
     """
 
@@ -59,7 +59,7 @@ class State(NamedTuple):
         sums: shape (n, k + 1): joined for each block, then benefit - W. A gain needs both; side by side they
             cost one access to memory.
         block: shape (k, 2): weights of the blocks.
-        moved: shape (1,): accounts in another block than ``home``.
+        moved: shape (1,): accounts outside their ``home`` block.
     """
 
     part: Ids
@@ -145,7 +145,7 @@ def fits(graph: Rows, state: State, term: Terms, vertex: int, target: int) -> bo
 
 @compiled
 def overload(state: State, term: Terms) -> float:
-    """By how much the blocks exceed the limits, as a fraction of them; 0 if both are kept."""
+    """By how much the blocks exceed the limits, as a fraction of them; 0 if both limits are met."""
     total = 0.0
     for b in range(state.block.shape[0]):
         for column in range(2):

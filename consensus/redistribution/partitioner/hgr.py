@@ -83,8 +83,8 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> Text:
     Raises:
         HmetisError: the file is not in the format, or has more than ``bytes_max`` bytes of text.
     """
-    rows = _rows(_plain(data, name, bytes_max), name)
-    nets, vertices, weighted_nets, weighted_vertices = _first(rows, name)
+    rows = _rows(_plain_text(data, name, bytes_max), name)
+    nets, vertices, weighted_nets, weighted_vertices = _parse_header(rows, name)
     announced = 1 + nets + (vertices if weighted_vertices else 0)
     count = len(rows.line)
     net_start, pins, net_weight = _nets(rows, min(nets, count - 1), vertices, weighted_nets, name)
@@ -104,10 +104,10 @@ def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:
     Raises:
         HmetisError: a word is not a number.
     """
-    return _rows(_plain(data, name, None), name)
+    return _rows(_plain_text(data, name, None), name)
 
 
-def _plain(data: bytes, name: str, bytes_max: int | None) -> bytes:
+def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
     """The text as ASCII, with LF as line ends and comments blanked out."""
     if data.startswith(GZIP):
         try:
@@ -175,8 +175,8 @@ def _chunk(data: bytes, name: str, line: int) -> _Rows:
     return _Rows(numbers, np.append(start, len(first)), of_line[start] + line)
 
 
-def _first(rows: _Rows, name: str) -> tuple[int, int, bool, bool]:
-    """The first line: the number of nets and of vertices, and whether each have weights."""
+def _parse_header(rows: _Rows, name: str) -> tuple[int, int, bool, bool]:
+    """The first line: the number of nets and of vertices, and whether nets and vertices are weighted."""
     words = rows.numbers[: rows.start[1]].tolist() if len(rows.line) else []
     line = rows.line[0] if words else 1
     if len(words) not in (2, 3):

@@ -20,7 +20,7 @@ __all__ = [
 
 
 def read(path: Path) -> Hypergraph:
-    """Read a hypergraph; a vertex weight counts as load and, like every vertex, as one account.
+    """Read a hypergraph; each vertex counts as one account, and its weight becomes its load.
 
     Equal nets are merged and nets of one vertex dropped, neither of which changes a cost.
 

@@ -91,7 +91,7 @@ def merge_nets(net_start: Ints, pins: Ids, net_weight: Ints) -> tuple[Ints, Ids,
     kept = 0
     start[0] = 0
     for net in range(count):
-        # The net is written behind those kept so far, and stays there only if it is new.
+        # The net is written after those kept so far, and stays there only if it is new.
         base = start[kept]
         end = base
         first, last = net_start[net], net_start[net + 1]
@@ -233,10 +233,10 @@ def imbalances(graph: Hypergraph, part: Ids, k: int) -> tuple[float, float]:
 
 
 def limits(graph: Hypergraph, k: int, epsilon: float | None, load_epsilon: float | None = None) -> Ints:
-    """The most accounts and the most load of a block, shape (2,).
+    """The maximum number of accounts and maximum load per block, shape (2,).
 
     With ``epsilon`` or ``load_epsilon`` None, that weight has no limit. A limit is at least the mean rounded
-    up and the heaviest vertex, since no partition could keep a lower one.
+    up and the heaviest vertex, since no partition could meet a lower one.
     """
     total = graph.vertex_weight.sum(axis=0)
     result = np.empty(2, dtype=np.int64)

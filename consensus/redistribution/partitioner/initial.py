@@ -15,15 +15,15 @@ from consensus.redistribution.partitioner.gains import Rows, Terms
 from consensus.redistribution.partitioner.refine import Stall, refine
 
 GROW_MAX: Final = 6_000
-"""With more vertices, partitions are only drawn: each step of growing looks at every free vertex."""
+"""With more vertices, only random partitions are tried, because each growing step scans every free vertex."""
 WORK: Final = 400_000
-"""The most vertices that all tries together may look at."""
+"""Budget of vertex visits for all tries together."""
 TRIES_MAX: Final = 24
 TRIES_MIN: Final = 4
 
 
 class Tries(NamedTuple):
-    """The most first partitions to try, and when a refinement pass over one gives up."""
+    """The maximum number of initial partitions to try, and when to stop refining each."""
 
     most: int = TRIES_MAX
     stall: Stall = Stall(share=0.5)
@@ -33,7 +33,7 @@ TRIES: Final = Tries()
 
 
 def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, effort: Tries) -> Ids:
-    """The best of several refined first partitions: the least overloaded, then the cheapest.
+    """The best of several refined initial partitions: the least overloaded, then the cheapest.
 
     ``fixed``: shape (n,), the block of each locked vertex and -1 for the others.
     """
@@ -43,9 +43,9 @@ def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, ef
     best_key = (0.0, 0)
     for number in range(tries):
         if vertices <= GROW_MAX and number % 4 != 3:
-            part = _grown(graph, k, term.limit, seeds, fixed)
+            part = _grow_partition(graph, k, term.limit, seeds, fixed)
         else:
-            part = _drawn(graph, k, term.limit, seeds, fixed)
+            part = _random_partition(graph, k, term.limit, seeds, fixed)
         start = _cost(graph, part, k, term.pull)
         part, gain, above = refine(graph, part, k, term, seeds, passes=6, stall=effort.stall)
         key = (above, start - gain)
@@ -90,7 +90,7 @@ def _add(graph: Rows, block: Ints, target: int, vertex: int) -> None:
 
 
 @compiled
-def _drawn(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
+def _random_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
     """Put each vertex into the lightest block, heavy vertices first, equal ones in random order."""
     vertices = len(graph.vertex_weight)
     part = fixed.copy()
@@ -112,7 +112,7 @@ def _drawn(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
 
 
 @compiled
-def _grown(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
+def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
     vertices = len(graph.vertex_weight)
     part = np.full(vertices, -1, dtype=np.int32)
     block = np.zeros((k, 2), dtype=np.int64)

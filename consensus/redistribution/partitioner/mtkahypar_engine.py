@@ -1,6 +1,6 @@
 """Runs the partitioner Mt-KaHyPar, for comparison (Gottesbüren, Heuer, Maas, Sanders and Schlag 2024).
 
-It is no dependency of the project: ``pip install mtkahypar`` installs it.
+It is not a dependency of the project: ``pip install mtkahypar`` installs it.
 """
 
 from __future__ import annotations

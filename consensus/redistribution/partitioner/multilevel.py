@@ -21,7 +21,7 @@ from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall
 COARSEST: Final = 40
 """Coarsening stops at this many vertices per block."""
 HEAVIEST: Final = 1.2
-"""The heaviest joined vertex, in mean weights at the coarsest level."""
+"""Maximum weight of a merged vertex, as a multiple of the mean weight at the coarsest level."""
 SHRINK_MIN: Final = 0.03
 """Coarsening stops when a level removes a smaller share of the vertices."""
 LEVELS_MAX: Final = 40
@@ -46,14 +46,14 @@ def multilevel(
     Args:
         graph: the hypergraph.
         k: the number of blocks.
-        limit: shape (2,): the most accounts and load of a block.
+        limit: shape (2,): maximum accounts and load per block.
         seeds: the state of the random number generator; it advances.
         start: shape (n,): the partition that a V-cycle starts from.
         fixed: shape (n,): the block of each locked vertex, -1 for the others; None: none is locked.
         pull: shape (n, k), see :mod:`consensus.redistribution.partitioner.gains`; None: no price.
-        tries: first partitions of the coarsest hypergraph.
+        tries: how many initial partitions to try on the coarsest hypergraph.
         stall: see :func:`~consensus.redistribution.partitioner.refine.refine`.
-        observer: receives levels and moves; None costs no time.
+        observer: receives levels and moves; None avoids the overhead.
         label: fields added to each event.
     """
     locked = np.zeros(0, dtype=np.bool_) if fixed is None else fixed >= 0
@@ -74,9 +74,9 @@ def multilevel(
             break
         levels.append(Level(contract(finer, onto, count), onto))
         pulls.append(summed(pulls[-1], onto, count) if len(pulls[-1]) else pulls[-1])
-        parts.append(_carried(parts[-1], onto, count))
-        locks.append(_carried(locks[-1], onto, count))
-        fixes.append(_carried(fixes[-1], onto, count))
+        parts.append(_coarse_values(parts[-1], onto, count))
+        locks.append(_coarse_values(locks[-1], onto, count))
+        fixes.append(_coarse_values(fixes[-1], onto, count))
         if observer is not None:
             coarse = levels[-1].graph
             observer(
@@ -98,8 +98,8 @@ def multilevel(
     return part
 
 
-def _carried(values: Any, onto: Ids, count: int) -> Any:
-    """Take each cluster's value from its vertices, which all have the same."""
+def _coarse_values(values: Any, onto: Ids, count: int) -> Any:
+    """Take each cluster's value from its vertices, which all have the same value."""
     if not len(values):
         return values
     result = np.empty(count, dtype=values.dtype)

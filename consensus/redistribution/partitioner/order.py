@@ -1,7 +1,7 @@
 """Orders a plan's moves greedily by gain, so that a plan that stops early has saved the most.
 
-Each gain is computed with the earlier moves made. A move that would lift a block above the transient limits
-waits for others; if all remaining moves would, the best of them is next.
+Each gain is computed as if the earlier moves were done. A move that would push a block above the transient
+limits is deferred; if all remaining moves would, the best of them is next.
 """
 
 from __future__ import annotations

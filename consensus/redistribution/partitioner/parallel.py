@@ -1,4 +1,4 @@
-"""Runs two searches at once, one of them in a thread, since compiled code releases the interpreter lock.
+"""Runs two searches at once, one of them in a thread, since compiled code releases the GIL.
 
 The observer gets all events of the first search before those of the second, on the caller's thread.
 """

@@ -35,10 +35,10 @@ LOAD_GAIN_MIN_POINTS: Final = 5.0
 SCALE: Final = 8
 """The net weight of a transaction; above 1, so that a price may be a fraction of a transaction."""
 ERRORS_MIN: Final = 3.0
-"""A plan must also save this many standard errors of that share, which a small sample makes large."""
+"""A plan must also save this many standard errors of that share; this matters for small samples."""
 HELD_OUT_SHARE: Final = (0.2, 0.5)
 HELD_OUT: Final = 2_500
-"""Transactions held out, if they are within ``HELD_OUT_SHARE`` of the window."""
+"""Number of transactions to hold out, clamped to ``HELD_OUT_SHARE`` of the window."""
 FADES: Final = 2
 """The exponent by which over-fitting falls with the share of the window used (measured, ADR 52)."""
 SETTLED_PCT: Final = 25.0
@@ -55,8 +55,8 @@ class Options:
         epsilon: the allowed imbalance of accounts.
         load_epsilon: the allowed imbalance of load; None: load is not balanced.
         price: transactions of the window that moving an account must save, rounded to eighths; None: 1.25 in
-            the flat mode, which must not react to chance, and 0.5 otherwise.
-        max_moves: the most accounts that may move; None: no limit.
+            the flat mode, which must not react to noise, and 0.5 otherwise.
+        max_moves: maximum number of accounts to move; None: no limit.
         flat_only: only refine the present placement, for a bank that has been partitioned before.
         transient: the allowed imbalance while the plan is carried out, of accounts and of load.
         seed: the seed of all random choices.

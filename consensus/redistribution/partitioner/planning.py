@@ -161,8 +161,8 @@ def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
     """The part of the hypergraph that pages draw: accounts that move, then the busiest others.
 
     ``vertices`` has at most :data:`VERTICES_SHOWN` rows of vertex, block and load. ``nets`` has the heaviest
-    :data:`NETS_SHOWN` nets with two or more ends among them, as rows of weight and indexes in ``vertices``.
-    ``nets_total`` and ``vertices_total`` count all.
+    :data:`NETS_SHOWN` nets with two or more pins among them, as rows of weight and indexes in ``vertices``.
+    ``nets_total`` and ``vertices_total`` are the totals for the whole window.
     """
     load = np.bincount(seen.accounts, minlength=seen.vertices) + seen.reads
     rank = load.astype(np.float64)
@@ -189,7 +189,7 @@ def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
 
 
 def _inside(start: Ints, ends: Ints) -> Any:
-    """Whether each transaction has two or more ends in the snapshot; shape (t,)."""
+    """Whether each transaction has two or more accounts in the snapshot; shape (t,)."""
     if len(start) < 2:
         return np.zeros(0, dtype=np.bool_)
     return np.add.reduceat((ends >= 0).astype(np.int64), start[:-1]) >= 2
@@ -221,7 +221,7 @@ def main() -> int:
         cache.warmed()
         return 0
     if cache.is_warm():
-        # Compiling at this priority would take minutes beside a full load.
+        # Lower the priority only if already compiled: under full load, compiling would then take minutes.
         os.nice(NICE)
     request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
     out = sys.stdout.buffer

@@ -37,7 +37,7 @@ AGAIN_CYCLES: Final = 1
 
 
 class Effort(NamedTuple):
-    """The effort of a search: multilevel runs, V-cycles, first partitions of each run, end of a pass."""
+    """Search effort: multilevel runs, V-cycles, initial partitions per run, and when a pass gives up."""
 
     repeats: int
     cycles: int
@@ -53,7 +53,7 @@ QUICK: Final = Effort(
     tries=Tries(most=8, stall=Stall(share=0.25, fewest=0)),
     stall=Stall(share=0.08, most=2_000, least=0.01, few=0.002),
 )
-"""For plans, for which users wait: it saves as much on a bank's traffic, in a quarter of the time."""
+"""For plans, where a user is waiting: as good as ``THOROUGH`` on bank traffic, in a quarter of the time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ def partition(
     Args:
         graph: the hypergraph.
         k: from 2 to ``K_MAX``.
-        limit: shape (2,): the most accounts and load of a block
+        limit: shape (2,): maximum accounts and load per block
             (:func:`~consensus.redistribution.partitioner.hypergraph.limits`).
         seed: the seed of the random number generator.
         current: shape (n,): the present placement; the flat method starts from it, and it numbers the blocks.
@@ -101,7 +101,7 @@ def partition(
         start: shape (n,): a good partition of a similar hypergraph; V-cycles start from it, and other methods
             are left out.
         effort: how hard to search.
-        observer: receives trace events of the search; None costs no time.
+        observer: receives trace events of the search; None avoids the overhead.
 
     Raises:
         ValueError: an argument does not fit the others.
@@ -212,7 +212,7 @@ def _search(
         if best is None or key(result, 0) < key(best, 0):
             best = result
     assert best is not None
-    # A large ``start`` may get no V-cycle. It mostly lacks single moves, which the planner makes.
+    # A large ``start`` may get no V-cycle. It mostly needs single moves, which the planner makes later.
     for _cycle in range(cycles):
         label = {"method": "v-cycle"}
         part = multilevel(

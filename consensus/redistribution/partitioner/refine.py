@@ -17,9 +17,9 @@ PASSES_MAX: Final = 20
 class Stall(NamedTuple):
     """When a refinement gives up.
 
-    A pass ends after a number of moves without a new best: the share ``share`` of the vertices, from
-    ``fewest`` to ``most``. No pass follows one that gains no more than the share ``least`` of the first
-    pass's gain, or moves no more than the share ``few`` of the vertices.
+    A pass ends after ``share * vertices`` moves without improvement, clamped between ``fewest`` and ``most``.
+    Refinement stops after a pass that gains at most ``least`` times the first pass's gain, or that moves at
+    most ``few * vertices`` vertices.
     """
 
     share: float = 1.0
@@ -60,9 +60,9 @@ def refine(
         k: the number of blocks.
         term: limits, prices, budget, locked vertices.
         seeds: the state of the random number generator; it advances.
-        passes: the most passes.
+        passes: maximum number of passes.
         stall: when a pass gives up.
-        observer: receives the moves of each pass; None costs no time.
+        observer: receives the moves of each pass; None avoids the overhead.
         label: fields added to each event.
 
     Returns:

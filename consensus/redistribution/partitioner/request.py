@@ -11,7 +11,7 @@ import numpy as np
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 TRANSFERS_PER_ACCOUNT_MIN: Final = 2.0
-"""The fewest transactions per active account; with fewer, the window shows chance more than habits."""
+"""Minimum transactions per active account; with fewer, the window is mostly noise."""
 TOO_THIN: Final = "window too thin"
 NO_STRUCTURE: Final = "no structure"
 """The reason for a refused plan begins with one of these and a colon."""
@@ -32,7 +32,7 @@ class Coverage(NamedTuple):
     def is_enough(self) -> bool:
         """Whether the window shows which accounts belong together.
 
-        The planner refuses any other, and pages apply the same rule before they offer a plan.
+        The planner refuses to plan otherwise, and pages apply the same rule before they offer a plan.
         """
         return self.active > self.unseen and self.transactions >= TRANSFERS_PER_ACCOUNT_MIN * self.active
 

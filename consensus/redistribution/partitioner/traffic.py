@@ -18,7 +18,7 @@ import numpy.typing as npt
 from consensus.protocol.types import NodeId
 
 KEPT: Final = 2_000_000
-"""Transactions, and as many reads, that are stored for all nodes together."""
+"""Maximum number of transactions stored for all nodes together. Reads have the same limit."""
 CHUNK: Final = 16_384
 """Small answers are joined to chunks of up to this many entries."""
 SEEN_BITS: Final = 32
@@ -141,7 +141,7 @@ class Traffic:
     def add(self, node: NodeId, answer: dict[str, Any]) -> bool:
         """Add the entries of an answer. Returns whether another request is needed.
 
-        An answer from another process of the node than the requested positions is dropped.
+        If the node has restarted, the requested positions are stale and the answer is dropped.
         """
         source = self._sources.get(node)
         if source is None or source.started_ms != answer["started_ms"]:
@@ -246,7 +246,7 @@ class Traffic:
 
 
 def _times(marks: list[list[int]], column: int, first: int, count: int, now_ms: int) -> Times:
-    """The times of ``count`` entries from position ``first``; a mark is a time and the next position then."""
+    """The times of ``count`` entries from position ``first``; marks map times to positions."""
     if not count:
         return np.zeros(0)
     if not marks:

@@ -70,7 +70,7 @@ def split(seen: Window, share: float, seed: int) -> tuple[Window, Window]:
     rng = np.random.default_rng(seed)
     first = rng.binomial(seen.weight, share)
     reads = rng.binomial(seen.reads, share)
-    return _with(seen, first, reads), _with(seen, seen.weight - first, seen.reads - reads)
+    return _reweighted(seen, first, reads), _reweighted(seen, seen.weight - first, seen.reads - reads)
 
 
 def cross_shard_pct(seen: Window, part: Ids) -> float:
@@ -79,7 +79,7 @@ def cross_shard_pct(seen: Window, part: Ids) -> float:
     return 100.0 * _crossing(seen.start, seen.accounts, seen.weight, part) / total if total else 0.0
 
 
-def _with(seen: Window, weight: Ints, reads: Ints) -> Window:
+def _reweighted(seen: Window, weight: Ints, reads: Ints) -> Window:
     kept = weight > 0
     lengths = np.diff(seen.start)
     start = np.concatenate(([0], np.cumsum(lengths[kept])))
