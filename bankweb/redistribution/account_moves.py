@@ -18,7 +18,7 @@ from bankweb.redistribution.traffic import gatherer
 from consensus.protocol.types import AccountId
 
 PLANS_MAX: Final = 50
-"""The newest plans that are searched for an account."""
+"""How many of the newest plans are searched for an account."""
 PHASES: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
 
 
@@ -31,9 +31,9 @@ class _Moves(msgspec.Struct):
 async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     """Moves of ``account`` by plans of this site since the bank was reset, newest first.
 
-    Rows of ``source`` and ``target``, clusters; ``at``, None until the move begins; ``text``, a sentence with
-    the reason; ``phase``: ``done``, ``aborted``, ``moving`` or, until the move begins, ""; ``url`` of the
-    full explanation.
+    Each row has ``source`` and ``target`` (clusters), ``at`` (None until the move begins), ``text`` (the
+    reason), ``phase`` (``done``, ``aborted``, ``moving``, or "" until the move begins) and ``url`` (of the
+    full explanation).
     """
     plans = Redistribution.objects.filter(started__gt=reset_at()).order_by("-id")
     rows = await store.read(lambda: list(plans.defer("events", "series")[:PLANS_MAX]))
@@ -43,12 +43,12 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
             break
         move = await asyncio.to_thread(_move_in, row, account)
         if move is not None:
-            found.append(await _described(row, move))
+            found.append(await _move_row(row, move))
     return found
 
 
 async def last_moved(most: int = 5) -> list[tuple[AccountId, str]]:
-    """Some accounts that the newest plan since the last reset has moved, with the address of the reason."""
+    """A few accounts moved by the newest plan since the last reset, each with the URL of its explanation."""
     plans = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=reset_at()).order_by("-id")
     row = await store.read(lambda: plans.defer("plan", "events", "series").first())
     if row is None:
@@ -68,7 +68,7 @@ def _move_in(row: Redistribution, account: AccountId) -> list[int] | None:
     return next((move for move in moves if move[0] == account), None)
 
 
-async def _described(row: Redistribution, move: list[int]) -> dict[str, Any]:
+async def _move_row(row: Redistribution, move: list[int]) -> dict[str, Any]:
     account, source, target, saved, here, there, _load = move
     part = await records.part_with(row, account)
     began_s = part.began_s if part is not None else 0.0
@@ -76,13 +76,13 @@ async def _described(row: Redistribution, move: list[int]) -> dict[str, Any]:
         "source": source,
         "target": target,
         "at": datetime.datetime.fromtimestamp(began_s, datetime.UTC) if began_s else None,
-        "text": _because(row, source, target, saved, here, there),
+        "text": _reason_text(row, source, target, saved, here, there),
         "phase": "" if part is None else PHASES.get(part.phase, "aborted"),
         "url": _why_url(row, account),
     }
 
 
-def _because(row: Redistribution, source: int, target: int, saved: int, here: int, there: int) -> str:
+def _reason_text(row: Redistribution, source: int, target: int, saved: int, here: int, there: int) -> str:
     if row.undoes:
         return f"An earlier move was taken back, to cluster {target}."
     return (
@@ -109,7 +109,7 @@ async def home_in_words(account: AccountId) -> str:
             f"Account {account} has moved {times}, by a scenario or a command and not by a plan of this site."
             f" It began in cluster {home}."
         )
-        saved = _saved(before, now)
+        saved = _savings_text(before, now)
     words = [first]
     if found["transactions"]:
         partners = ", ".join(
@@ -121,8 +121,8 @@ async def home_in_words(account: AccountId) -> str:
     return " ".join(filter(None, [*words, await reset_in_words()]))
 
 
-def _saved(before: int, now: int) -> str:
-    """What the moves of all accounts changed for one: ``before`` of its transactions crossed clusters."""
+def _savings_text(before: int, now: int) -> str:
+    """Describe how an account's count of cross-cluster transactions changed from ``before`` to ``now``."""
     compared = (
         f"Had all accounts stayed where they began, {before:,} of them would cross clusters; {now:,} do now"
     )

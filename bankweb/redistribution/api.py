@@ -57,7 +57,7 @@ class Redistributions(BankView):
 class RedistributionDetail(BankView):
     @documented("A redistribution", schemas.RedistributionDetail, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
-        """Its figures before, predicted and observed, its progress and its moves."""
+        """Its initial, predicted and observed metrics, its progress and its moves."""
         read_query(request)
         row = await records.find(redistribution)
         if row.status in (PLANNING, PLANNED):
@@ -128,7 +128,7 @@ class ShardMap(BankView):
 class AccessStats(BankView):
     @documented("Traffic of the last minutes", schemas.AccessStats)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Figures of the transactions and reads that the nodes have recorded; older ones count less."""
+        """Statistics of the transactions and reads that the nodes have recorded; older ones count less."""
         read_query(request)
         await gatherer().gather()
         return answer({**await gatherer().stats(), "history": await gatherer().history()})

@@ -1,4 +1,4 @@
-"""Addresses below ``/api/``."""
+"""URL routes under ``/api/``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Estimates the throughput that a smaller share of transactions across clusters gives."""
+"""Estimates the throughput after the share of cross-cluster transactions has dropped."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Records under which conditions a throughput was measured, and explains one that was predicted otherwise."""
+"""Records the conditions of a throughput measurement, and explains deviations from the prediction."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from bankweb.redistribution.observing import load
 FAR: Final = 1.3
 """A throughput that differs from the predicted one by this factor is explained."""
 SHARE_FAR: Final = 3.0
-"""A share across clusters is as predicted if it differs by fewer percentage points."""
+"""The cross-cluster share matches the prediction if it is within this many percentage points."""
 FULL: Final = 1.0
-"""From this many processes for each processor on, they wait for one another."""
+"""Load average per CPU above which the machine counts as busy."""
 
 
 def conditions() -> dict[str, Any]:
-    """What a measured throughput depends on besides the placement.
+    """The factors besides placement that affect the measured throughput.
 
-    ``load``: name of the load that runs, or "". ``processes_per_cpu``: how many processes of the site's
-    machine wanted a processor, on average over the last minute, for each processor that it has.
+    ``load``: name of the running load, or "". ``processes_per_cpu``: the one-minute load average of the
+    site's machine, divided by its CPU count.
     """
     running = load()
     waiting = os.getloadavg()[0] / (os.cpu_count() or 1)
@@ -40,16 +40,16 @@ def why_not_as_predicted(
     """
     if not before or not predicted or not observed:
         return []
-    hoped, found = predicted.get("throughput_tps"), observed.get("throughput_tps")
-    if not hoped or found is None or hoped / FAR <= found <= hoped * FAR:
+    forecast, found = predicted.get("throughput_tps"), observed.get("throughput_tps")
+    if not forecast or found is None or forecast / FAR <= found <= forecast * FAR:
         return []
     first = (
-        f"{found:,.0f} transactions a second were measured and {hoped:,.0f} predicted. The prediction assumes"
-        " the load and the processor time that the bank had before."
+        f"{found:,.0f} transactions a second were measured and {forecast:,.0f} predicted. The prediction"
+        " assumes the load and the processor time that the bank had before."
     )
     sentences = [first]
-    sentences += _of_load(before.get("load"), observed.get("load"))
-    sentences += _of_processors(before.get("processes_per_cpu"), observed.get("processes_per_cpu"))
+    sentences += _explain_load(before.get("load"), observed.get("load"))
+    sentences += _explain_cpu_usage(before.get("processes_per_cpu"), observed.get("processes_per_cpu"))
     share, expected = observed["cross_shard_pct"], predicted["cross_shard_pct"]
     if left:
         sentences.append(f"{left:,} accounts of the plan did not move.")
@@ -66,7 +66,7 @@ def why_not_as_predicted(
     return sentences
 
 
-def _of_load(before: str | None, after: str | None) -> list[str]:
+def _explain_load(before: str | None, after: str | None) -> list[str]:
     if before is None or after is None or before == after:
         return []
     if not after:
@@ -76,7 +76,7 @@ def _of_load(before: str | None, after: str | None) -> list[str]:
     return [f"Another load ran: “{after}”, before it “{before}”."]
 
 
-def _of_processors(before: float | None, after: float | None) -> list[str]:
+def _explain_cpu_usage(before: float | None, after: float | None) -> list[str]:
     if before is None or after is None or after <= FULL:
         return []
     wanted = f"{after:.1f} processes wanted each of its processors, {before:.1f} before the plan"

@@ -22,7 +22,7 @@ METHODS: Final = {
 
 
 def summary(row: Redistribution) -> dict[str, Any]:
-    """A redistribution as in lists, without moves and levels."""
+    """A redistribution as a list item, without moves and levels."""
     carrying = redistributions().carrying
     live = carrying is not None and carrying.row.key == row.key
     mover = carrying.mover if carrying is not None and live else None

@@ -9,7 +9,7 @@ from bankweb.rest.file_input import LimitedFileInput
 from consensus.redistribution.partitioner import K_MAX
 
 NUMBERS = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0, 2**31 - 1)}
-"""The numbers of a partition: default, least and greatest value."""
+"""Default, minimum and maximum of each numeric partitioning parameter."""
 
 
 class PlanForm(forms.Form):
@@ -56,6 +56,6 @@ class PartitionForm(forms.Form):
 
 
 class AgainForm(PartitionForm):
-    """Partitions a stored file again with other numbers."""
+    """Partitions a stored file again with different parameters."""
 
     file = None

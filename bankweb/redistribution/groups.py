@@ -1,6 +1,6 @@
 """Estimates within milliseconds, from a sample of traffic, whether a plan would be useful.
 
-Only the partitioner can decide it, but it needs seconds of a core, too much for a page that refreshes itself.
+Only the partitioner can tell for sure, but it needs seconds of CPU time: too much for a page that polls.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
 
 PER_ACCOUNT_MAX: Final = 20
-"""The number of transactions that are used, as a multiple of the number of accounts; the newest count."""
+"""Only the newest transactions are used: at most this many times the number of accounts."""
 DRAWN: Final = 20_000
-"""The number of drawn pairs of accounts with a common partner."""
+"""Sample size: the number of random pairs of accounts that have a common partner."""
 EXCESS: Final = 1.5
 EXCESS_LEAST: Final = 0.01
-"""There are groups if the share of these pairs that trade with each other is above the share expected without
-groups by this factor and this difference."""
+"""Groups exist if the share of sampled pairs that trade with each other exceeds the chance level both by the
+factor ``EXCESS`` and by this absolute margin."""
 SETTLED_PCT: Final = 25.0
-"""Below this share across clusters, groups are already together, as for the planner."""
+"""Below this share across clusters, groups are already together. The planner uses the same threshold."""
 UNEVEN_PCT: Final = 5.0
 """The planner also plans for the load alone, if the busiest cluster is this far above the mean."""
 ANYBODY: Final = "accounts trade with all others alike, not in groups that a plan could bring together"
@@ -46,8 +46,8 @@ def doubt(sample: Sample, blocks: Ids, k: int) -> str:
 def has_groups(sample: Sample, blocks: Ids, k: int) -> bool:
     """Whether two partners of an account trade with each other more often than by chance.
 
-    By chance, an account has the same number of transactions with each cluster, but random partners there. So
-    a preference for the own cluster does not count as a group.
+    The baseline keeps each account's transaction count with each cluster, but picks random partners there.
+    So an account's preference for its own cluster does not count as a group.
     """
     import numpy as np
 

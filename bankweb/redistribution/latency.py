@@ -13,7 +13,7 @@ from consensus.trace.events import hist_bound_us
 
 SPAN_S: Final = 2.0
 LEAST: Final = 50
-"""The fewest answers for a 99th percentile."""
+"""Minimum number of replies needed to compute a 99th percentile."""
 
 
 class LatencyWatch:
@@ -66,7 +66,7 @@ class LatencyWatch:
 
 @cache
 def watch() -> LatencyWatch:
-    """The latencies of this process; it listens from its first use on."""
+    """The process-wide :class:`LatencyWatch`; it starts listening on first use."""
     found = LatencyWatch()
     connections().listeners.append(found)
     return found

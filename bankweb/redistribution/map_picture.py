@@ -1,4 +1,4 @@
-"""The shard map as SVG paths, which the page shows until its script draws the map with heat and a cursor."""
+"""The shard map as SVG paths, shown until the page's script draws the interactive heat map."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import Any, Final
 from consensus.redistribution.plans import Placement
 
 CELLS_MAX: Final = 2_500
-"""The most cells: fewer than on the script's map, since the paths are part of the page."""
+"""Maximum number of cells: fewer than on the script's map, since the paths are part of the page."""
 WIDE: Final = 10 / 6
 
 
 def picture(placement: Placement) -> dict[str, Any]:
     """``columns`` and ``rows``; ``paths``: rows of cluster and SVG path; ``text``: the same in words.
 
-    One cell is one account, or several neighbours with the owner of the first.
+    One cell is one account, or several adjacent accounts, coloured by the owner of the first.
     """
     import numpy as np
 

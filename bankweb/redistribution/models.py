@@ -72,11 +72,11 @@ class Trigger(models.Model):
 
     on = models.BooleanField(default=False)
     high_pct = models.FloatField(default=30.0)
-    """The share across clusters above which it acts, if two successive windows exceed it."""
+    """The share across clusters above which the trigger fires, if two successive windows exceed it."""
     low_pct = models.FloatField(default=20.0)
-    """It acts again only after the share was below this."""
+    """The trigger fires again only after the share has dropped below this."""
     load_high_pct = models.FloatField(default=60.0)
-    """Load imbalance above which it acts, too."""
+    """Load imbalance above which the trigger also fires."""
     window_s = models.FloatField(default=30.0)
     cooldown_s = models.FloatField(default=600.0)
     """After a move, an account stays in its cluster for this long."""
@@ -89,7 +89,7 @@ class Reset(models.Model):
     """The last reset of the bank that a site noticed; one row."""
 
     incarnation = models.IntegerField(primary_key=True)
-    """The one that began with it."""
+    """The incarnation that the reset started."""
     at = models.DateTimeField()
 
     def __str__(self) -> str:
@@ -97,7 +97,7 @@ class Reset(models.Model):
 
 
 class Partition(Run):
-    """A run of ``manage.py partition`` on an uploaded hypergraph; ``name`` is that of the file.
+    """A run of ``manage.py partition`` on an uploaded hypergraph; ``name`` is the file's name.
 
     ``parameters``: ``parts``, ``imbalance_pct``, ``seed``; ``vertices``, ``nets`` and ``pins`` of the file;
     ``file``, its name in the data folder.

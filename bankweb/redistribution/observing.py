@@ -27,9 +27,9 @@ class Outlook(NamedTuple):
     transactions: int
     """The number of transactions in the window now."""
     needed: int
-    """The number that a plan needs once all accounts in use have occurred."""
+    """The number of transactions that a plan needs once all active accounts have been seen."""
     eta_s: float | None
-    """The time until then at the present rate; None: never."""
+    """Seconds until ``needed`` is reached at the current rate; None if it never will be."""
     enough: bool
     """Whether the window is large enough for a plan."""
     rate: float = 0.0
@@ -85,9 +85,9 @@ async def outlook_now() -> tuple[Outlook, Sample]:
 
 
 async def look() -> tuple[Outlook, Sample]:
-    """:func:`outlook_now`, except that a load which is starting has not enough yet.
+    """Like :func:`outlook_now`, but reports too little traffic while a load is starting.
 
-    Until its first transaction has ended, the window and the rate are those of earlier traffic.
+    Until the load's first transaction completes, the window and the rate reflect earlier traffic.
     """
     found, sample = await outlook_now()
     return (found._replace(eta_s=None, enough=False) if starts() else found), sample
@@ -129,7 +129,7 @@ class Observing:
             return sample
 
     def document(self) -> dict[str, Any] | None:
-        """The progress as in REST; None before the first check."""
+        """The progress as a REST document; None before the first check."""
         if self.outlook is None:
             return None
         return {

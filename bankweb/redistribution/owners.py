@@ -25,12 +25,12 @@ _log = logging.getLogger(__name__)
 QUIET_S: Final = 1.5
 """Longer than the time between two reports of a node: by then all events of a move have arrived."""
 TRIES_MAX: Final = 5
-"""The most attempts if a cluster does not answer; the next move starts again."""
+"""Maximum number of attempts if a cluster does not answer; the next move starts again."""
 ROWS_MAX: Final = 1_000
-"""The most rows of one event."""
+"""Maximum number of rows per event."""
 _NEVER: Final = (0, 0)
 _FULL: Final = (0, INT64_MAX)
-"""Stands for an account that does not fit into a full state; its move is not reported again."""
+"""Placeholder for an account that the live state has no room for, so that its move is not reported again."""
 
 
 class OwnersWatch:
@@ -53,10 +53,10 @@ class OwnersWatch:
             return
         self._changed_at = time.monotonic()
         if self._task is None or self._task.done():
-            self._task = asyncio.get_running_loop().create_task(self._look(), name="owners")
+            self._task = asyncio.get_running_loop().create_task(self._sync_shard_map(), name="owners")
 
     def on_connect(self, node: NodeId) -> None:
-        """Its first report shows whether accounts have moved."""
+        """Nothing to do: the node's first report shows whether accounts have moved."""
 
     def on_disconnect(self, node: NodeId) -> None:
         """Nothing to do."""
@@ -64,7 +64,7 @@ class OwnersWatch:
     def on_event(self, event: dict[str, Any]) -> None:
         """Nothing to do."""
 
-    async def _look(self) -> None:
+    async def _sync_shard_map(self) -> None:
         for _ in range(TRIES_MAX):
             while (wait_s := self._changed_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110 (for quiet)
                 await asyncio.sleep(wait_s)
@@ -80,7 +80,7 @@ class OwnersWatch:
                 await asyncio.sleep(QUIET_S)
 
     async def close(self) -> None:
-        """Stop looking."""
+        """Cancel the background task."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -104,7 +104,7 @@ def add_missing_moves() -> None:
 
 @cache
 def watch() -> OwnersWatch:
-    """The watch of this process."""
+    """The process-wide :class:`OwnersWatch`."""
     made = OwnersWatch()
     connections().listeners.append(made)
     return made

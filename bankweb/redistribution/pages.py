@@ -200,7 +200,7 @@ async def redistribution(request: HttpRequest, redistribution: str) -> HttpRespo
     Template ``redistribution.html``; ``HX-Request``: ``partials/redistribution_state.html``, or with
     ``?account=`` ``partials/move_why.html``. Context: see :func:`_context` and :func:`_why`; ``key``.
     """
-    row = await _found(redistribution)
+    row = await _get_or_404(redistribution)
     asked = request.GET.get("account", "")
     why = {"key": row.key, **await _why(row, asked)}
     if request.headers.get("HX-Request"):
@@ -216,9 +216,12 @@ async def redistribution(request: HttpRequest, redistribution: str) -> HttpRespo
 async def _why(row: Redistribution, asked: str) -> dict[str, Any]:
     """The plan's explanation for the account ``asked``.
 
-    ``why``: :func:`bankweb.redistribution.reasons.reason`, with ``halfway_us``, a time at which the account
-    was on its way, or None; ``stays``:
-    :func:`bankweb.redistribution.reasons.staying` or None; ``why_error``; ``first_moved``.
+    Context:
+        why: :func:`bankweb.redistribution.reasons.reason`, or None. Its extra key ``halfway_us`` is a time
+            at which the account was in transit.
+        stays: :func:`bankweb.redistribution.reasons.staying`, or None.
+        why_error: an error message, or "".
+        first_moved: the first account that the plan moves, or "".
     """
     plan = records.unpacked(row.plan)
     found = {
@@ -245,7 +248,7 @@ async def _why(row: Redistribution, asked: str) -> dict[str, Any]:
 @require_POST
 async def command(request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
     """``/redistributions/<id>/<command>/``: no fields; redirects to its page, or to that of the rollback."""
-    row = await _found(redistribution)
+    row = await _get_or_404(redistribution)
     try:
         if command == "rollback":
             row = await service().rollback(row, actor_of(request))
@@ -256,7 +259,7 @@ async def command(request: HttpRequest, redistribution: str, command: str) -> Ht
     return redirect("redistribution", row.key)
 
 
-async def _found(key: str) -> Redistribution:
+async def _get_or_404(key: str) -> Redistribution:
     try:
         return await records.find(key)
     except Problem as problem:
@@ -266,13 +269,21 @@ async def _found(key: str) -> Redistribution:
 def _context(row: Redistribution) -> dict[str, Any]:
     """The context of the templates.
 
-    ``row``: as :func:`documents.summary`, with ``reason`` in words; ``compiling``: the plan waits for the
-    partitioner's compiler; ``waits``: how long it waits for traffic, in words; ``planning``: see
-    :func:`_planning`; ``advice``: see :func:`bankweb.redistribution.refusals.advice`; ``steps``: rows of name
-    and ``done``, ``now``, ``later`` or ``failed``; ``commands``: rows of command, word and address; ``over``:
-    it has ended; ``percent``; ``moves``: the first moves with their reasons; ``moves_more``; ``table``;
-    ``differs``: see :func:`bankweb.redistribution.conditions.why_not_as_predicted`; ``search``: see
-    :func:`documents.search`; ``figures``: rows of name and figures.
+    Context:
+        row: :func:`documents.summary`, with a readable ``reason``.
+        compiling: whether the plan is waiting for the partitioner to be compiled.
+        waits: the remaining wait for traffic, as text.
+        planning: see :func:`_planning`.
+        advice: see :func:`bankweb.redistribution.refusals.advice`.
+        steps: rows of name and state (``done``, ``now``, ``next``, ``later`` or ``failed``).
+        commands: rows of command, button label and URL.
+        over: whether the redistribution has ended or is waiting to be applied.
+        percent: the percentage of moves completed.
+        moves: the first moves with their reasons; ``moves_more`` counts the rest.
+        table: the plan's table of benefits.
+        differs: see :func:`bankweb.redistribution.conditions.why_not_as_predicted`.
+        search: see :func:`documents.search`.
+        figures: rows of name and metrics.
     """
     plan = records.unpacked(row.plan)
     moves = documents.moves(row)
@@ -311,9 +322,9 @@ def _context(row: Redistribution) -> dict[str, Any]:
 
 
 def _planning(row: Redistribution) -> dict[str, int] | None:
-    """While the partitioner runs: ``done`` of ``of`` steps.
+    """The partitioner's progress (``done`` steps out of ``of``); None unless it is running.
 
-    ``seconds``: how long it has run; ``most``: after how many minutes it is given up.
+    ``seconds``: how long it has run; ``most``: its timeout in minutes.
     """
     if row.status != PLANNING or service().observing is not None:
         return None

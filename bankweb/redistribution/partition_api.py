@@ -19,7 +19,7 @@ from bankweb.rest.parsers import read_bytes
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
-_ASKED: Final = (
+_PARAMS: Final = (
     Param("parts", "int", "How many parts.", *NUMBERS["parts"]),
     Param(
         "imbalance_pct", "int", "By how many percent a part may be above the mean.", *NUMBERS["imbalance_pct"]
@@ -47,12 +47,12 @@ class PartitionList(BankView):
         "Partition a hypergraph",
         schemas.Partition,
         body=_FILE,
-        params=(*_ASKED, NAME),
+        params=(*_PARAMS, NAME),
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """The body is the file, in hMETIS format, also compressed with gzip. Its id gives the result."""
-        query = read_query(request, *_ASKED, NAME)
+        """The body is the file, in hMETIS format, optionally gzipped. Fetch the result by the returned id."""
+        query = read_query(request, *_PARAMS, NAME)
         name = query.pop("name")
         row = await partitions.partitions().begin(read_bytes(request), name, query, actor_of(request))
         return answer(document(row))

@@ -62,12 +62,12 @@ async def start(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def result(request: HttpRequest, partition: int) -> HttpResponse:
-    """``/partitions/<id>/``: a result; POST partitions the same file with other numbers.
+    """``/partitions/<id>/``: a result; POST partitions the same file with different parameters.
 
     Template ``partition.html``; with ``HX-Request`` ``partials/partition_state.html``. Context: see
     :func:`start` and :func:`_result`.
     """
-    row = await _found(partition)
+    row = await _get_or_404(partition)
     form = AgainForm(initial=row.parameters)
     if request.method == "POST":
         form = AgainForm(request.POST)
@@ -85,11 +85,11 @@ async def result(request: HttpRequest, partition: int) -> HttpResponse:
 @require_POST
 async def cancel(request: HttpRequest, partition: int) -> HttpResponse:
     """``/partitions/<id>/cancel/``: no fields; goes back to its page."""
-    await partitions.partitions().cancel(await _found(partition), actor_of(request))
+    await partitions.partitions().cancel(await _get_or_404(partition), actor_of(request))
     return redirect("partition", partition)
 
 
-async def _found(key: int) -> Partition:
+async def _get_or_404(key: int) -> Partition:
     try:
         return partitions.partitions().current(await records.find(key))
     except Problem as problem:
@@ -111,10 +111,14 @@ async def _page(request: HttpRequest, form: PartitionForm, row: Partition | None
 async def _result(row: Partition) -> dict[str, Any]:
     """The templates' context for a partition.
 
-    ``row``; ``over``; ``compiling``: the partitioner is compiled first; ``blocks``: rows of
-    number, vertices, weight, percent of the mean weight; ``uneven``: by how many percent the heaviest is
-    above the mean, and whether that is ``too_uneven``; ``picture``: see
-    :func:`bankweb.redistribution.partition_picture.picture`, or None; ``shell``: the command.
+    Context:
+        row: the partition; ``over``: whether it has finished.
+        compiling: whether the partitioner has to be compiled first.
+        blocks: rows of number, vertices, weight, and percent of the mean weight.
+        uneven: by how many percent the heaviest block exceeds the mean.
+        too_uneven: whether that is more than the requested imbalance.
+        picture: see :func:`bankweb.redistribution.partition_picture.picture`, or None.
+        shell: the equivalent shell command.
     """
     found = row.result or {}
     sizes = found.get("sizes", [])

@@ -52,7 +52,7 @@ def _dots(places: list[str], parts: list[int], number: int) -> str:
 
 
 def _places(parts: list[int], numbers: list[int]) -> tuple[list[str], list[tuple[int, int, int]]]:
-    """The position of each vertex, in a spiral around the centre of its part; and of the parts' numbers."""
+    """Positions of the vertices (in a spiral around the centre of each part) and of the part labels."""
     count = max(len(numbers), 1)
     ring = 0.0 if count == 1 else 0.31
     disc = 0.4 if count == 1 else min(0.13, ring * math.sin(math.pi / count) * 0.85)

@@ -23,7 +23,7 @@ from consensus import project
 KEPT_MAX: Final = 50
 FOLDER: Final = "partitions"
 TEXT_BYTES_MAX: Final = 32 << 20
-"""The largest file after decompression."""
+"""Maximum file size after decompression."""
 VERTICES_MAX: Final = 1_000_000
 UNUSED_S: Final = 3_600.0
 """Age at which a file without a row is removed; the row of a newer one may not be stored yet."""
@@ -46,10 +46,10 @@ class Partitions(Processes[Partition]):
         """Queue the partition of a file with the content ``data``.
 
         Raises:
-            Problem: it is not a hypergraph, or too large (400), or too many wait (503).
+            Problem: it is not a hypergraph, or too large (400), or the queue is full (503).
         """
         name = re.sub(r"[^\w.+-]+", "-", Path(name).name)[-80:] or "graph.hgr"
-        found = await asyncio.to_thread(_checked, data, name)
+        found = await asyncio.to_thread(_validate_file, data, name)
         file = f"{secrets.token_hex(8)}.hgr"
         await asyncio.to_thread(_write, file, data)
         row = await self._begin(name, {**parameters, **found, "file": file}, actor)
@@ -60,7 +60,7 @@ class Partitions(Processes[Partition]):
         """Queue another partition of the file of ``row``.
 
         Raises:
-            Problem: the file is gone (404), or too many wait (503).
+            Problem: the file is gone (404), or the queue is full (503).
         """
         if not path(row.parameters["file"]).is_file():
             raise Problem("not_found", f"the file of partition {row.pk} is gone; upload it again")
@@ -122,7 +122,7 @@ async def parts(row: Partition) -> bytes:
     raise Problem("conflict", f"partition {row.pk} is {row.status} and has no parts")
 
 
-def _checked(data: bytes, name: str) -> dict[str, int]:
+def _validate_file(data: bytes, name: str) -> dict[str, int]:
     """Count ``vertices``, ``nets`` and ``pins`` of a file.
 
     Raises:
@@ -164,5 +164,5 @@ def _remove_all_but(named: set[str]) -> None:
 
 @cache
 def partitions() -> Partitions:
-    """The partitions of this process."""
+    """The process-wide queue of partitioning jobs."""
     return Partitions()

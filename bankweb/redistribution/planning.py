@@ -33,7 +33,7 @@ BEFORE_S: Final = 5.0
 """The time over which the throughput before a plan is averaged."""
 TRACED_MAX: Final = 600
 MOVES_TRACED_MAX: Final = 40
-"""The trace has this many events of a partitioner, with this many moves each; the plan keeps all of them."""
+"""Limits on traced partitioner events, and on moves per event. They do not apply to the stored plan."""
 OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed")
 STOPPED: Final = "stopped while the traffic was observed; there is no plan, and nothing moved"
 SEARCH_STOPPED: Final = "stopped while a placement was searched; there is no plan, and nothing moved"
@@ -104,7 +104,7 @@ class Planning(ABC):
         return row
 
     def stop_planning(self) -> bool:
-        """Give up the plan that is being made; False if it is made already."""
+        """Cancel planning; returns False if the plan is already complete."""
         if self.observing is not None:
             self.observing.stop()
             return True
@@ -112,9 +112,9 @@ class Planning(ABC):
 
     def plan_on(self, row: Redistribution, apply_as: str | None = None) -> None:
         """Make the plan of ``row`` in the background, and carry it out in the name of ``apply_as``."""
-        self._start(self._quietly(row, apply_as))
+        self._start(self._plan_in_background(row, apply_as))
 
-    async def _quietly(self, row: Redistribution, apply_as: str | None) -> None:
+    async def _plan_in_background(self, row: Redistribution, apply_as: str | None) -> None:
         try:
             await self._make(row, set())
             if apply_as is not None and row.status == PLANNED:
@@ -136,28 +136,28 @@ class Planning(ABC):
     async def _plan(self, row: Redistribution, locked: set[int]) -> None:
         here = gatherer()
         try:
-            sample = await self._observed(row)
+            sample = await self._collect_traffic(row)
             if sample is None:
-                await _ended(row, ABORTED, STOPPED)
+                await _finish(row, ABORTED, STOPPED)
                 return
             now_tps, now = watch().tps(BEFORE_S), conditions()
             refusal = refusal_of(sample)
             found = (
-                (_refused(refusal, here.figures_of(sample)), [])
+                (_refused_plan(refusal, here.figures_of(sample)), [])
                 if refusal
-                else await self._searched(row, sample, locked)
+                else await self._run_search(row, sample, locked)
             )
             if found is None:
-                await _ended(row, ABORTED, SEARCH_STOPPED)
+                await _finish(row, ABORTED, SEARCH_STOPPED)
                 return
         except PlanError as error:
-            await _ended(row, FAILED, str(error))
+            await _finish(row, FAILED, str(error))
             raise Problem("unavailable", str(error)) from error
         except Problem as problem:
-            await _ended(row, FAILED, problem.detail)
+            await _finish(row, FAILED, problem.detail)
             raise
         except Exception:
-            await _ended(row, FAILED, "the site's log says how")
+            await _finish(row, FAILED, "the site's log says how")
             raise
         finally:
             self.planning = None
@@ -184,7 +184,7 @@ class Planning(ABC):
         if not refused:
             trace("mig.plan", row, moves=row.total)
 
-    async def _searched(
+    async def _run_search(
         self, row: Redistribution, sample: Sample, locked: set[int]
     ) -> tuple[dict[str, Any], list[dict[str, Any]]] | None:
         """Run the partitioner; returns its plan document and its events, or None if it was stopped."""
@@ -198,14 +198,14 @@ class Planning(ABC):
             await asyncio.wait((search,))
         finally:
             self._search = None
-            if not search.done():  # the site stops: the partitioner's process ends first
+            if not search.done():  # the site is shutting down: kill the partitioner's process first
                 search.cancel()
                 await asyncio.gather(search, return_exceptions=True)
         if search.cancelled():
             return None
         made, events = search.result()
         if made["status"] == "refused":
-            # With the same reason that the page gave before.
+            # Report the same cause that the page showed before planning.
             made["cause"] = await asyncio.to_thread(doubt, sample, placement.blocks, len(placement.clusters))
         return made, events
 
@@ -215,8 +215,8 @@ class Planning(ABC):
         except PlanError as error:
             _log.warning("%s", error)
 
-    async def _observed(self, row: Redistribution) -> Sample | None:
-        """The traffic for a plan, when there is enough or ``wait_s`` are over; None if it was stopped."""
+    async def _collect_traffic(self, row: Redistribution) -> Sample | None:
+        """The traffic for a plan, when there is enough or ``wait_s`` has passed; None if it was stopped."""
         wait_s = float(row.options.get("wait_s", 0.0))
         if not wait_s:
             await gatherer().gather(fresh_s=0.0)
@@ -255,20 +255,20 @@ def refusal_of(sample: Sample) -> str:
     return "" if seen.is_enough else seen.refusal
 
 
-def _refused(reason: str, now: dict[str, Any]) -> dict[str, Any]:
+def _refused_plan(reason: str, now: dict[str, Any]) -> dict[str, Any]:
     """A refused plan, in the form in which the planner returns one."""
     made = {"id": "", "status": "refused", "reason": reason, "moves": [], "table": [], "method": ""}
     return {**made, "before": dict(now), "predicted": dict(now)}
 
 
 async def _change(row: Redistribution, **values: Any) -> None:
-    """Update ``row``, and repeat that until the database accepts it.
+    """Update ``row``, retrying until the database accepts it.
 
     Raises:
-        Problem: that takes too long (503); the update is still repeated.
+        Problem: that takes too long (503); the update is still retried.
     """
     await decided(insist(partial(records.change, row, **values)))
 
 
-async def _ended(row: Redistribution, status: str, reason: str) -> None:
+async def _finish(row: Redistribution, status: str, reason: str) -> None:
     await _change(row, status=status, reason=reason, ended=records.now())

@@ -15,7 +15,7 @@ from consensus.protocol.types import AccountId, ClusterId
 
 PARTNERS: Final = 6
 FRESH_S: Final = 2.0
-"""The greatest age of collected traffic; under full load, nodes take seconds to report theirs."""
+"""Maximum age of collected traffic; under full load, nodes take seconds to report theirs."""
 
 
 async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
@@ -39,16 +39,17 @@ async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
         "from_plan": place < len(plan.get("partners", ())),
         "load_pct": _loads(plan, moves, place),
         "undoes": row.undoes or None,
-        **await _done(row, account),
+        **await _move_result(row, account),
     }
 
 
 async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
     """For an account that the plan of ``row`` does not move: the clusters of its partners after the plan.
 
-    ``account``; ``cluster``: its own; ``clusters``: rows of ``cluster`` and ``transactions``, most first;
-    ``transactions``: all of them, see :meth:`bankweb.redistribution.traffic.Gatherer.lately`; ``best``: no
-    other cluster has more.
+    The result has ``account``, its ``cluster``, and ``clusters``: rows of ``cluster`` and ``transactions``,
+    highest count first. ``transactions`` is the total (see
+    :meth:`bankweb.redistribution.traffic.Gatherer.lately`). ``best`` is true if no other cluster has a higher
+    count than the account's own.
 
     Raises:
         Problem: the bank has no such account (404).
@@ -78,7 +79,7 @@ async def crossed(account: AccountId) -> tuple[ClusterId, int, int]:
     """Where ``account`` was at first, and how many of its recent transactions cross clusters.
 
     Returns:
-        Its first cluster; the number if all accounts were in their first clusters; the number now.
+        Its initial cluster, the count under the initial placement, and the count under the current one.
     """
     bank, here = topology(), gatherer()
     sample = await here.lately()
@@ -91,7 +92,7 @@ async def crossed(account: AccountId) -> tuple[ClusterId, int, int]:
 
 
 async def _partners(plan: dict[str, Any], moves: list[dict[str, Any]], place: int) -> list[dict[str, Any]]:
-    """The accounts that it shares most transactions with, and their clusters when it moves.
+    """The most frequent partners of the account in ``moves[place]``, and their clusters when it moves.
 
     The plan has them for its first moves; for later ones they come from the present traffic.
     """
@@ -148,7 +149,7 @@ def _loads(plan: dict[str, Any], moves: list[dict[str, Any]], place: int) -> lis
     return [{"cluster": each, "before": before[each], "after": after[each]} for each in before]
 
 
-async def _done(row: Redistribution, account: AccountId) -> dict[str, Any]:
+async def _move_result(row: Redistribution, account: AccountId) -> dict[str, Any]:
     """The result of the move: its batch, its time and its duration."""
     part = await records.part_with(row, account)
     if part is None:

@@ -17,7 +17,7 @@ from consensus.protocol.types import AccountId
 from consensus.redistribution import mover
 
 KEPT_MAX: Final = 200
-"""The most stored redistributions; the oldest finished ones are deleted first."""
+"""Maximum number of stored redistributions; the oldest finished ones are deleted first."""
 PLANNING: Final = "planning"
 PLANNED: Final = "planned"
 REFUSED: Final = "refused"
@@ -52,7 +52,7 @@ Logged = tuple[store.Handler, Any]
 
 
 async def decide(write: Awaitable[None], row: Redistribution, status: str) -> None:
-    """Store with ``write`` that ``row`` has ``status`` (:func:`bankweb.decisions.stored`)."""
+    """Await ``write``, which saves ``status`` for ``row`` (:func:`bankweb.decisions.stored`)."""
     await stored(write, Redistribution.objects.filter(key=row.key, status=status).exists)
 
 
@@ -70,14 +70,14 @@ def _insert(rows: list[Redistribution]) -> list[None]:
 
 
 async def change(row: Redistribution, **values: Any) -> None:
-    """Set fields of a row, here and in the database."""
+    """Set fields of a row, in memory and in the database."""
     for name, value in values.items():
         setattr(row, name, value)
     await store.writer().write(_update, (row.pk, values))
 
 
 async def begin(row: Redistribution, *logged: Logged) -> None:
-    """Store that ``row`` runs.
+    """Mark ``row`` as running.
 
     Raises:
         StoreError: that could not be stored; the row does not change.
@@ -152,7 +152,7 @@ async def recently_moved(since: datetime.datetime) -> set[int]:
 
 
 async def parts_of(row: Redistribution) -> list[mover.MoveBatch]:
-    """Its batches by number."""
+    """The batches of ``row``, ordered by number."""
     rows = await store.read(lambda: list(Part.objects.filter(redistribution=row).order_by("number")))
     return [
         mover.MoveBatch(

@@ -16,7 +16,7 @@ EXAMPLE: Final = "learn-and-move"
 def reason_in_words(row: Redistribution) -> str:
     """Why ``row`` was refused or failed, with the figures of the page's table.
 
-    The planner's text has the shares on the held-out traffic instead.
+    The planner's own message quotes the shares measured on the held-out traffic instead.
     """
     from consensus.redistribution.partitioner.request import NO_STRUCTURE  # imported here: it needs NumPy
 
@@ -33,7 +33,7 @@ def reason_in_words(row: Redistribution) -> str:
 def advice(row: Redistribution) -> dict[str, str] | None:
     """The next step after a refused plan; None for any other.
 
-    ``text``; a ``button``, and the ``do`` that it posts; ``example``: name of a scenario to try, or "".
+    Keys: ``text``, ``button`` (a label), ``do`` (the action it posts), ``example`` (a scenario name, or "").
     """
     # Imported here, since it needs NumPy.
     from consensus.redistribution.partitioner.request import NO_STRUCTURE, TOO_THIN

@@ -9,7 +9,7 @@ from bankweb.identity.models import Action
 from bankweb.redistribution.traffic import loads
 
 NOT_A_NAME = ("", "local")
-"""Actors of the action log that are no user's name."""
+"""Actors in the action log that are not user names."""
 
 
 def reset_at() -> datetime.datetime:

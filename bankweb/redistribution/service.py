@@ -97,7 +97,7 @@ class Redistributions(Planning):
         await decided(self._begin(row, lambda: records.begin(row, entry)))
 
     async def _begin(self, row: Redistribution, store: Callable[[], Awaitable[None]]) -> None:
-        """Carry ``row`` out once ``store`` has stored that it runs."""
+        """Carry ``row`` out once ``store`` has marked it as running."""
         experiments().take(experiment(row))
         try:
             await store()
@@ -249,7 +249,7 @@ class Redistributions(Planning):
                 "reason": reason,
                 "moved": len(mover.moved),
                 "ended": records.now(),
-                "observed": _observed(over_ms),
+                "observed": _metrics_since(over_ms),
                 "series": row.series,
             }
             await insist(lambda: records.change(row, **values))
@@ -258,7 +258,7 @@ class Redistributions(Planning):
             else:
                 trace("mig.done", row, moved=len(mover.moved))
         except asyncio.CancelledError:
-            # The site stops: the row does not change, and the next process continues.
+            # The site is shutting down: the row does not change, and the next process continues.
             raise
         except Exception:
             _log.exception("redistribution %s failed", row.key)
@@ -292,7 +292,7 @@ class Redistributions(Planning):
             await insist(partial(records.change, row, **seen))
             await asyncio.sleep(SAMPLE_S)
 
-    # --- looking -----------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------
 
     def moving(self) -> list[tuple[int, int, int]]:
         """The accounts that are moving now: account, from, to."""
@@ -324,8 +324,8 @@ def lookback() -> list[list[Any]]:
     ]
 
 
-def _observed(over_ms: float) -> dict[str, Any] | None:
-    """Figures since the last move, independent of the delay of the nodes' reports."""
+def _metrics_since(over_ms: float) -> dict[str, Any] | None:
+    """Metrics since the last move, independent of the delay of the nodes' reports."""
     span_s = max(VERIFY_S, (now_ms() - over_ms) / 1_000)
     figures = gatherer().figures(span_s)
     if figures is None:
@@ -335,5 +335,5 @@ def _observed(over_ms: float) -> dict[str, Any] | None:
 
 @cache
 def redistributions() -> Redistributions:
-    """The redistributions of this process."""
+    """The process-wide redistribution service."""
     return Redistributions()

@@ -57,8 +57,8 @@ class Gatherer:
         """Read new traffic from every connected node; at most once at a time.
 
         Args:
-            fresh_s: skip this if the last time was less than this ago; 0 also reads the shard map even if no
-                account seems to have moved, since a node's status may be a moment old.
+            fresh_s: do nothing if the data is newer than this many seconds. 0 also rereads the shard map
+                even if no account seems to have moved, since a node's status may be slightly stale.
         """
         if time.monotonic() - self._gathered_at < fresh_s:
             return
@@ -110,7 +110,7 @@ class Gatherer:
         self._placed = known if whole else None
 
     def share(self, span_s: float, until_s: float = 0.0) -> tuple[float | None, int]:
-        """Percent of an interval's transactions that would cross clusters now, and the number of all of them.
+        """Percent of an interval's transactions that would cross clusters now, and their total count.
 
         Args:
             span_s: the length of the interval.
@@ -122,7 +122,7 @@ class Gatherer:
         return round(seen.cross_shard_pct(self.placement.blocks), 2), seen.count
 
     def figures(self, span_s: float) -> dict[str, Any] | None:
-        """The last ``span_s`` seconds as a plan's figures; None without traffic."""
+        """Metrics of the last ``span_s`` seconds, in the format that plans use; None without traffic."""
         seen = self.traffic.since(now_ms(), span_s)
         return self.figures_of(seen) if seen.count else None
 
@@ -154,7 +154,7 @@ class Gatherer:
     async def lately(self) -> Sample:
         """All transactions of the last :data:`LATELY_S` seconds since the last reset of the bank.
 
-        A :meth:`window` leaves out older ones at random, so it cannot count those of an account.
+        A :meth:`window` drops older transactions at random, so it cannot give exact counts for an account.
         """
         at_ms = now_ms()
         span_s = min(LATELY_S, (at_ms - loads().reset_ms) / 1_000)
@@ -258,7 +258,7 @@ class Loads:
 
 @cache
 def loads() -> Loads:
-    """The loads of this process; it listens from its first use on."""
+    """The process-wide :class:`Loads`; it starts listening on first use."""
     found = Loads()
     connections().listeners.append(found)
     return found

@@ -28,20 +28,20 @@ async def traffic_now() -> dict[str, Any]:
     if outlook.enough:
         doubted = await asyncio.to_thread(doubt, window, placement.blocks, len(placement.clusters))
     if doubted == SETTLED:
-        # The share of the last seconds, which the page shows too, may be another one.
+        # The share of the last seconds, which the page shows too, may differ from this.
         doubted += f": {stats['cross_shard_pct']:.1f} % of the transactions that it can use cross clusters"
     return {
         "share": share,
         "count": count,
         "stats": stats,
         "load": load(),
-        "ends": _ends(),
+        "ends": _load_end_time(),
         "outlook": outlook,
         "doubt": doubted,
     }
 
 
-def _ends() -> datetime.datetime | None:
+def _load_end_time() -> datetime.datetime | None:
     """When the running load will have ended; None without one, or if it has no fixed duration."""
     row = load()
     if row is None or row.started is None:

@@ -31,7 +31,7 @@ TRANSACTIONS_MIN: Final = 1_000
 
 
 class AutomaticTrigger:
-    """The trigger of this process. ``decision`` describes its last one."""
+    """Starts redistributions automatically. ``decision`` describes the result of the latest check."""
 
     def __init__(self) -> None:
         self.armed = True
@@ -57,11 +57,11 @@ class AutomaticTrigger:
         entry = action_log.entry(actor, "redistribution-automatic", asked, "ok")
         try:
             await records.save_trigger(settings, entry)
-        finally:  # it reads the stored settings, so it may start even after a failed write
+        finally:  # the task reads the stored settings, so it may start even after a failed write
             self.start()
 
     def start(self) -> None:
-        """Start the checks on the running loop, unless they run."""
+        """Start the checks on the running loop, unless they are already running."""
         if self._task is None or self._task.done():
             self._task = asyncio.ensure_future(self._run())
 
