@@ -1,1 +1,1 @@
-"""Judges a bank that somebody wrote, in any language, over lines of JSON."""
+"""Judges a third-party bank program, written in any language, over a JSON-lines protocol."""

@@ -26,9 +26,9 @@ VALUES_SHOWN: Final = 6
 
 
 class Wrong(NamedTuple):
-    """``possible`` says what a correct bank answers, ``came`` is the wrong part of a long answer.
+    """A wrong answer. ``possible`` describes the correct ones; ``came`` is the wrong part of a long answer.
 
-    With ``again``, a correct bank may give this answer for a while, as between two leaders.
+    ``again`` means retry: a correct bank may give this answer temporarily, as during a leader change.
     """
 
     possible: str
@@ -47,7 +47,7 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
     """Judge the answer to a transfer, and note what it says about the state."""
     outcome = outcome_of(reply)
     if not expected.moves(transfer):
-        # A bank may refuse a transfer to the same account or of nothing, or commit it without an effect.
+        # A bank may refuse a transfer to the same account or of amount 0, or commit it without an effect.
         empty = transfer.sender == transfer.receiver or transfer.amount == 0
         if outcome == COMMITTED and not (empty and all(map(expected.members, transfer[:2]))):
             return Wrong("not committed: an account does not exist, or the amount is below 0")
@@ -69,7 +69,7 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
 
 
 def _undecided(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
-    """Judge an answer other than committed where nothing keeps the clusters from deciding."""
+    """Judge an answer other than committed when the clusters are able to decide."""
     possible = f"committed: {_holds(expected, transfer.sender)}, and every cluster it needs has a majority"
     if isinstance(reply.value, Transferred) and reply.value.result == ABORTED:
         if reply.value.reason == FUNDS:
@@ -105,7 +105,7 @@ def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | N
 
 
 def judge_database(expected: Expectations, accounts: Iterable[int], reply: Reply) -> Wrong | None:
-    """Judge what PrintDB says about ``accounts``; one that a node does not list has not changed there."""
+    """Judge what PrintDB says about ``accounts``; an account that a node omits is unchanged there."""
     if not isinstance(reply.value, Database):
         return Wrong("the changed accounts of each node", again=True)
     for account in accounts:
@@ -127,7 +127,7 @@ def _holds(expected: Expectations, account: int) -> str:
 
 
 def values_text(values: set[int] | None) -> str:
-    """``8``, ``8 or 10``; many values are cut."""
+    """Format balances as ``8`` or ``8 or 10``; a long list is truncated."""
     if values is None:
         return "any balance"
     shown = sorted(values)

@@ -1,4 +1,4 @@
-"""Concurrent operations, whose answers must fit to some order of them (linearizability)."""
+"""Concurrent operations, whose answers must match some sequential order (linearizability)."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ from consensus.verification.checker.history import (
 from consensus.verification.checker.linearizability import linearizable
 
 OPEN_MAX: Final = 6
-"""With more transfers without an outcome the search takes too long, and the burst is not judged."""
+"""A burst with more unknown transfer outcomes than this is not judged: the search would take too long."""
 
 
 class Burst(TestSet, frozen=True):
-    """A set whose commands are sent at the same time by several clients, each one after the other.
+    """A set run by several concurrent clients, each of which sends its commands sequentially.
 
     Attributes:
-        clients: the commands of each client; together they are those of the set.
-        killed, paused: nodes whose processes are disturbed meanwhile; 0 for none.
+        clients: the commands of each client; together they make up the set.
+        killed, paused: the nodes whose processes are killed and paused during the burst; 0 for none.
     """
 
     clients: tuple[tuple[Command, ...], ...] = ()
@@ -42,7 +42,7 @@ class Burst(TestSet, frozen=True):
 
     @property
     def accounts(self) -> list[int]:
-        """The accounts that it names."""
+        """The accounts that the commands use."""
         return sorted({account for command in self.commands for account in command.accounts})
 
 
@@ -56,7 +56,7 @@ class Answered(msgspec.Struct, frozen=True):
 
     @property
     def is_open(self) -> bool:
-        """Whether it is a transfer that may run at any time."""
+        """Whether this is a transfer with an unknown outcome, which may still run at any time."""
         value = self.reply.value
         unknown = isinstance(value, Transferred) and value.result == UNKNOWN
         return self.command.kind == "transfer" and (unknown or self.reply.error in (LATE, MALFORMED))
@@ -79,7 +79,7 @@ class BurstLog:
     def judge(self) -> Lost | None:
         """Find the first answer that no order explains together with those before it.
 
-        An answer that comes later cannot make an earlier contradiction good, so a search by halves finds it.
+        A later answer cannot resolve an earlier contradiction, so binary search works.
         """
         ended = sorted(self._answered, key=lambda each: each.ended_ns)
         if self._fits(ended):
@@ -129,7 +129,7 @@ def _may_run(each: Answered) -> bool:
 
 
 def _operation(each: Answered) -> Operation | None:
-    """The operation of a history; None for an answer that says nothing about the state."""
+    """Convert an answer to a history operation; None if it says nothing about the state."""
     if isinstance(each.reply.value, Held):
         (account,) = each.command.accounts
         seen = {account: Seen(UNVERSIONED, each.reply.value.balance)}

@@ -1,4 +1,4 @@
-"""Runs a burst of concurrent operations on a judged program, and disturbs nodes meanwhile."""
+"""Runs a burst of concurrent operations on a judged program, while killing and pausing nodes."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from consensus.course.testset.parser import Command
 from consensus.protocol.topology import Topology
 
 DISTURBED_AFTER: Final = 6
-"""Answers after which processes are disturbed."""
+"""Node processes are killed and paused after this many answers."""
 PAUSED_S: Final = 1.0
 
 
 class BurstRun:
-    """One burst, on a program that runs; ``marks`` receives the result."""
+    """Executes one burst on a running program; ``marks`` receives the result."""
 
     def __init__(self, program: Program, burst: Burst, topology: Topology, marks: SetMarks) -> None:
         self._program = program
@@ -40,7 +40,7 @@ class BurstRun:
         """Run the burst, read every account, and judge all answers together.
 
         Raises:
-            ProgramError: the program has ended.
+            ProgramError: the program has exited.
             SilentError: it did not reset.
         """
         nodes = list(self._topology.nodes)
@@ -83,7 +83,7 @@ class BurstRun:
         return reply
 
     async def _disturb(self, pids: Sequence[int]) -> None:
-        """Kill the process of a node, and pause that of another for a second."""
+        """Kill one node's process, and pause another node's for a second."""
         if not self._burst.killed:
             return
         processes = self._program.node_processes(pids, len(self._topology.nodes))
@@ -121,7 +121,7 @@ class BurstRun:
         return found
 
     async def _print_all(self, read: dict[int, int]) -> None:
-        """Compare the replicas with what was read, unless a transfer may still change that.
+        """Compare the replicas with the balances read, unless a pending transfer may still change them.
 
         A cluster with a killed node is left out: the program may wait for that node.
         """

@@ -1,4 +1,4 @@
-"""Finds and ends the processes that a judged program has started, also when they outlive it."""
+"""Finds and kills the processes that a judged program has started, even when they outlive it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ROUNDS_MAX: Final = 5
 
 
 class Descendants:
-    """The processes that were started below this process since :meth:`watch`.
+    """This process's descendants that were started since :meth:`watch`.
 
     Only one program, or the nodes of one cluster, may run at a time, because an orphaned process does not
     show where it came from.
@@ -32,9 +32,9 @@ class Descendants:
     @classmethod
     @contextlib.contextmanager
     def watch(cls) -> Iterator[Descendants]:
-        """Find every descendant within the block, and end those that are left after it.
+        """Track all descendants during the block, and kill any that remain afterwards.
 
-        Where the kernel reassigns no orphans (outside Linux), only descendants of living ones are found.
+        Outside Linux, this process cannot adopt orphans, so it only finds descendants of live processes.
         """
         with adopting() if ADOPTS else contextlib.nullcontext():
             found = cls()
@@ -44,11 +44,11 @@ class Descendants:
                 found.kill()
 
     def alive(self) -> list[psutil.Process]:
-        """The descendants that have not ended."""
+        """The descendants that are still running."""
         return [process for process in self._all() if _lives(process)]
 
     def kill(self) -> None:
-        """End all of them with SIGKILL, and those that they start meanwhile."""
+        """Send SIGKILL to all descendants, including any that start in the meantime."""
         for _ in range(ROUNDS_MAX):
             for process in self._all():
                 with contextlib.suppress(psutil.NoSuchProcess):

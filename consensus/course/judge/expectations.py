@@ -1,4 +1,4 @@
-"""What a correct bank may answer and print, in a set of commands after a reset.
+"""The answers and printed balances that a correct bank may give during a test set.
 
 The rule of the course: a transfer commits only with a majority in each cluster that it touches. A failed node
 keeps its data. Where a correct program has a choice, everything that it may choose is allowed.
@@ -14,22 +14,22 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import majority
 
 VALUES_MAX: Final = 4_096
-"""A balance of a failed node with more possible values is not judged."""
+"""A failed node's balance is not judged if it has more possible values than this."""
 
 
 class Expectations:
-    """The state of a correct bank of this topology, of which the nodes in ``live`` are up at first."""
+    """The state of a correct bank with this topology; initially only the nodes in ``live`` are up."""
 
     def __init__(self, topology: Topology, live: Iterable[int]) -> None:
         self.topology = topology
         self.states = PossibleStates(topology.initial_balance)
         self.live = set(live)
         self._effects: list[Transfer] = []
-        """Transfers that some node may have applied, also only for a while: until an abort."""
+        """Transfers that some node may have applied, even if only temporarily, until an abort."""
         self._missed = {node: 0 for node in topology.nodes if node not in self.live}
         """Failed node → how many of ``_effects`` were sent before it failed."""
         self._behind: set[int] = set()
-        """Nodes that may catch up only when their cluster commits again, because one of it has recovered."""
+        """Nodes that may lag until their cluster's next commit, because one of its members has recovered."""
         self._lockers: dict[int, list[tuple[Transfer, bool]]] = {}
         """Account → transfers that may still lock it, and whether their outcome is unknown."""
 
@@ -65,14 +65,14 @@ class Expectations:
     # --- transfers --------------------------------------------------------
 
     def moves(self, transfer: Transfer) -> bool:
-        """Whether it can move money at all."""
+        """Whether the transfer can move money at all."""
         sender, receiver, amount = transfer
         return bool(self.members(sender) and self.members(receiver)) and sender != receiver and amount > 0
 
     def sent(self, transfer: Transfer, outcome: str) -> None:
-        """Record which traces a transfer may leave on nodes and in locks, whatever its answer was.
+        """Record the changes and locks that a transfer may leave on nodes, whatever its answer was.
 
-        ``outcome``: ``committed``, ``unknown``, or anything else for one that never runs.
+        ``outcome``: ``committed``, ``unknown``, or anything else for a transfer that never runs.
         """
         crosses = self.members(transfer.sender) != self.members(transfer.receiver)
         if outcome == "committed":  # so no earlier transfer locks these accounts, unless it is tried again
@@ -98,7 +98,7 @@ class Expectations:
         return False
 
     def can_decide(self, accounts: Iterable[int]) -> bool:
-        """Whether nothing keeps a correct bank from an answer about these accounts."""
+        """Whether a correct bank must be able to answer a request for these accounts."""
         asked = tuple(accounts)
         return not self.without_majority(asked) and not self.may_be_locked(asked)
 
@@ -111,7 +111,7 @@ class Expectations:
         return self._partly_applied(account, self._effects[: self._missed.get(node)])
 
     def _partly_applied(self, account: int, transfers: list[Transfer]) -> set[int] | None:
-        """The balances after any part of ``transfers``."""
+        """The possible balances after applying any subset of ``transfers``."""
         found = {self.topology.initial_balance}
         for transfer in transfers:
             delta = transfer.delta(account)

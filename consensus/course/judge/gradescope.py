@@ -9,7 +9,7 @@ from consensus.course.judge.judging import Judged
 
 
 def results(judged: Judged) -> dict[str, Any]:
-    """A test for each set, with the reason of each lost mark as its output."""
+    """Build the document: one test per set, whose output explains each lost mark."""
     return {
         "output": "\n".join(judged.remarks),
         "execution_time": round(sum(marks.seconds for marks in judged.sets)),

@@ -1,4 +1,4 @@
-"""Test sets that are drawn from a seed, so that no program can be written for them."""
+"""Random test sets generated from a seed, so that a program cannot be tailored to them."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from consensus.protocol.types import majority
 
 FIRST_NUMBER: Final = 101
 PLAIN: Final = 4
-"""Sets with one command at a time."""
+"""Number of sets that run one command at a time."""
 BURSTS: Final = 4
-"""Sets with concurrent operations; processes are killed and paused in every other one."""
+"""Number of sets with concurrent operations; processes are killed and paused in every other one."""
 COMMANDS: Final = 30
 ACCOUNTS: Final = 3
 """Accounts that a set uses in each cluster."""
 AMOUNT_MAX: Final = 8
 CLIENTS: Final = 6
 OPERATIONS: Final = 30
-"""Operations of a burst; the reads that follow count as operations of its history, too."""
+"""Operations per burst; the checked history also includes the reads that follow."""
 
 
 def hidden_sets(seed: int, topology: Topology) -> list[TestSet]:
-    """The sets of a seed. Each depends on the seed and its own number only."""
+    """Generate the sets for a seed. Each depends on the seed and its own number only."""
     plain = [
         _plain(number, Random(f"{seed}/{number}"), topology)
         for number in range(FIRST_NUMBER, FIRST_NUMBER + PLAIN)
@@ -60,7 +60,7 @@ def _plain(number: int, random: Random, topology: Topology) -> TestSet:
 
 
 def _faults(random: Random, cluster: Cluster, up: set[int]) -> Iterator[tuple[str, int]]:
-    """Fail a node of the cluster, or recover those that failed. One cluster in four loses its majority."""
+    """Fail nodes of the cluster, or recover its failed ones. One failure in four costs it its majority."""
     live = [node for node in cluster.members if node in up]
     if len(live) < len(cluster.members):
         for node in set(cluster.members) - set(live):
@@ -87,7 +87,7 @@ def _operations(random: Random, accounts: list[int], count: int) -> list[Command
 
 
 def _burst(number: int, random: Random, topology: Topology, disturbed: bool) -> Burst:
-    """Operations of several clients. Disturbed clusters keep a majority."""
+    """Generate operations for several clients. A cluster with a killed or paused node keeps its majority."""
     accounts = random.sample(_accounts(random, topology), ACCOUNTS * 2)
     clients = tuple(tuple(_operations(random, accounts, OPERATIONS // CLIENTS)) for _ in range(CLIENTS))
     killed = paused = 0

@@ -12,20 +12,20 @@ from typing import Final
 NOBODY: Final = 65_534
 PROBE_TIMEOUT_S: Final = 10.0
 HIDDEN: Final = ("/home", "/root", "/tmp")
-"""Folders that the program sees empty."""
+"""Folders that appear empty to the program."""
 
 
 def isolated(command: Sequence[str], own: Path, others: Path | None = None) -> list[str]:
-    """The command in a sandbox of bubblewrap, where it can write to ``/tmp`` only.
+    """Wrap the command in a bubblewrap sandbox, where it can write to ``/tmp`` only.
 
     Args:
         command: the program and its arguments.
-        own: the file or folder of the program, which it sees even in a hidden folder.
+        own: the program's file or folder, which stays visible even in a hidden folder.
         others: the folder of all programs, which is hidden, too.
     """
     start = own if own.is_dir() else own.parent
     words = ["bwrap", "--unshare-user", "--uid", f"{NOBODY}", "--gid", f"{NOBODY}"]
-    if os.geteuid() == 0:  # whose rights the user inside would have
+    if os.geteuid() == 0:  # otherwise the sandboxed user would have root's privileges
         words = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", *words]
     words += ["--unshare-net", "--unshare-ipc", "--unshare-uts", "--die-with-parent"]
     words += ["--ro-bind", "/", "/", "--dev", "/dev"]

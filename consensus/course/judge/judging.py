@@ -25,11 +25,11 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import generate
 
 STARTS_MAX: Final = 2
-"""Sets in turn without an answer to their reset, after which the others are not tried."""
+"""After this many consecutive sets whose reset goes unanswered, the remaining sets are skipped."""
 
 
 class Bank(msgspec.Struct, frozen=True):
-    """The bank of sets that fit it; the others run on another size with as many accounts."""
+    """The default bank. A set that does not fit it runs on another size with the same account count."""
 
     size: BankSize
     accounts: int
@@ -66,14 +66,14 @@ class Judged(msgspec.Struct):
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """What programs are judged on.
+    """The sets and limits that programs are judged with.
 
     Attributes:
-        again: the command that runs a set of a program again, for people.
-        memory_gb: what all processes of a program may use together.
+        again: returns the command line with which a user can rerun one set on a program.
+        memory_gb: the memory limit for all of a program's processes combined.
         minutes: after this time no further set begins.
-        save: saves the recording of a set that has lost a mark, given the program's name, and returns a file
-            for people; None if nothing is to be recorded.
+        save: takes the program's name, saves the recording of a set that lost a mark, and returns the file
+            to show to the user; None disables recording.
     """
 
     sets: Sequence[TestSet]
@@ -93,11 +93,11 @@ async def judge(
 ) -> Judged:
     """Run each set on the program.
 
-    The program is started again after a set that ended early, and for a bank of another size, because it has
-    more time for its first reset.
+    The program is restarted after a set that ended early. It is also restarted when the bank size changes,
+    because the first reset has a longer timeout.
 
     Args:
-        name: the program, for people.
+        name: the program's display name.
         command: the program and its arguments.
         plan: the sets and limits.
         on_set: called after each set.
@@ -119,7 +119,7 @@ async def judge(
                     test_set = waiting.popleft()
                     marks = await _judge_set(name, program, test_set, plan)
                     conclude(test_set, marks)
-                    # A program need not start the processes again that were killed.
+                    # A program need not restart killed processes.
                     ended = bool(marks.ended) or (isinstance(test_set, Burst) and test_set.killed > 0)
                     silent = 0 if marks.began else silent + 1
                     if silent == STARTS_MAX:
@@ -167,5 +167,5 @@ def title(test_set: TestSet, topology: Topology) -> str:
 
 
 def marks_of(test_set: TestSet) -> int:
-    """A set has a mark for each command, at most ten; concurrent operations have one together."""
+    """A set is worth one mark per command, up to ten; a burst is worth one mark in total."""
     return 1 if isinstance(test_set, Burst) else min(max(len(test_set.commands), 1), MARKS_MAX)

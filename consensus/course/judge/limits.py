@@ -16,17 +16,17 @@ LOOK_S: Final = 1.0
 
 
 class Limited(Protocol):
-    """A program, or several that count together."""
+    """A program, or several that share the limits."""
 
     descendants: Descendants
 
     def end(self, cause: str) -> None:
-        """End all processes; ``cause`` is a sentence about them that begins with "it" or "its"."""
+        """Kill all processes; ``cause`` is a sentence about them that begins with "it" or "its"."""
 
 
 @contextlib.asynccontextmanager
 async def limited(program: Limited, memory_gb: float) -> AsyncIterator[None]:
-    """End the program within the block if its processes use more memory together, or are too many."""
+    """During the block, kill the program if it exceeds ``memory_gb`` in total or has too many processes."""
     watching = asyncio.create_task(_watch(program, memory_gb))
     try:
         yield
@@ -37,7 +37,7 @@ async def limited(program: Limited, memory_gb: float) -> AsyncIterator[None]:
 async def _watch(program: Limited, memory_gb: float) -> None:
     while True:
         await asyncio.sleep(LOOK_S)
-        # In a thread, since looking at all processes takes longer than a quick program's answer.
+        # In a thread, since scanning all processes takes longer than a quick program's answer.
         fault = await asyncio.to_thread(_fault, program, memory_gb)
         if fault:
             program.end(fault)
@@ -54,7 +54,7 @@ def _fault(program: Limited, memory_gb: float) -> str:
 
 
 def _resident(processes: Sequence[psutil.Process]) -> int:
-    """Bytes of memory, with what several processes share counted for each."""
+    """Total RSS in bytes: shared memory is counted for each process."""
     total = 0
     for process in processes:
         with contextlib.suppress(psutil.Error):
@@ -63,7 +63,7 @@ def _resident(processes: Sequence[psutil.Process]) -> int:
 
 
 def _used(processes: Sequence[psutil.Process]) -> int:
-    """Bytes of memory, with what several processes share counted once; this takes longer."""
+    """Total PSS in bytes: shared memory is counted once. Slower to measure than RSS."""
     total = 0
     for process in processes:
         with contextlib.suppress(psutil.Error):

@@ -23,7 +23,7 @@ PRINTED_MAX: Final = 200_000
 
 
 class LoadCheck:
-    """Compares what the program holds with the ledger of its answers."""
+    """Compares the program's balances with the ledger of its answers."""
 
     def __init__(self, requests: Requests, topology: Topology, ledger: LoadLedger) -> None:
         self._requests = requests
@@ -31,13 +31,13 @@ class LoadCheck:
         self._ledger = ledger
 
     async def run(self) -> dict[str, Any]:
-        """As :func:`consensus.benchmark.audit.audit`, with None for what the program does not show.
+        """Return a result like :func:`consensus.benchmark.audit.audit`, with None for unchecked fields.
 
-        Besides, ``balances_right`` says whether each balance follows from the answers, and ``notes`` has
+        In addition, ``balances_right`` says whether each balance follows from the answers, and ``notes`` has
         sentences about what is wrong or was not checked.
 
         Raises:
-            ProgramError: the program has ended.
+            ProgramError: the program has exited.
         """
         accounts, initial = self._topology.accounts, self._topology.initial_balance
         held = await self._read_all()
@@ -82,10 +82,10 @@ class LoadCheck:
         return held
 
     async def _read(self, accounts: Iterable[int], held: dict[int, int], until_s: float) -> None:
-        """Read accounts into ``held``, as many at once as the program takes."""
+        """Read accounts into ``held``, with the maximum number of concurrent requests."""
         waiting = iter(accounts)
 
-        async def read_on() -> None:
+        async def read_remaining() -> None:
             for account in waiting:
                 if time.monotonic() > until_s:
                     return
@@ -93,7 +93,7 @@ class LoadCheck:
                 if balance is not None:
                     held[account] = balance
 
-        readers = [asyncio.create_task(read_on()) for _ in range(self._requests.most)]
+        readers = [asyncio.create_task(read_remaining()) for _ in range(self._requests.most)]
         try:
             await asyncio.gather(*readers)
         finally:

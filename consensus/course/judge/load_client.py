@@ -23,7 +23,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 
 REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
-"""The reasons of aborts by the names that the bank's own results use."""
+"""Maps the program's abort reasons to the names used in this bank's own results."""
 
 
 class NoOutcomeError(Exception):
@@ -41,10 +41,10 @@ class ProgramClient(EngineClient):
         self._ledger = ledger
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        """The program runs already."""
+        """Do nothing: the program is already running."""
 
     async def disconnect(self) -> None:
-        """The program ends with its engine."""
+        """Do nothing: the engine stops the program."""
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
         assert not versions, "the lines of the judge have no versions"

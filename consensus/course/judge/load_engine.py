@@ -1,4 +1,4 @@
-"""Runs somebody's program as the system under the load of a benchmark."""
+"""Runs a third-party program as the system under test in a benchmark."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ DURABILITY: Final = "the program decides when it answers committed"
 async def program_engine(
     command: Sequence[str], topology: Topology, memory_gb: float
 ) -> AsyncIterator[Engine]:
-    """Run a program for the block, reset to a bank of this topology. All its processes end with the block.
+    """Start a program and reset it to this topology. All its processes are stopped when the block exits.
 
     Raises:
-        EngineError: it cannot be started, or cannot answer any more; the text has the end of its standard
-            error.
+        EngineError: it cannot be started, or cannot answer any more; the message includes the tail of its
+            standard error.
     """
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None

@@ -1,4 +1,4 @@
-"""What the accounts of a judged program must hold after a load, given its answers."""
+"""The balances that a judged program must have after a load, given its answers."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ class LoadLedger:
         self._initial = initial
         self._committed: defaultdict[int, int] = defaultdict(int)
         self._open: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
-        """Account → the least and the greatest change by transfers without an outcome."""
+        """Account → the minimum and maximum change from transfers with unknown outcomes."""
 
     def committed(self, legs: Sequence[int]) -> None:
-        """A transfer has run; ``legs`` are accounts, each with its change."""
+        """Record a committed transfer; ``legs`` alternates accounts and deltas."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
             self._committed[account] += change
 
     def unknown(self, legs: Sequence[int]) -> None:
-        """A transfer may run at any time from now on, or never."""
+        """Record a transfer that may run at any time from now on, or never."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
             self._committed[account] += 0
             self._open[account][change > 0] += change
@@ -37,7 +37,7 @@ class LoadLedger:
         return sorted(self._open)
 
     def bounds(self, account: int) -> tuple[int, int]:
-        """The least and the greatest balance that the answers allow."""
+        """The minimum and maximum balance that the answers allow."""
         settled = self._initial + self._committed.get(account, 0)
         least, greatest = self._open.get(account, (0, 0))
         return settled + least, settled + greatest

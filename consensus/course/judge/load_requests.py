@@ -1,4 +1,4 @@
-"""Sends a load's requests to a judged program, and notices when it cannot take a load."""
+"""Sends a load's requests to a judged program, and detects when it can no longer serve them."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from consensus.course.judge.program import Program, ProgramError
 from consensus.course.judge.protocol import LATE, Reply
 
 OUTSTANDING_MAX: Final = 64
-"""The most transfers and balances that a program is asked at the same time."""
+"""Maximum number of concurrent transfer and balance requests to a program."""
 
 
 class Requests:
     """Holds back requests beyond :data:`OUTSTANDING_MAX`.
 
     Attributes:
-        most: requests that the program is asked at the same time.
-        ended: gets an exception, a :class:`ProgramError`, once the program cannot answer any more.
+        most: the maximum number of concurrent requests.
+        ended: a future that fails with :class:`ProgramError` once the program cannot answer any more.
     """
 
     most = OUTSTANDING_MAX
@@ -33,7 +33,7 @@ class Requests:
         """Send a request and wait for its answer, as :meth:`Program.ask`.
 
         Raises:
-            ProgramError: the program has ended, or has fallen silent.
+            ProgramError: the program has exited or stopped responding.
         """
         async with self._free:
             sent_s = time.monotonic()
@@ -49,14 +49,14 @@ class Requests:
         return reply
 
     def impossible(self, request: str, reply: Reply) -> ProgramError:
-        """End the program because no bank gives this answer to this request; returns the error to raise."""
+        """Kill the program for an answer that no correct bank gives; returns the error to raise."""
         cause = f"it answered a request for {request} with {reply}"
         self.end(cause)
         return ProgramError(cause)
 
     def end(self, cause: str) -> None:
-        """End the program; every open and further request fails with ``cause``."""
+        """Kill the program; every pending and future request fails with ``cause``."""
         self._program.end(cause)
         if not self.ended.done():
             self.ended.set_exception(ProgramError(cause))
-            self.ended.exception()  # so that nobody has to wait for it
+            self.ended.exception()  # mark it as retrieved, so the future need not be awaited

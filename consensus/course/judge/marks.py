@@ -1,4 +1,4 @@
-"""The marks of a test set, and each lost one with what was possible and what came."""
+"""The marks of a test set, with the expected and the actual answer for each lost mark."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import msgspec
 
 MARKS_MAX: Final = 10
 AFTERWARDS: Final = "after the set"
-"""The place of an answer that no command of the set has asked for."""
+"""The ``Lost.place`` of an answer to the checks that follow the set's commands."""
 
 
 class Lost(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -35,16 +35,16 @@ class Lost(msgspec.Struct, frozen=True, omit_defaults=True):
 class SetMarks(msgspec.Struct):
     """The result of a set.
 
-    Each wrong answer takes a mark. A program that ends or falls silent takes all of the set.
+    Each wrong answer costs one mark. A program that exits or stops responding loses all marks of the set.
 
     Attributes:
-        number, title: as in the file, and what the set is about.
-        marks, of: reached and reachable.
+        number, title: the set's number in the file, and a short description.
+        marks, of: the score and the maximum score.
         lost: the wrong answers.
         began: whether the reset was answered.
         ended: why the set ended early; empty if it did not.
         errors: the last lines of standard error, if the set ended early.
-        balances, reference: account → node → balance, as printed and by the course's rule.
+        balances, reference: account → node → balance, as printed and as expected under the course's rule.
         views: the leaders that the program has printed.
         again: a command that runs this set again.
         recording: a file that shows the set step by step; empty if there is none.
@@ -70,7 +70,7 @@ class SetMarks(msgspec.Struct):
         self.marks = 0 if self.ended else max(0, self.of - len(self.lost))
 
     def sentences(self) -> list[str]:
-        """Why marks were lost, and how to see it again; empty for full marks."""
+        """Why marks were lost, and how to reproduce it; empty for full marks."""
         see = f"; step by step in {self.recording}" if self.recording else ""
         found = [f"set {self.number}, {lost}{see}" for lost in self.lost]
         if self.ended:

@@ -21,13 +21,13 @@ class Transfer(NamedTuple):
     amount: int
 
     def delta(self, account: int) -> int:
-        """What it changes an account by."""
+        """The change that this transfer makes to an account's balance."""
         return (account == self.receiver) * self.amount - (account == self.sender) * self.amount
 
 
 @dataclass(eq=False)
 class _Group:
-    """Transfers without a known outcome. ``ran`` has the sets of them that may have run, a bit for each."""
+    """Transfers without a known outcome. ``ran`` has a bitmask for each subset that may have run."""
 
     transfers: list[Transfer] = field(default_factory=list)
     ran: set[int] = field(default_factory=lambda: {0})
@@ -58,7 +58,7 @@ class PossibleStates:
         return {self._balance(account, group, mask) for mask in group.ran} if group.judged else None
 
     def read(self, account: int, balance: int) -> bool:
-        """The account has been read."""
+        """Record that a read of the account returned ``balance``."""
         return self._narrow(account, lambda held: held == balance)
 
     def may_lack(self, transfer: Transfer) -> bool:
@@ -67,20 +67,20 @@ class PossibleStates:
         return held is None or min(held) < transfer.amount
 
     def too_little(self, transfer: Transfer) -> bool:
-        """The transfer was aborted because the sender has less than its amount."""
+        """Record that the transfer aborted because the sender has less than its amount."""
         return self._narrow(transfer.sender, lambda held: held < transfer.amount)
 
     def committed(self, transfer: Transfer) -> bool:
-        """The transfer has run."""
+        """Record that the transfer committed."""
         if not self._narrow(transfer.sender, lambda held: held >= transfer.amount):
             return False
         self._add(transfer)
         for account in transfer[:2]:
-            self._run_on(self._group(account))
+            self._add_reachable_states(self._group(account))
         return True
 
     def unknown(self, transfer: Transfer) -> None:
-        """The transfer may run at any time from now on, or never."""
+        """Record that the transfer may run at any time from now on, or never."""
         first, second = (self._group(account) for account in transfer[:2])
         if first is not second:
             shift = len(first.transfers)
@@ -92,7 +92,7 @@ class PossibleStates:
                     self._groups[account] = first
         first.transfers.append(transfer)
         self._groups |= dict.fromkeys(transfer[:2], first)
-        self._run_on(first)
+        self._add_reachable_states(first)
 
     def _group(self, account: int) -> _Group:
         return self._groups.get(account) or _Group()
@@ -109,11 +109,11 @@ class PossibleStates:
         if left:
             group.ran = left
             self._settle(group)
-            self._run_on(group)
+            self._add_reachable_states(group)
         return bool(left)
 
     def _settle(self, group: _Group) -> None:
-        """Take transfers out of a group that have run in each of its states."""
+        """Remove from a group the transfers that have run in all of its possible states."""
         for at in reversed(range(len(group.transfers))):
             if all(mask >> at & 1 for mask in group.ran):
                 self._add(group.transfers.pop(at))
@@ -124,7 +124,7 @@ class PossibleStates:
         for account in transfer[:2]:
             self._known[account] = self._known.get(account, self._initial) + transfer.delta(account)
 
-    def _run_on(self, group: _Group) -> None:
+    def _add_reachable_states(self, group: _Group) -> None:
         """Add the states that follow when further transfers of the group run."""
         if not group.judged:
             return

@@ -1,4 +1,4 @@
-"""A judged program: its process, its open requests, and the end of its standard error."""
+"""A judged program: its process, its pending requests, and the tail of its standard error."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ from consensus.course.judge.remarks import Remarks
 from consensus.course.judge.witness import Witness, now_us
 
 LINE_MAX: Final = 8 << 20
-"""Bytes of an answer; ``print_db`` of 9,000 accounts on nine nodes has about one million."""
+"""Maximum bytes per answer; ``print_db`` of 9,000 accounts on nine nodes has about one million."""
 STRAY_LINES_MAX: Final = 1_000
 STRAY_BYTES_MAX: Final = 16 << 20
-"""The program is ended after more output than this that answers nothing."""
+"""The program is stopped if its stray output (anything but answers) exceeds either limit."""
 ERRORS_KEPT: Final = 64 << 10
-"""Bytes kept of the end of standard error."""
+"""Bytes kept from the tail of standard error."""
 EXCERPT: Final = 80
 _GRACE_S: Final = 0.1
 _DRAIN_S: Final = 0.5
-"""How long output is read on after the process has ended."""
+"""How long to keep reading output after the process has exited."""
 _POLL_S: Final = 0.05
 
 
@@ -71,10 +71,10 @@ class Program:
         self._tasks = [asyncio.create_task(work) for work in (self._read(), self._read_errors())]
 
     async def ask(self, op: str, **fields: Any) -> Reply:
-        """Send a request and wait for its answer; without one in time the reply's error is ``LATE``.
+        """Send a request and wait for its answer; on a timeout, the reply's error is ``LATE``.
 
         Raises:
-            ProgramError: the program has ended, or was ended.
+            ProgramError: the program has exited or was killed.
         """
         limit_s = ANSWER_S
         if op == "reset":
@@ -96,7 +96,7 @@ class Program:
                 _remember(self._late, number)
                 answer.set_result(Reply(error=LATE, text=f"no answer to {op} within {limit_s:g} s"))
 
-        # An answer may wait to be read when the time is over, if this process has stood still.
+        # If this process stalled, an answer may be waiting unread at the timeout, so add a grace period.
         timer = loop.call_later(limit_s, lambda: answer.done() or loop.call_later(_GRACE_S, end_wait))
         try:
             reply = await answer
@@ -107,14 +107,14 @@ class Program:
             self._waiting.pop(number, None)
 
     def _send(self, line: bytes) -> None:
-        """Write a request. The few that are open fit into the buffer of a program that does not read."""
+        """Write a request. The few pending requests fit in the buffer even if the program does not read."""
         assert self._process.stdin is not None
-        # A program that has just ended is noticed by the task that reads its output.
+        # If the program has just exited, the task that reads its output detects that.
         with contextlib.suppress(ConnectionError, RuntimeError):
             self._process.stdin.write(line + b"\n")
 
     def node_processes(self, pids: Sequence[int], nodes: int) -> list[psutil.Process]:
-        """The processes of the nodes, in order; none unless each node has one below the program's."""
+        """The nodes' processes, in order; empty unless each is a separate descendant of the program."""
         below = {
             process.pid: process for process in self.descendants.alive() if process.pid != self._process.pid
         }
@@ -130,7 +130,7 @@ class Program:
     # --- output -----------------------------------------------------------
 
     async def _read(self) -> None:
-        """Read answers until the output or the process ends; children may hold the output open for longer."""
+        """Read answers until EOF or process exit; children may keep the output open for longer."""
         reading = asyncio.create_task(self._read_lines())
         ending = asyncio.create_task(exited(self._process))
         try:
@@ -209,7 +209,7 @@ class Program:
         return f"it {how_ended(status)}; keep it running until standard input ends"
 
     def end(self, cause: str) -> None:
-        """End the program because it breaks a rule; further requests fail with ``cause``."""
+        """Kill the program because it breaks a rule; further requests fail with ``cause``."""
         self._lose(cause)
         self.descendants.kill()
 
@@ -222,7 +222,7 @@ class Program:
                 answer.set_exception(ProgramError(cause))
 
     async def finish(self) -> None:
-        """End the input and wait until every process has ended; what is left is ended with a remark."""
+        """Close stdin and wait for all processes to exit; kill any that remain and add a remark."""
         assert self._process.stdin is not None
         lost = bool(self._lost)
         self._process.stdin.close()
@@ -251,7 +251,7 @@ class Program:
 
 
 async def exited(process: asyncio.subprocess.Process) -> None:
-    """Wait until a process has ended; :meth:`Process.wait` also waits for the end of its output."""
+    """Wait until a process has exited; :meth:`Process.wait` also waits for the end of its output."""
     while process.returncode is None:  # noqa: ASYNC110  (there is no event to wait for)
         await asyncio.sleep(_POLL_S)
 
@@ -272,7 +272,7 @@ def _remember(ids: dict[int, None], number: int) -> None:
 async def running(
     command: Sequence[str], remarks: Remarks, on_line: OnLine = lambda way, line: None
 ) -> AsyncIterator[Program]:
-    """Run a program for the block. Afterwards its input ends, and all its processes.
+    """Run a program during the block; then close its stdin and stop all its processes.
 
     Raises:
         ProgramError: it cannot be started.

@@ -1,4 +1,4 @@
-"""The lines that a judged program answers, and the limits that hold for it.
+"""The answer formats and time limits for a judged program.
 
 Each request is a JSON object in one line with ``id`` and ``op``, and so is each answer. Unknown fields are
 ignored.
@@ -13,10 +13,10 @@ import msgspec
 FIRST_RESET_S: Final = 60.0
 """Limit for the first reset of a process, which may have to start a virtual machine."""
 NODE_START_S: Final = 7.0
-"""For each node of a larger bank, whose nodes may be virtual machines, too."""
+"""Per-node limit for the first reset of a larger bank, since each node may start a virtual machine."""
 RESET_S: Final = 15.0
 ANSWER_S: Final = 5.0
-"""Limit for every other answer, and for the end of the program after the end of its input."""
+"""Limit for every other answer, and for the program to exit after its stdin is closed."""
 
 COMMITTED: Final = "committed"
 ABORTED: Final = "aborted"
@@ -45,13 +45,13 @@ class Done(msgspec.Struct):
 
 
 class Started(msgspec.Struct):
-    """Answer to ``reset``; ``pids`` has a process for each node, in order, or nothing."""
+    """Answer to ``reset``; ``pids`` has each node's PID, in order, or is empty."""
 
     pids: list[int] = []
 
 
 class Transferred(msgspec.Struct):
-    """Answer to ``transfer``; ``reason`` belongs to an aborted one: ``funds`` or ``locked``."""
+    """Answer to ``transfer``; if it aborted, ``reason`` is ``funds`` or ``locked``."""
 
     result: Literal["committed", "aborted", "unknown"]
     reason: str | None = None
@@ -103,11 +103,11 @@ ANSWERS: Final[dict[str, type[msgspec.Struct]]] = {
 
 
 class Reply(msgspec.Struct, frozen=True):
-    """What came back for one request.
+    """The result of one request.
 
     Attributes:
         value: the answer, of the type in ``ANSWERS``; None unless it was ``ok`` and well-formed.
-        error: without a value ``unavailable``, ``unsupported``, ``invalid``, ``LATE`` or ``MALFORMED``.
+        error: if there is no value: ``unavailable``, ``unsupported``, ``invalid``, ``LATE`` or ``MALFORMED``.
         text: the explanation of an error.
     """
 
@@ -116,7 +116,7 @@ class Reply(msgspec.Struct, frozen=True):
     text: str = ""
 
     def __str__(self) -> str:
-        """The reply in a sentence's words."""
+        """Format the reply for use in a sentence."""
         if self.error:
             return f"{self.error}: {self.text}" if self.text else self.error
         if isinstance(self.value, Transferred):
@@ -133,7 +133,7 @@ _EMPTY: Final[dict[str, Any]] = {"pids": [], "nodes": {}, "views": []}
 
 
 def decode(line: bytes, answer: type[_Answer]) -> _Answer:
-    """Read an answer, also from libraries that write 8.0 for 8, or null for what is empty or has no value.
+    """Decode an answer, tolerating 8.0 for 8, and null for an empty or missing value.
 
     Raises:
         msgspec.DecodeError: it is not JSON, lacks a field, or has one of a wrong type.

@@ -26,7 +26,7 @@ from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace import events as trace
 
 EVENTS_MAX: Final = 50_000
-"""Further events are left out, except for lost marks; a last one says how many."""
+"""Further events are left out, except for lost marks; a final event says how many."""
 TEXT_MAX: Final = 600
 NAME_MAX: Final = 100
 JUDGE: Final = "The judge"
@@ -36,12 +36,12 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class SetRecording(Witness):
-    """The events of one set, of a program that takes the role of a bank of ``topology``.
+    """The events of one set, run on a program that acts as a bank with ``topology``.
 
     Args:
-        program: its name, for people.
+        program: the program's display name.
         live: the nodes that are up at first.
-        marks: of this set; each lost mark becomes an event right after the answer that lost it.
+        marks: the set's marks; each lost mark becomes an event right after the answer that lost it.
     """
 
     def __init__(self, program: str, topology: Topology, live: Iterable[int], marks: SetMarks) -> None:
@@ -74,7 +74,7 @@ class SetRecording(Witness):
         self._add(kind, now_us(), n=node, **({"why": why} if why else {}))
 
     def _start(self) -> None:
-        """Begin with the new bank, so that the time it took to start is left out."""
+        """Start the recording after the reset, so that the bank's startup time is left out."""
         self._began_us = self._last_us
         states = {
             str(node): {"state": "up" if node in self._live else "failed"} for node in self._topology.nodes
@@ -99,7 +99,7 @@ class SetRecording(Witness):
         self._add("tx.reply", self._last_us, **about, outcome=outcome, ms=ms, **({"why": why} if why else {}))
 
     def _asked(self, request: str, answer: str) -> None:
-        """Add a question of the judge, once if it is repeated and gets the same answer."""
+        """Record a request from the judge; consecutive repeats with the same answer are merged."""
         event = {"actor": JUDGE, "cmd": request, "result": answer}
         last = self._events[-1] if self._events else {}
         if event.items() <= last.items():
@@ -147,7 +147,7 @@ class SetRecording(Witness):
 
 
 def _request(op: str, fields: dict[str, Any]) -> str:
-    """A request as people say it."""
+    """Format a request for display."""
     if op == "balance":
         return f"the balance of {fields['account']}"
     if op == "print_balance":
@@ -157,7 +157,7 @@ def _request(op: str, fields: dict[str, Any]) -> str:
 
 
 def _text(reply: Reply) -> str:
-    """An answer as people read it, cut if it is long."""
+    """Format an answer for display, truncating it if it is long."""
     text = str(reply)
     if isinstance(reply.value, Database):
         text = "; ".join(

@@ -1,4 +1,4 @@
-"""Sentences about a program's behaviour that cost no mark, each once with the number of times."""
+"""Remarks on a program's behaviour that cost no marks; each is listed once, with a count."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ class Remarks:
         self._found: dict[str, tuple[str, int]] = {}
 
     def add(self, rule: str, example: str = "") -> None:
-        """Count a remark; further kinds than ``KINDS_MAX`` are left out."""
+        """Count a remark; at most ``KINDS_MAX`` distinct rules are kept."""
         first, count = self._found.get(rule, (example, 0))
         if count or len(self._found) < KINDS_MAX:
             self._found[rule] = first, count + 1
 
     def take(self) -> list[str]:
-        """The sentences so far, which are then forgotten."""
+        """Return the remarks so far as sentences, and clear them."""
         found = [
             rule + (f" (first: {example})" if example else "") + (f"; {count} times" if count > 1 else "")
             for rule, (example, count) in self._found.items()

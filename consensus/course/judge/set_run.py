@@ -1,4 +1,4 @@
-"""Runs one test set on a judged program: reset, commands, then what every account holds."""
+"""Runs one test set on a judged program: reset, commands, then a check of the balances."""
 
 from __future__ import annotations
 
@@ -37,28 +37,28 @@ from consensus.course.testset.parser import Command, TestSet
 from consensus.protocol.topology import Topology
 
 PATIENCE_S: Final = 12.0
-"""How long a request is repeated whose wrong answer may become right, as after the loss of a leader."""
+"""How long to retry a request whose wrong answer may be temporary, as after the loss of a leader."""
 PATIENCE_LOST_S: Final = 3.0
-"""The same once the set has lost a mark."""
+"""The retry time once the set has lost a mark."""
 TRIES_MIN: Final = 3
-"""Such an answer comes this often before it counts, also when this machine is slow."""
+"""Minimum number of attempts before a retryable wrong answer counts, even on a slow machine."""
 PAUSE_S: Final = 0.05
 PAUSE_MAX_S: Final = 1.0
 """The first and the longest pause before a request is repeated."""
 ACCOUNTS_MAX: Final = 40
-"""Accounts that are read and printed after a set; of more, evenly chosen ones."""
+"""Maximum accounts read and printed after a set; if there are more, they are sampled evenly."""
 
 
 VIEWS_MAX: Final = 100
-"""Views that are kept, the latest."""
+"""How many of the latest views are kept."""
 
 
 class SilentError(Exception):
-    """The program did not do what every set needs; the text says what."""
+    """The program failed an essential request (reset, fail or recover); the message says which."""
 
 
 class SetRun:
-    """One set, on a program that runs and takes the role of a bank of this topology.
+    """Executes one set on a running program that acts as a bank with this topology.
 
     ``marks`` receives the result.
     """
@@ -71,14 +71,14 @@ class SetRun:
         self._expected = Expectations(topology, self._live)
         self._marks = marks
         self._done: list[tuple[str, tuple[int, ...]]] = []
-        """The commands in the form of the reference."""
+        """The commands run so far, in the oracle's format."""
 
     async def run(self) -> None:
-        """Run the set, or its beginning if no mark is left.
+        """Run the set, stopping early once all its marks are lost.
 
         Raises:
-            ProgramError: the program has ended.
-            SilentError: it did not answer what every set needs.
+            ProgramError: the program has exited.
+            SilentError: it did not carry out a reset, fail or recover request.
         """
         await start_bank(self._program, self._topology, self._live, self._marks)
         for at, command in enumerate(self._set.commands, 1):
@@ -100,7 +100,7 @@ class SetRun:
     # --- commands ---------------------------------------------------------
 
     async def _command(self, command: Command) -> tuple[str, str] | None:
-        """Run a command; returns what was possible and what came, if that was wrong."""
+        """Run a command; if the answer is wrong, return the expected and the actual answer."""
         if command.is_fault:
             await self._fault(command)
             return None
@@ -123,13 +123,13 @@ class SetRun:
         (self._expected.fail if command.kind == "fail" else self._expected.recover)(node)
 
     async def _leader(self) -> int:
-        """The leader of a bank of one cluster, as far as the program prints it."""
+        """The leader of a single-cluster bank, from ``print_view``; by default the lowest live node."""
         reply = await self._program.ask("print_view")
         leaders = [view.leader for view in reply.value.views] if isinstance(reply.value, Views) else []
         return leaders[-1] if leaders else min(self._expected.live, default=0)
 
     async def _transfer(self, transfer: Transfer) -> tuple[str, str] | None:
-        """Send a transfer; while it stays unknown without need, one of 1 between the same accounts."""
+        """Send a transfer; if its outcome is unknown though the clusters can decide, retry with amount 1."""
 
         async def attempt() -> tuple[Reply, Wrong | None]:
             nonlocal transfer
@@ -160,7 +160,7 @@ class SetRun:
         named = sorted({account for command in self._set.commands for account in command.accounts})
         named = [account for account in named if self._expected.members(account)]
         self._marks.reference = self._reference(named)
-        for account in _some(named):
+        for account in _sample_evenly(named):
             if self._over:
                 return
             wrong = await self._read(account) if self._expected.can_decide((account,)) else None
@@ -177,7 +177,7 @@ class SetRun:
             self._marks.views = [msgspec.to_builtins(view) for view in reply.value.views[-VIEWS_MAX:]]
 
     def _reference(self, named: Sequence[int]) -> dict[int, dict[int, int]]:
-        """The balances by the course's rule, on which the report form is checked, too."""
+        """The balances expected under the course's rule, which is also used to check the report form."""
         clusters, accounts = self._topology.clusters, self._topology.accounts
         oracle = Oracle(len(clusters), len(clusters[0].members), accounts, self._topology.initial_balance)
         found = oracle.run(self._live, self._done).balances
@@ -211,10 +211,10 @@ class SetRun:
 
 
 async def start_bank(program: Program, topology: Topology, live: Sequence[int], marks: SetMarks) -> list[int]:
-    """Reset the program to a new bank; returns the ids of the nodes' processes, if it names them.
+    """Reset the program to a new bank; returns the nodes' PIDs, if the program reports them.
 
     Raises:
-        ProgramError: the program has ended.
+        ProgramError: the program has exited.
         SilentError: it did not reset.
     """
     size = BankSize(len(topology.clusters), len(topology.clusters[0].members))
@@ -233,7 +233,7 @@ async def start_bank(program: Program, topology: Topology, live: Sequence[int], 
 
 
 def transfer_of(command: Command) -> Transfer:
-    """The transfer that a command of this kind asks for."""
+    """Convert a transfer command to a :class:`Transfer`."""
     sender, receiver = command.accounts
     return Transfer(sender, receiver, command.amount)
 
@@ -249,7 +249,7 @@ async def repeat(
 ) -> tuple[str, str] | None:
     """Repeat a request while its answer is wrong and may still become right.
 
-    Returns what was possible and what came, if it stays wrong.
+    If the answer stays wrong, returns the expected and the actual answer.
     """
     began, pause_s, tries = time.monotonic(), PAUSE_S, 0
     while True:
@@ -264,6 +264,6 @@ async def repeat(
         pause_s = min(2 * pause_s, PAUSE_MAX_S)
 
 
-def _some(accounts: list[int]) -> list[int]:
+def _sample_evenly(accounts: list[int]) -> list[int]:
     step = -(-len(accounts) // ACCOUNTS_MAX) or 1
     return accounts[::step]

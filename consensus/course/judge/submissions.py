@@ -1,4 +1,4 @@
-"""A folder of programs, as a class hands them in."""
+"""Lists the programs in a folder of student submissions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Submission(NamedTuple):
 
 
 def submissions(folder: Path) -> list[Submission]:
-    """Each executable file in ``folder``, and the program ``my-bank`` in each of its folders."""
+    """Each executable file in ``folder``, and the program ``my-bank`` in each of its subfolders."""
     found = []
     for entry in sorted(folder.iterdir()):
         if entry.name.startswith("."):

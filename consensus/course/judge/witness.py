@@ -1,4 +1,4 @@
-"""The interface for what watches a judged program."""
+"""The interface for observers of a judged program."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from consensus.course.judge.protocol import Reply
 
 
 class Witness:
-    """Receives each request with its answer, and each process that the judge disturbs.
+    """Receives each request with its answer, and each process that the judge kills, pauses or resumes.
 
-    This one ignores them.
+    This base class ignores them.
     """
 
     def on_answer(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
-        """A request was answered, or its time is over; it was sent at ``sent_us``."""
+        """Called when a request that was sent at ``sent_us`` is answered or times out."""
 
     def on_process(self, kind: str, node: int) -> None:
         """The process of a node was killed, paused or resumed; ``kind`` is the trace's name for that."""
 
 
 def now_us() -> int:
-    """The time in UTC microseconds, as traces have it."""
+    """The time in UTC microseconds, as used in traces."""
     return time.time_ns() // 1_000

@@ -17,7 +17,7 @@ from consensus.course.maelstrom.operations import Body, Operation, short
 from consensus.course.maelstrom.workloads.base import Workload
 
 STRAY_MAX: Final = 100_000
-"""Messages to clients that answer no request, before the run is stopped."""
+"""The run is stopped once a client receives more than this many messages that answer no request."""
 
 
 class Client:
@@ -33,7 +33,7 @@ class Client:
         network.join(name, self._receive, is_client=True)
 
     async def ask(self, node: str, body: Body, timeout_s: float) -> Body | None:
-        """The body of the answer, also of an error; None if none comes in time."""
+        """Send a request and return the answer's body, which may be an error; None on a timeout."""
         self._asked += 1
         number = self._asked
         answer: asyncio.Future[Body] = asyncio.get_running_loop().create_future()
@@ -80,7 +80,7 @@ class Load:
         self._next_s = 0.0
 
     async def run(self, clients: Sequence[Client], nodes: Sequence[str], rate: float, seconds: float) -> None:
-        """Send ``rate`` requests a second together; each client has its node."""
+        """Send ``rate`` requests per second in total; each client always uses the same node."""
         end_s = time.monotonic() + seconds
         if not rate:
             await asyncio.sleep(seconds)
@@ -101,7 +101,7 @@ class Load:
     async def operate(
         self, client: Client, node: str, request: Body, *, is_repeated: bool = False
     ) -> Operation:
-        """Send a request and have the workload judge the outcome; repeated ones are not counted."""
+        """Send a request and have the workload judge the outcome; repeated requests are not counted."""
         operation = Operation(client.name, node, request, self._clock_ns())
         reply = await client.ask(node, request, self._workload.timeout_s)
         if reply is None:

@@ -1,4 +1,4 @@
-"""The processes of the nodes: starts them, passes their lines on, and ends them with their children."""
+"""Starts the node processes, forwards their messages, and kills them along with their children."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from consensus.supervisor.process_lifetime import ending_with_this
 
 CHUNK: Final = 1 << 16
 LINE_MAX: Final = 8 << 20
-"""Bytes of a message."""
+"""Maximum bytes per message."""
 UNREAD_MAX: Final = 64 << 20
-"""Bytes that may wait for a node that does not read its standard input."""
+"""Maximum bytes buffered for a node that does not read its standard input."""
 LOG_MAX: Final = 64 << 20
-"""Bytes of standard error that are written to the log of a node."""
+"""Maximum bytes of standard error that are written to the log of a node."""
 LINES_SHOWN: Final = 8
 EXCERPT: Final = 120
 _DRAIN_S: Final = 0.5
@@ -32,7 +32,7 @@ OnLog = Callable[[str, str], None]
 
 
 class NodeError(Exception):
-    """A node broke a rule or ended; the text says which one, and what to do."""
+    """A node broke a rule or exited; the message says which node, and what to do."""
 
 
 class Cluster:
@@ -53,7 +53,7 @@ class Cluster:
             self.failure.set_exception(NodeError(text))
 
     def end(self, cause: str) -> None:
-        """End the run because of what the nodes do together."""
+        """End the run because the nodes together exceeded a limit."""
         self.fail(f"the cluster was stopped: {cause}")
 
 
@@ -84,12 +84,12 @@ class NodeProcess:
             size = f"{UNREAD_MAX >> 20} MB wait on its standard input, the last of them from {message.src}"
             self._fail(f"reads less than it is sent: {size}")
             return
-        # A node that has just ended is noticed by the task that reads its output.
+        # If the node has just exited, the task that reads its output detects that.
         with contextlib.suppress(ConnectionError, RuntimeError):
             self._stdin.write(msgspec.json.encode(message) + b"\n")
 
     async def _run(self) -> None:
-        """Pass on what the node writes until it ends; its children may hold the output open for longer."""
+        """Forward the node's output until it exits; its children may keep the output open for longer."""
         reading, ending = asyncio.create_task(self._read()), asyncio.create_task(exited(self.process))
         try:
             await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
@@ -149,12 +149,12 @@ class NodeProcess:
                 self._on_log(self.name, text)
 
     async def finish(self) -> None:
-        """Release the pipes of the node, whose process has been ended."""
+        """Release the pipes of the node, whose process has been killed."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._stdin.close()
-        with contextlib.suppress(ConnectionError, TimeoutError):  # what was written last may not have arrived
+        with contextlib.suppress(ConnectionError, TimeoutError):  # the last write may not have arrived
             async with asyncio.timeout(_DRAIN_S):
                 await self._stdin.wait_closed()
         for stream in (self._stdout, self._stderr):

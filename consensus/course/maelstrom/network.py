@@ -14,7 +14,7 @@ from consensus.node.faults import Faults
 from consensus.protocol.faults import LinkFault
 
 UNDER_WAY_MAX: Final = 64 << 20
-"""Bytes that may be on their way to one receiver."""
+"""Maximum bytes in flight to one receiver."""
 CONSTANT, UNIFORM, EXPONENTIAL = "constant", "uniform", "exponential"
 
 
@@ -23,7 +23,7 @@ class MessageError(Exception):
 
 
 class Message(msgspec.Struct):
-    """A line of standard input or output. ``id`` is the network's own number."""
+    """A line of standard input or output. ``id`` is assigned by the network."""
 
     src: str
     dest: str
@@ -53,7 +53,7 @@ class Conditions(msgspec.Struct, frozen=True):
 
 
 class Observer(Protocol):
-    """Is called for each message, and for each link that a partition cuts or that works again."""
+    """Notified of each message, and of each link that is cut or healed."""
 
     def sent(self, message: Message, kind: str) -> None: ...
 
@@ -67,7 +67,7 @@ class Observer(Protocol):
 
 
 class Network:
-    """All participants by name. Faults concern the messages from node to node; clients have no delay either.
+    """Connects participants by name. Faults affect only node-to-node messages; clients also see no delay.
 
     Attributes:
         between_nodes: number of messages that nodes have sent to other nodes.
@@ -87,7 +87,7 @@ class Network:
         self._numbers = itertools.count()
         self._faults = {name: Faults() for name in nodes}
         self._held: dict[str, list[tuple[Message, str]]] = {name: [] for name in nodes}
-        """Messages from other nodes for those that have not answered ``init`` yet."""
+        """Node-to-node messages held back because the receiver has not answered ``init`` yet."""
         self._cuts: set[tuple[str, str]] = set()
         self.partition([nodes])
 
@@ -97,7 +97,7 @@ class Network:
             self._clients.add(name)
 
     def partition(self, groups: Sequence[Sequence[str]]) -> None:
-        """Let each node send to those nodes only that are in a group with it; one group of all heals."""
+        """Allow messages only between nodes that share a group; a single group of all nodes heals."""
         together = {(source, target) for group in groups for source in group for target in group}
         for source, target in itertools.permutations(self._places, 2):
             is_cut = (source, target) not in together
@@ -113,7 +113,7 @@ class Network:
         """Deliver a message now or later, or lose it.
 
         Raises:
-            MessageError: an end of the message does not exist, or the receiver has too much to read.
+            MessageError: the sender or receiver does not exist, or too much is in flight to the receiver.
             msgspec.MsgspecError: the body is not an object.
         """
         kind = str(msgspec.json.decode(message.body, type=Head).type)
@@ -133,8 +133,8 @@ class Network:
                 self._observer.sent(message, kind)
         if why:
             return
-        is_near = message.src in self._clients or message.dest in self._clients
-        delay_s = 0.0 if is_near else self._conditions.delay_s(self._draw)
+        involves_client = message.src in self._clients or message.dest in self._clients
+        delay_s = 0.0 if involves_client else self._conditions.delay_s(self._draw)
         is_held = message.dest in self._held and source is not None and message.src != message.dest
         if not delay_s and not is_held:
             self._deliver(message, kind)
@@ -149,7 +149,7 @@ class Network:
         asyncio.get_running_loop().call_later(delay_s, self._arrive, message, kind)
 
     def release(self, node: str) -> None:
-        """Deliver what has waited until ``node`` knew its name, and all further messages to it."""
+        """Deliver the messages held until ``node`` answered ``init``, and stop holding new ones."""
         for message, kind in self._held.pop(node, []):
             self._arrive(message, kind)
 

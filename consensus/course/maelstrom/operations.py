@@ -14,11 +14,11 @@ Body = dict[str, Any]
 """The body of a message: ``type`` and further fields."""
 WORDS_MAX: Final = 200
 EACH_MAX: Final = 3
-"""Findings of one kind that are described; the others are counted."""
+"""How many findings of each kind are described; the rest are only counted."""
 DEFINITE: Final = frozenset((1, 10, 11, 12, 14, 20, 21, 22, 30))
-"""Codes of errors that say that a request has had no effect and never will."""
+"""Error codes that mean that a request has had no effect and never will."""
 MISSING: Final = 20
-"""Code of the error that a key does not exist."""
+"""Error code for a key that does not exist."""
 
 
 class Operation(msgspec.Struct, eq=False):
@@ -26,7 +26,7 @@ class Operation(msgspec.Struct, eq=False):
 
     Attributes:
         outcome: ``ok``; ``fail``: it has had no effect; ``info``: it may take effect at any time, or never.
-        reply: the body of the answer, also of an error; empty without one.
+        reply: the body of the answer, which may be an error; empty if there was no answer.
     """
 
     client: str
@@ -47,7 +47,7 @@ class Operation(msgspec.Struct, eq=False):
         return self.begin_ns if self.end_ns == FOREVER_NS else self.end_ns
 
     def answer(self, reply: Body, now_ns: int) -> None:
-        """Take the answer; an indefinite error leaves the outcome open."""
+        """Record the answer; an indefinite error leaves the outcome open."""
         self.reply = reply
         if reply.get("type") != "error":
             self.outcome, self.end_ns = "ok", now_ns
@@ -62,7 +62,7 @@ class Operation(msgspec.Struct, eq=False):
 
 
 def short(value: Any) -> str:
-    """A JSON value on one line, without the ids of messages, cut to ``WORDS_MAX``."""
+    """A JSON value on one line, without message ids, truncated to ``WORDS_MAX``."""
     if isinstance(value, dict):
         value = {name: part for name, part in value.items() if name not in ("msg_id", "in_reply_to")}
     text = msgspec.json.encode(value).decode()
@@ -70,17 +70,17 @@ def short(value: Any) -> str:
 
 
 class Evidence(Protocol):
-    """An operation, or one with a reason."""
+    """An operation, optionally with an explanation."""
 
     @property
     def last_ns(self) -> int:
-        """The last time at which something of it happened."""
+        """The time of the operation's latest event."""
 
     def words(self) -> str: ...
 
 
 class Findings:
-    """Collects anomalies; of each kind the first ones with their evidence.
+    """Collects anomalies, keeping the first few of each kind with their evidence.
 
     Attributes:
         moments: for each anomaly the time of its last operation, 0 if it names none.

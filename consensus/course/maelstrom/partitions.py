@@ -14,7 +14,7 @@ def draw_groups(nodes: Sequence[str], draw: random.Random) -> list[list[str]]:
     shuffled = draw.sample(nodes, len(nodes))
     majority = len(nodes) // 2 + 1
     kind = draw.choice(("one", "minority", "ring") if len(nodes) > 3 else ("one",))
-    if kind == "ring":  # each node reaches a majority, and no two of them the same one
+    if kind == "ring":  # each node reaches a majority, but no two reach the same majority
         reach = majority // 2
         places = range(len(nodes))
         return [

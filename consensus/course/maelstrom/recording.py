@@ -1,6 +1,6 @@
 """Records the messages of a run in the trace schema of the bank, whose viewer draws them.
 
-A node n0 has the number 0 in the events. Services and clients have higher numbers; the topology names all.
+Node n0 has the number 0 in events. Services and clients have higher numbers; the topology has their names.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from consensus.trace import events as trace
 OTHERS: Final = 1_000
 """Numbers of services and clients begin here."""
 PARTICIPANTS_MAX: Final = 120
-"""Messages of further clients are not recorded."""
+"""Messages of clients beyond this many participants are not recorded."""
 EVENTS_MAX: Final = 150_000
-"""Messages after so many events are not recorded."""
+"""Messages after this many events are not recorded."""
 KIND_MAX: Final = 40
 BODY_MAX: Final = 300
 
@@ -50,7 +50,7 @@ class Recording:
         topology = {"clusters": [{"id": 1, "nodes": members, "first": 0, "last": 0, "names": names}]}
         self._header = trace.header(run=title, source=trace.JUDGED, t0=self._t0_us, topology=topology)
         self._lines: list[bytes] = []
-        """Events without their order numbers, by time."""
+        """Events without their sequence numbers, sorted by time."""
         self._times: list[int] = []
         for name in nodes:
             self._add("node.up", n=self._numbers[name])
@@ -96,12 +96,12 @@ class Recording:
     # --- the end -------------------------------------------------------------------------------
 
     def judged(self, findings: Sequence[tuple[str, int]]) -> None:
-        """Add what is wrong, each with its time, 0 for now; the page opens at the first."""
+        """Add the findings as (text, time), where time 0 means now; the page opens at the first finding."""
         for text, at_ns in findings or [("Nothing wrong was found.", 0)]:
             self._insert({"k": "mark", "text": text}, at_ns or self._clock_ns())
 
     def write(self, path: Path) -> None:
-        """Write a file that the page Recordings reads.
+        """Write a file that the Recordings page reads.
 
         Raises:
             OSError: it cannot be written.

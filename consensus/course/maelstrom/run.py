@@ -41,13 +41,13 @@ WORKLOADS: Final[dict[str, type[Workload]]] = {
     "txn-list-append": Transactions,
 }
 START_S: Final = 30.0
-"""For the answers to ``init`` and ``topology``."""
+"""Timeout for the answers to ``init`` and ``topology``."""
 RECOVERY_S: Final = 10.0
-"""After the load, nodes may take this long, and 20 delays more, until every one returns the right values."""
+"""Time allowed after the load for all nodes to converge, plus ``RECOVERY_DELAYS`` network delays."""
 RECOVERY_DELAYS: Final = 20
 LAST_READ_EVERY_S: Final = 0.25
 FAULTS_MIN: Final = 4
-"""Partitions begin and end at least this many times in a run, if the interval is longer than that."""
+"""The partition interval is shortened, if necessary, to fit this many times into a run."""
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -56,7 +56,7 @@ class Plan(msgspec.Struct, frozen=True):
     Attributes:
         rate: requests per second of all clients together.
         availability: the share of requests that must succeed.
-        partition_s: the mean time between the begin and the end of a partition; 0 for none.
+        partition_s: the mean duration of a partition; 0 for none.
         logs: the folder for the standard error of the nodes.
         recorded: whether to keep the messages for :attr:`Result.recording`.
     """
@@ -83,7 +83,7 @@ class Result(msgspec.Struct):
         failure: why the run was stopped; "" if it was not.
         counts: number of requests by type and outcome.
         figures: further results by name.
-        remarks: sentences about what is no violation.
+        remarks: observations that are not violations.
     """
 
     workload: str
@@ -101,7 +101,7 @@ class Result(msgspec.Struct):
         return not self.failure and not self.anomalies
 
     def total(self, outcome: str = "") -> int:
-        """Number of requests, or of those with an outcome."""
+        """Number of requests, or of requests with the given outcome."""
         return sum(
             count for each in self.counts.values() for name, count in each.items() if outcome in ("", name)
         )
@@ -126,7 +126,7 @@ class Run:
         self.network = Network(self.nodes, plan.conditions, draw, self.recording)
         self.first, *self.clients = (Client(name, self.network, self.remarks) for name in names)
         self.again = Client("c", self.network, self.remarks)
-        """Repeats the last reads; the recording does not know it."""
+        """Repeats the final reads; its messages are not recorded."""
         self.load = Load(workload, draw, self.clock_ns, self.remarks)
         self.offered = offered
 
@@ -135,13 +135,15 @@ class Run:
         return time.monotonic_ns() - self._begin_ns
 
     async def play(self, cluster: Cluster) -> None:
-        """Start the nodes' work, send the load, and compare what the nodes have in the end."""
+        """Initialize the nodes, send the load, and check their final values."""
         for name, answer in self.offered.items():
             self.network.join(name, partial(self._serve, cluster, answer))
-        await self._tell_all("init", {node: {"node_id": node, "node_ids": self.nodes} for node in self.nodes})
+        await self._send_to_all(
+            "init", {node: {"node_id": node, "node_ids": self.nodes} for node in self.nodes}
+        )
         if self.plan.workload == "broadcast":
             neighbours = TOPOLOGIES[self.plan.topology](self.nodes)
-            await self._tell_all("topology", {node: {"topology": neighbours} for node in self.nodes})
+            await self._send_to_all("topology", {node: {"topology": neighbours} for node in self.nodes})
         plan = self.plan
         faults = None
         if plan.partition_s:
@@ -168,11 +170,11 @@ class Run:
                 f"{message.src} sends more requests to {message.dest} than it reads answers: {error}"
             )
 
-    async def _tell_all(self, kind: str, bodies: dict[str, Body]) -> None:
+    async def _send_to_all(self, kind: str, bodies: dict[str, Body]) -> None:
         """Send each node its message and wait for all answers.
 
         Raises:
-            NodeError: one did not answer, or not as it should.
+            NodeError: a node did not answer, or answered incorrectly.
         """
 
         async def tell(node: str, body: Body) -> Body | None:
@@ -189,7 +191,7 @@ class Run:
                 raise NodeError(f"{node} answered {kind} with {msgspec.json.encode(reply).decode()[:200]}")
 
     async def _settle(self) -> None:
-        """Read from every node until all are right, or the time for that is over."""
+        """Read from every node until all return correct values or the recovery time expires."""
         if self.workload.last is None:
             return
         delay_s = self.plan.conditions.latency_ms / 1e3

@@ -1,4 +1,4 @@
-"""The services that nodes can use: key-value stores of three consistencies, and a source of timestamps."""
+"""The services that nodes can use: key-value stores at three consistency levels, and a timestamp oracle."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ PRECONDITION: Final = 22
 NOT_SUPPORTED: Final = 10
 MALFORMED: Final = 12
 STATES_KEPT: Final = 32
-"""``seq-kv`` answers from one of this many last states."""
+"""``seq-kv`` answers from one of this many most recent states."""
 REPLICAS: Final = 5
-"""Of ``lww-kv``."""
+"""Number of replicas of ``lww-kv``."""
 
 
 class Request(msgspec.Struct, rename={"expected": "from"}):
@@ -41,10 +41,10 @@ def _plain(value: Any) -> bytes:
 
 
 def change(request: Request, stored: bytes | None) -> bytes | None:
-    """The value that a request leaves in its key, where ``stored`` is; None for no value.
+    """The key's value after applying a request to ``stored``; None means no value.
 
     Raises:
-        Refused: the request does not fit the value.
+        Refused: the key does not exist, or a ``cas`` expects a different value.
     """
     if request.type == "write":
         return _plain(request.value)
@@ -81,7 +81,7 @@ class Store(ABC):
 
 
 class LinearizableStore(Store):
-    """``lin-kv``: every request sees those before it."""
+    """``lin-kv``: every request sees all earlier requests."""
 
     def __init__(self) -> None:
         self._values: dict[bytes, bytes | None] = {}
@@ -127,7 +127,7 @@ class SequentialStore(Store):
 
 
 class LastWriteWinsStore(Store):
-    """``lww-kv``: replicas answer alone, and take over from each other what has the later timestamp."""
+    """``lww-kv``: replicas answer independently and gossip; the value with the later timestamp wins."""
 
     def __init__(self, draw: random.Random) -> None:
         self._draw = draw
@@ -155,7 +155,7 @@ class LastWriteWinsStore(Store):
 
 
 class TimestampOracle:
-    """``lin-tso``: returns the numbers from 0 on."""
+    """``lin-tso``: returns consecutive integers, starting at 0."""
 
     def __init__(self) -> None:
         self._next = 0

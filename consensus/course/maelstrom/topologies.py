@@ -11,7 +11,7 @@ Neighbours = dict[str, list[str]]
 
 
 def _linked(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:
-    """``are_linked`` gets two places, the lower one first."""
+    """Build the neighbour lists; ``are_linked`` takes two node indexes, the lower one first."""
     places = range(len(nodes))
     return {
         nodes[one]: [nodes[other] for other in places if other != one and are_linked(*sorted((one, other)))]
@@ -20,7 +20,7 @@ def _linked(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Nei
 
 
 def grid(nodes: Sequence[str]) -> Neighbours:
-    """Rows of a square."""
+    """Arrange the nodes in a square grid, row by row."""
     side = math.ceil(math.sqrt(len(nodes)))
     return _linked(nodes, lambda low, high: high == low + side or (high == low + 1 and high % side != 0))
 

@@ -29,7 +29,7 @@ class Filled(msgspec.Struct):
         notes: remarks about the run.
         tables: PrintBalance for each cluster, or PrintDB.
         views: PrintView: each NEW-VIEW with all its parameters, and in ``why`` its cause.
-        reasons: explain the outcome of each command and each balance.
+        reasons: explanations for the outcome of each command and each balance.
         levels: the comparison of two consistency levels.
     """
 
@@ -53,7 +53,7 @@ class Filled(msgspec.Struct):
 
 def conclude(case: Case, filled: Filled, seconds: float) -> None:
     """Set ``ok``: the case has no error, and no part of the form is missing."""
-    there = {
+    is_present = {
         Part.BALANCES: bool(filled.tables) and all(map(_is_whole, filled.tables)),
         Part.DATABASE: bool(filled.tables) and all(map(_is_whole, filled.tables)),
         Part.VIEWS: filled.views is not None,
@@ -64,7 +64,7 @@ def conclude(case: Case, filled: Filled, seconds: float) -> None:
     }
     if not filled.wrong:
         filled.wrong = [
-            f"the form asks for {part}, which is missing" for part in case.parts if not there[part]
+            f"the form asks for {part}, which is missing" for part in case.parts if not is_present[part]
         ]
     filled.seconds = round(seconds, 1)
     filled.ok = not filled.wrong
@@ -78,5 +78,5 @@ def _is_whole(table: Table) -> bool:
 
 
 def _is_measured(filled: Filled) -> bool:
-    figures = [each["performance"] for each in filled.sets] + filled.benches
-    return bool(figures) and all(each["throughput_tps"] > 0 for each in figures)
+    metrics = [each["performance"] for each in filled.sets] + filled.benches
+    return bool(metrics) and all(each["throughput_tps"] > 0 for each in metrics)

@@ -24,13 +24,13 @@ class Part(StrEnum):
 
 
 class Case(msgspec.Struct, frozen=True):
-    """One case. Without a ``load`` it runs the test set of its own number.
+    """One case. Without a ``load`` it runs the test set with the same number.
 
     Attributes:
         number: its number on the form.
         title: a short description.
         parts: the parts that the form asks for.
-        load: the operations to measure, in the number and of the kinds that the form gives.
+        load: the operations to measure, with the count and mix that the form specifies.
     """
 
     number: int
@@ -45,7 +45,7 @@ class Case(msgspec.Struct, frozen=True):
 
     @property
     def measured(self) -> bool:
-        """Whether the form asks for its speed, so that no other case may run beside it."""
+        """Whether the form asks for its speed, so no other case may run concurrently."""
         return Part.PERFORMANCE in self.parts or Part.LEVELS in self.parts
 
 

@@ -93,7 +93,7 @@ async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Fil
 
     Raises:
         OperatorError, TimeoutError, ConnectionError: a node does not answer its operator.
-        GeneratorError: the load could not be made.
+        GeneratorError: the load could not be generated.
     """
     topology = bank.topology
 
@@ -135,7 +135,7 @@ def summary(test_set: TestSet, topology: Topology) -> str:
 
 
 def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
-    """The parameters as the document of ``manage.py bench`` has them."""
+    """The parameters in the format of ``manage.py bench --json``."""
     topology = bank.topology
     return {
         "clusters": len(topology.clusters),

@@ -20,11 +20,11 @@ from consensus.course.report.htmlparts import (
 STYLE: Final = Path(__file__).with_suffix(".css").read_text(encoding="utf-8")
 COMMANDS_MAX: Final = 40
 COMMANDS_SHOWN: Final = 12
-"""A set with more than ``COMMANDS_MAX`` commands is listed with its first ``COMMANDS_SHOWN``."""
+"""A set with more than ``COMMANDS_MAX`` commands shows only its first ``COMMANDS_SHOWN``."""
 
 
 def text(document: dict[str, Any]) -> str:
-    """Render the document of ``manage.py report --json``, also one of an earlier release."""
+    """Render the document of ``manage.py report --json``, even one from an earlier release."""
     cases = document["cases"]
     machine = ", ".join(f"{name} {value}" for name, value in document["machine"].items())
     about = f"Test sets: <strong>{escape(document['file'])}</strong>. " if "file" in document else ""

@@ -1,4 +1,4 @@
-"""The parts of a case as HTML: tables of balances, reasons, views, figures."""
+"""The parts of a case as HTML: tables of balances, reasons, views, metrics."""
 
 from __future__ import annotations
 
@@ -165,14 +165,14 @@ def performance(case: dict[str, Any]) -> str:
 
 
 def _of_set(found: dict[str, Any]) -> dict[str, Any]:
-    """The figures of a set, with the numbers of its transfers that committed and aborted."""
-    ends = [row["resolved"] or row["outcome"] for row in found["commands"] if row["kind"] == "transfer"]
-    committed = ends.count("committed")
-    return {**found["performance"], "committed": committed, "aborted": {"": len(ends) - committed}}
+    """A set's metrics, with its counts of committed and aborted transfers."""
+    outcomes = [row["resolved"] or row["outcome"] for row in found["commands"] if row["kind"] == "transfer"]
+    committed = outcomes.count("committed")
+    return {**found["performance"], "committed": committed, "aborted": {"": len(outcomes) - committed}}
 
 
 def levels(found: dict[str, Any]) -> str:
-    """Both levels round by round, the conclusion, and how the bank carries out each level."""
+    """Both levels round by round, the conclusion, and how the bank implements each level."""
     names = list(found["rounds"])
     rows = [
         (str(number), *(cell for name in names for cell in _cells(found["rounds"][name][number - 1])))

@@ -19,7 +19,7 @@ HOW: Final = {
     "eventual": "Any live node answers at once from what it has applied: the read sees a committed state, "
     "which may be old.",
 }
-"""The levels that are compared, and how the bank carries them out."""
+"""The levels that are compared, and how the bank implements them."""
 
 
 class Round(msgspec.Struct, frozen=True):
@@ -44,7 +44,7 @@ async def compare(
 ) -> tuple[Comparison, list[dict[str, Any]]]:
     """Measure both levels in turn; returns the comparison, and the result of each run.
 
-    ``measure`` runs a load and returns its figures.
+    ``measure`` runs a load and returns its metrics.
     """
     rounds: dict[str, list[Round]] = {level: [] for level in HOW}
     results = []

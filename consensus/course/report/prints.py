@@ -15,7 +15,7 @@ from consensus.protocol.types import AccountId, NodeId
 ACCOUNTS_MAX: Final = 1_000
 """The most accounts in one table."""
 GAP_MAX: Final = 1
-"""The form also prints accounts between two accounts of a set, if at most this many are between them."""
+"""Gaps of up to this many accounts between a set's accounts are printed too."""
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -48,7 +48,7 @@ def accounts_by_cluster(test_set: TestSet, topology: Topology) -> dict[Cluster, 
 
 
 async def print_balances(fleet: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]) -> Table:
-    """PrintBalance of each account: the balance stored on each node, also on failed ones.
+    """PrintBalance of each account: the balance stored on each node, including failed nodes.
 
     Raises:
         OperatorError: a node refused.

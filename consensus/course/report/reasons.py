@@ -70,7 +70,7 @@ class _Replay:
         return why_balance(held, first, self._changes.get(account, []), self._absences.values())
 
     def take(self, at: int, command: Command, row: CommandResult) -> str:
-        """Replay one command; returns why it failed, or an empty text."""
+        """Replay one command; returns why it failed, or an empty string."""
         if command.is_fault:
             node = command.node or row.node
             if row.outcome != "ok" or node not in self._topology.nodes:

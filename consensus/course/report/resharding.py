@@ -48,7 +48,7 @@ async def print_reshard(
 
 
 async def _missing_moves(fleet: AdminClient) -> list[str]:
-    """Wait until all live nodes that can have applied the moves; returns an error if some do not."""
+    """Wait for live nodes of clusters with a majority to apply the moves; returns an error on timeout."""
     able, live = await with_majority(fleet)
     clusters = [each for each in fleet.topology.clusters if each.id in able]
     try:

@@ -1,4 +1,4 @@
-"""Runs the cases of the form on private banks: test sets side by side, measured cases alone."""
+"""Runs the cases of the form on temporary banks: test sets in parallel, measured cases alone."""
 
 from __future__ import annotations
 
@@ -64,13 +64,13 @@ class Stage(NamedTuple):
 async def fill(
     cases: Sequence[Case], sets: Iterable[TestSet], listener: Listener, accounts: int = ACCOUNTS
 ) -> list[Filled]:
-    """Fill in the cases, in any order; returns them in the given one.
+    """Fill in the cases, in any order; returns them in the given order.
 
-    ``accounts``: the number of accounts of each bank. An error, also of a bank that does not start, is
+    ``accounts``: the number of accounts of each bank. An error, including a bank's failure to start, is
     recorded in its case.
 
     Raises:
-        TopologyError: a bank cannot have so many accounts.
+        TopologyError: a bank cannot have this many accounts.
     """
     form = _Form({each.number: each for each in sets}, accounts, listener)
     runnable = [case for case in cases if form.can_run(case)]
@@ -128,7 +128,7 @@ class _Form:
         return False
 
     async def carry_out(self, stage: Stage) -> None:
-        """Run the cases of a stage; each of its banks takes the next one that waits."""
+        """Run the cases of a stage; each of its banks takes the next waiting case."""
         waiting = deque(stage.cases)
         async with asyncio.TaskGroup() as group:
             for _ in range(stage.banks):
@@ -173,7 +173,7 @@ class _Form:
 
 
 def _raise_if_cancelled() -> None:
-    """Raise CancelledError if this task was cancelled: then that caused the error, and not the case."""
+    """Raise CancelledError if this task was cancelled, since the error is then not the case's fault."""
     task = asyncio.current_task()
     if task is not None and task.cancelling():
         raise asyncio.CancelledError

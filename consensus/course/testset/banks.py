@@ -8,7 +8,7 @@ from consensus.course.testset.parser import TestSet
 from consensus.protocol.types import majority
 
 NODES_MAX: Final = 25
-"""The most processes of a bank that is chosen for a set."""
+"""Maximum number of nodes in an automatically chosen bank."""
 FIRST_PROJECT_NODES: Final = 5
 
 

@@ -13,9 +13,9 @@ COLUMNS: Final = ("set number", "transactions", "live nodes")
 NUMBER, COMMANDS, LIVE = COLUMNS
 HEADER: Final = "Set Number,Transactions,Live Nodes"
 TITLE_ROWS_MAX: Final = 100
-"""The header is one of the first rows, up to this number."""
+"""The header must be within this many rows of the top."""
 SAMPLE_ROWS: Final = 300
-"""The number of rows that show the content of a column."""
+"""The number of rows sampled to identify a column by its content."""
 HEAD_ROWS: Final = TITLE_ROWS_MAX + SAMPLE_ROWS
 """The number of rows that are needed to find the columns."""
 
@@ -32,7 +32,7 @@ _NAMES: Final = {
         rf"((a?live|active|available|running|online|up|working){_NODES}?|{_NODES}(a?live|active|up)?)(list)?"
     ),
 }
-"""The usual names of the columns, without letter case, spaces and signs."""
+"""The usual names of the columns, in lower case and without spaces or punctuation."""
 _COMMAND: Final = re.compile(r"[\[{]?\s*(\(|(F|R|FAIL|RECOVER)\s*\(|LF\b|-\s*\d)", re.IGNORECASE)
 _LIST: Final = re.compile(
     r"[\[{]\s*(['\"]?(node|server|replica|n|s)?[\s_-]*\d+\b|[\]}])|(node|server|replica|n|s)[\s_-]*\d+\b",
@@ -89,12 +89,12 @@ def find_columns(table: list[Row]) -> Columns:
 
 
 def is_list(text: str) -> bool:
-    """Whether a further cell lists nodes: some files also name the leaders."""
+    """Whether an extra cell lists nodes: some files also name the leaders."""
     return text[:1] in ("[", "{") and _LIST.match(text) is not None
 
 
 def is_no_set(row: Row) -> bool:
-    """Whether a row below the header is a comment, a rule drawn with signs, or the header again."""
+    """Whether a row below the header is a comment, a horizontal rule, or a repeated header."""
     first, *others = [text for cell in row if (text := tidy(cell).text)] or [""]
     return (
         (COMMENT.match(first) is not None and not any(_COMMAND.match(text) for text in others))
@@ -104,7 +104,7 @@ def is_no_set(row: Row) -> bool:
 
 
 def _names(row: Row) -> dict[str, int]:
-    """The columns that a row names: the first of each name, but "Set" before "Index"."""
+    """Map the column names in a row to indexes. The first match wins, but "Set" is preferred to "Index"."""
     found: dict[str, int] = {}
     for i, cell in enumerate(row):
         name = _plain(cell.text)

@@ -20,7 +20,7 @@ _LOOK_ALIKES: Final = str.maketrans(
         "\udca0": " ",
     }
 )
-"""Typographic signs that word processors and web pages use for plain ones, also as bytes of cp1252."""
+"""Maps typographic characters from word processors and web pages, and their cp1252 bytes, to ASCII."""
 COMMENT: Final = re.compile(r"(#(?![A-Z0-9/]+[!?]|N/A)|//)[^\n]*")
 """A comment, but not ``#REF!`` and the like, which spreadsheets write for a failed formula."""
 _AROUND: Final = " \t\n\r\f\v\"'`"
@@ -55,7 +55,7 @@ def decode(data: bytes) -> str:
 
 
 def tidy(cell: Cell) -> Cell:
-    """Remove surrounding spaces and quotes, and replace typographic and full-width signs by plain ones."""
+    """Remove surrounding spaces and quotes, and replace typographic and full-width characters with ASCII."""
     text = cell.text
     if not text:
         return cell

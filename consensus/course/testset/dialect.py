@@ -10,7 +10,7 @@ from consensus.spreadsheets import SEPARATORS, separator_of
 BAR: Final = "|"
 """Separates the cells of Markdown tables."""
 SAMPLE_CHARACTERS: Final = 20_000
-"""The start of a file that is searched for its separator."""
+"""How many leading characters of a file are searched for its separator."""
 
 _HIDDEN: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
 """Text in quotes and brackets, where separators do not count."""

@@ -44,7 +44,7 @@ def part(cell: Cell, start: int, end: int) -> Cell:
 
 
 def fault(cell: Cell, cause: str) -> FaultError:
-    """Make the error of a cell; if one of its bytes could not be decoded, that is the cause."""
+    """Build the error for a cell; if one of its bytes could not be decoded, that is the cause."""
     undecoded = _UNDECODED.search(cell.text)
     if undecoded is not None:
         cell, cause = part(cell, *undecoded.span()), "not UTF-8 text; save the file as CSV in UTF-8"

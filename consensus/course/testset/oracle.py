@@ -17,8 +17,8 @@ class Expected:
 
     Attributes:
         outcomes: for each command ``committed``, ``aborted`` (not enough money), ``ok``, or ``none``: nothing
-            commits, because a cluster has no majority or the command is no transfer; the client may see any
-            other outcome.
+            commits, because a cluster has no majority or the command is not a transfer; the client may see
+            any other outcome.
         reads: for each command the balance read; None if no node may answer.
         balances: account → node → balance.
     """
@@ -29,7 +29,7 @@ class Expected:
 
 
 class Oracle:
-    """Expects results for clusters of ``size`` nodes, with consecutive ids and equal ranges of accounts."""
+    """Predicts results for clusters of ``size`` nodes, with consecutive ids and equal ranges of accounts."""
 
     def __init__(self, clusters: int = 3, size: int = 3, accounts: int = 9_000, balance: int = 10) -> None:
         self.size = size

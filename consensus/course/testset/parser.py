@@ -1,6 +1,6 @@
-"""Parses test sets: tables with set numbers, commands and live nodes, with any names of the columns.
+"""Parses test sets: tables with set numbers, commands and live nodes, under any column names.
 
-The number and the live nodes are in a set's first row or in each. :mod:`~consensus.course.testset.columns`
+The number and the live nodes are in a set's first row or every row. :mod:`~consensus.course.testset.columns`
 finds the columns, :mod:`~consensus.course.testset.commands` reads the commands.
 """
 
@@ -180,7 +180,7 @@ class _Reader:
             self._up = self._up - {command.node} if command.node else None
 
     def _compare(self, live: Cell, before: set[NodeId] | None) -> None:
-        """Check the live nodes of a later row: those at the set's start, or before or after the row."""
+        """Check that a later row lists the nodes live at the set's start, or just before or after the row."""
         nodes = set(node_list(live))
         if self._up is not None and nodes not in (set(self.sets[-1].live), before, self._up):
             cause = f"the live nodes of set {self.sets[-1].number} change here without F or R"

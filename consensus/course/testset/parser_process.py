@@ -1,7 +1,7 @@
 """Parses a file of test sets in a separate process: ``python -m consensus.course.testset.parser_process``.
 
-The process reads the file from stdin and writes its sets to stdout, in frames of some hundred commands, so
-that a busy event loop can decode them one by one. Each frame follows its length; a length of 0 is the end.
+The process reads the file from stdin and writes its sets to stdout, in frames of a few hundred commands, so
+that a busy event loop can decode them one by one. Frames are length-prefixed; length 0 marks the end.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 def main() -> None:
-    gc.disable()  # the process ends soon
+    gc.disable()  # the process exits soon
     for frame in _frames(sys.stdin.buffer.read()):
         body = _encode(frame)
         sys.stdout.buffer.write(len(body).to_bytes(LENGTH_BYTES) + body)

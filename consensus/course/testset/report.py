@@ -22,7 +22,7 @@ class CommandResult(msgspec.Struct):
         reason: why it did not commit or got no answer.
         balance: the balance that a read returned.
         latency_ms: the time from the request to the answer or the deadline.
-        answered: whether the bank gave a final answer; such commands count in the performance.
+        answered: whether the bank gave a final answer; such commands count towards the metrics.
         node: the node that failed or recovered; 0 if none did.
         accounts: (sender, receiver) of a transfer, (account,) of a read.
     """
@@ -82,7 +82,7 @@ class SetReport(msgspec.Struct, frozen=True):
 
 
 def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
-    """Committed transfers and answered reads per second of the time commands ran, and latencies.
+    """Committed transfers and answered reads per second of busy time, and latencies.
 
     Args:
         commands: the results of one set.

@@ -27,21 +27,21 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, majority, tra
 DEADLINE_S: Final = 5.0
 """The longest time that a command waits for its outcome."""
 LOST_DEADLINE_S: Final = 0.5
-"""The same for a read that needs a majority if its cluster has none: no answer is expected."""
+"""The deadline for a read that needs a majority when its cluster has none, so no answer is expected."""
 LEADER_TIMEOUT_S: Final = 5.0
 """How long a set waits, after its live nodes are set, until each cluster with a majority has a leader."""
 HOLD_S: Final = 60.0
-"""Elections are suspended until the first command, or for this long if the runner ends before that."""
+"""Elections are suspended until the first command, or for this long if the runner exits before that."""
 ACCOUNTS_MAX: Final = 5_000
 """The most accounts in one request to a node."""
 CONCURRENT_MAX: Final = 1_000
-"""The most commands at the same time."""
+"""Maximum number of concurrent commands."""
 
 
 def check(sets: Iterable[TestSet], topology: Topology) -> None:
     """Check that every node named in the sets exists, for programs that need all of them.
 
-    :class:`SetRunner` itself runs a set without missing nodes, and notes them in the report.
+    :class:`SetRunner` itself skips missing nodes and notes them in the report.
 
     Raises:
         FaultError: the first node that does not exist.
@@ -64,7 +64,7 @@ class SetRunner:
         topology: the bank; every node must be running.
         secret: its cluster secret.
         deadline_s: how long a command waits for its outcome.
-        on_progress: called with the number of commands that are over, each time one more is.
+        on_progress: called after each command with the number of finished commands.
     """
 
     @renamed.arguments(told="on_progress")
@@ -188,7 +188,7 @@ class _Run:
         }
 
     async def _barrier(self, command: Command) -> CommandResult:
-        """Run F or R: earlier commands are over, later ones begin afterwards."""
+        """Run F or R as a barrier: after all earlier commands have finished and before later ones begin."""
         await self._settle(command.text)
         started = time.perf_counter()
         node = command.node or await self._leader()
@@ -269,7 +269,7 @@ class _Run:
 
     async def _execute(self, command: Command, lost: bool) -> CommandResult:
         level = command.level.name.lower()
-        brief = lost and command.level in (Level.LINEARIZABLE, Level.LEASE)
+        expects_no_answer = lost and command.level in (Level.LINEARIZABLE, Level.LEASE)
         try:
             if command.kind == "read":
                 values = await self._client.read(
@@ -277,7 +277,9 @@ class _Run:
                     command.level,
                     bound_ms=BOUND_MS_DEFAULT if command.level == Level.BOUNDED else 0,
                     versions=self._seen.versions(command.accounts) if command.level == Level.RYW else (),
-                    deadline_s=min(self._deadline_s, LOST_DEADLINE_S) if brief else self._deadline_s,
+                    deadline_s=min(self._deadline_s, LOST_DEADLINE_S)
+                    if expects_no_answer
+                    else self._deadline_s,
                 )
                 self._seen.note_versions((account, value[0]) for account, value in values.values.items())
                 return self._read_result(command, level, values)
@@ -346,7 +348,7 @@ class _Run:
     # --- what is printed --------------------------------------------------
 
     async def _balances(self) -> dict[str, dict[str, int]]:
-        """Read every account of the set on every node of its cluster, also on failed ones."""
+        """Read every account of the set on every node of its cluster, including failed nodes."""
         named = sorted({account for command in self._set.commands for account in command.accounts})
         by_cluster: dict[ClusterId, list[AccountId]] = {}
         for account in named:
@@ -364,7 +366,7 @@ class _Run:
         return {str(account): found[account] for account in sorted(found)}
 
     async def _views(self) -> list[dict[str, Any]]:
-        """Every NEW-VIEW since the set began, from that replica of each cluster which has most of them."""
+        """Every NEW-VIEW since the set began, from the replica with the longest list in each cluster."""
         bodies = await self._fleet.ask(self._topology.nodes, "views")
         views: list[dict[str, Any]] = []
         for cluster in self._topology.clusters:

@@ -25,7 +25,7 @@ async def settle(
     First, each cluster has an established leader with nothing in flight, and all its live replicas have
     applied the same slots. Then each of them has applied the P of every answered transaction, because the
     cluster voted after P was chosen, and an established leader has all chosen slots. Second, no replica holds
-    a lock of an answered transaction, because only the decision releases the locks of a prepared one.
+    a lock of an answered transaction, because only the decision releases the locks of a prepared transaction.
 
     Args:
         clusters: the clusters with a majority among ``live``.
@@ -40,14 +40,14 @@ async def settle(
     async with asyncio.timeout(timeout_s):
         while True:
             statuses = await fleet.statuses(nodes, timeout_s=ASK_TIMEOUT_S)
-            if all(_is_level(statuses, group) for group in members) and not await _holds_lock(
+            if all(_is_caught_up(statuses, group) for group in members) and not await _holds_lock(
                 fleet, nodes, answered
             ):
                 return
             await asyncio.sleep(POLL_S)
 
 
-def _is_level(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool:
+def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool:
     """Whether a leader among ``members`` has nothing in flight, and all have applied the same slots."""
     if not statuses.keys() >= set(members):
         return False

@@ -1,4 +1,4 @@
-"""Parses rows with one command of the usual form by a single pattern, since large files mostly have these."""
+"""Fast path for large files: parses rows that hold one command of the usual form with a single regex."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from consensus.course.testset.csvtext import Table
 
 
 class UsualRows:
-    """Reads rows of ``table`` by one pattern."""
+    """Reads rows of ``table`` with a single regex."""
 
     def __init__(self, table: Table, columns: Columns) -> None:
         self._table = table
@@ -63,7 +63,7 @@ class UsualRows:
 
 
 def _pattern(columns: Columns, separator: str) -> re.Pattern[str]:
-    """Matches a whole row. Cells after the command may be missing; further ones are empty."""
+    """Matches a whole row. Cells after the command may be missing; extra cells must be empty."""
     mark = re.escape(separator)
     plain = rf'[^{mark}"\n(\[]*'
     cells = [plain] * columns.named

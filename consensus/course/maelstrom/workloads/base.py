@@ -1,4 +1,4 @@
-"""What every workload has."""
+"""The base class of all workloads."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ class Workload(ABC):
 
     Attributes:
         replies: the fields that the answer to each request must have.
-        timeout_s: without an answer after this time the outcome is open.
-        last: the request that each node gets at the end, until :meth:`settle` finds nothing; None for none.
-        findings: what is wrong so far.
+        timeout_s: the request timeout, after which the outcome is unknown.
+        last: an optional final request, sent to every node until :meth:`settle` finds no anomaly.
+        findings: the anomalies found so far.
     """
 
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]]
@@ -36,7 +36,7 @@ class Workload(ABC):
         """The next request, without ``msg_id``."""
 
     def take(self, operation: Operation) -> None:
-        """Judge an operation, or remember it for :meth:`check`; called once for each."""
+        """Judge an operation, or remember it for :meth:`check`; called once per operation."""
         if operation.outcome == "ok" and self._has_shape(operation):
             self.answered(operation)
         else:
@@ -44,20 +44,20 @@ class Workload(ABC):
 
     @abstractmethod
     def answered(self, operation: Operation) -> None:
-        """An answer with all fields has come."""
+        """Handle a successful, well-formed answer."""
 
-    def unanswered(self, operation: Operation) -> None:  # noqa: B027  (many workloads need nothing of it)
-        """An error came, or nothing in time."""
+    def unanswered(self, operation: Operation) -> None:  # noqa: B027  (many workloads do not need this)
+        """Handle an error, a malformed answer or a timeout."""
 
     def settle(self, reads: Sequence[Operation]) -> Findings:
-        """What is wrong with the answers of all nodes to :attr:`last`."""
+        """Find anomalies in the answers of all nodes to :attr:`last`."""
         return Findings()
 
     def check(self) -> None:  # noqa: B027  (many workloads judge each answer as it comes)
-        """Judge what needs all operations; called once, after the last of them."""
+        """Run the checks that need the whole history; called once, after the last operation."""
 
     def figures(self) -> dict[str, str]:
-        """Further results by name."""
+        """Additional metrics by name."""
         return {}
 
     def _has_shape(self, operation: Operation) -> bool:

@@ -27,11 +27,11 @@ class Counter(Workload):
     def __init__(self, draw: random.Random, concurrency: int) -> None:
         super().__init__(draw, concurrency)
         self._sum = 0
-        """Of what was acknowledged."""
+        """The sum of the acknowledged deltas."""
         self._open: list[int] = []
-        """Numbers that may have been added, or may be added later."""
+        """Deltas that may have been added, or may be added later."""
         self._least = self._most = 0
-        """Bounds of what the counter can have been."""
+        """Lower and upper bounds on any value that the counter can have had."""
 
     def request(self) -> Body:
         if self.draw.random() < 0.5:
@@ -55,7 +55,7 @@ class Counter(Workload):
     def settle(self, reads: Sequence[Operation]) -> Findings:
         findings = Findings()
         least = sum(min(0, delta) for delta in self._open)
-        sums = 1 << -least  # a bit for each sum of some of the open numbers, from the least on
+        sums = 1 << -least  # one bit per subset sum of the open deltas; bit 0 stands for `least`
         for delta in self._open:
             sums |= sums << delta if delta >= 0 else sums >> -delta
         for read in reads:

@@ -1,8 +1,8 @@
 """Finds the anomalies of transactions that append to lists and read them.
 
 A list shows every value that was appended to it before, in order, so the order of the writers of a key is
-known as far as it was read (Kingsbury, Alvaro: Elle, 2020). Each finding follows from the answers; without
-one, there may still be anomalies that no read has shown.
+known as far as it was read (Kingsbury, Alvaro: Elle, 2020). Each finding follows from the answers. If there
+are no findings, there may still be anomalies that no read has shown.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ Key = Any
 
 
 class Model(NamedTuple):
-    """A consistency model, by the orders that may not contradict each other.
+    """A consistency model, defined by the ordering constraints that it enforces.
 
     Attributes:
         reads_before_writes: a transaction that has read a list without a value comes before the one that
             appended the value, and it sees one state of the database, with its own appends.
-        real_time: a transaction that was answered comes before every one that began later.
+        real_time: a transaction that was answered comes before every transaction that began later.
     """
 
     reads_before_writes: bool
@@ -102,14 +102,14 @@ class Lists:
         longest = max(reads, key=lambda read: len(read.found), default=None)
         if longest is None:
             return []
-        is_whole = True
+        is_consistent = True
         for read in reads:
-            is_whole &= self._is_possible(key, read, writers)
+            is_consistent &= self._is_possible(key, read, writers)
             if read.found != longest.found[: len(read.found)]:
                 text = f"two reads of key {key} show its values in different orders"
                 self.findings.add("incompatible_order", text, read.operation, longest.operation)
-                is_whole = False
-        return longest.found if is_whole else None
+                is_consistent = False
+        return longest.found if is_consistent else None
 
     def _is_possible(self, key: Key, read: Read, writers: dict[Element, Operation]) -> bool:
         """Whether every value of a read was appended once, by a transaction that was not refused."""
@@ -168,9 +168,9 @@ def _connect(
     """Add the order of the transactions on a key.
 
     Args:
-        graph: of all transactions that have taken effect.
+        graph: the dependency graph of all transactions that have taken effect.
         key: the key.
-        writers: of the values that were read, in order.
+        writers: the writers of the values that were read, in order.
         unread: writers of values that no read shows. They come after all others, because lists only grow.
         lists: the reads.
     """

@@ -16,7 +16,7 @@ from consensus.verification.checker.search import explained
 VALUES: Final = 5
 OPERATIONS_MAX: Final = 60
 OPEN_MAX: Final = 4
-"""A key is replaced by a new one after so many operations, or so many without an outcome."""
+"""A key is replaced after ``OPERATIONS_MAX`` operations, or ``OPEN_MAX`` with unknown outcomes."""
 CLIENTS_PER_KEY: Final = 5
 STATES_MAX: Final = 200_000
 """The search for an order of a key's operations gives up after this many states."""
@@ -34,7 +34,7 @@ class Key:
         self.number = number
         self.asked = self.open = 0
         self.value = 0
-        """The last value that a client has seen or written; most comparisons expect it."""
+        """The last value that a client has seen or written; most ``cas`` requests expect it."""
 
 
 class Registers(Workload):
@@ -127,7 +127,7 @@ def _after(operation: Operation, state: tuple[Any]) -> tuple[Any] | None:
 
 
 def shortened(operations: Sequence[Operation]) -> list[Operation]:
-    """The first operations that no order explains, without the reads that do not matter."""
+    """The shortest prefix of the history that no order explains, without the reads that do not matter."""
     part = list(operations)
     for end_ns in sorted(operation.end_ns for operation in operations if _has_run(operation)):
         part = [_until(operation, end_ns) for operation in operations if operation.begin_ns <= end_ns]
@@ -142,7 +142,7 @@ def shortened(operations: Sequence[Operation]) -> list[Operation]:
 
 
 def _until(operation: Operation, end_ns: int) -> Operation:
-    """The operation as it was known at a time."""
+    """The operation as it was known at ``end_ns``."""
     if operation.end_ns <= end_ns:
         return operation
     return Operation(operation.client, operation.node, operation.request, operation.begin_ns)

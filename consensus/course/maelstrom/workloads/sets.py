@@ -12,7 +12,7 @@ from consensus.course.maelstrom.operations import Body, Findings, Operation
 from consensus.course.maelstrom.workloads.base import Workload
 
 NAMED_MAX: Final = 8
-"""Values that a finding names."""
+"""Maximum number of values listed in a finding."""
 
 
 class Done(msgspec.Struct):
@@ -28,12 +28,12 @@ class SetRead(msgspec.Struct):
 
 
 class GrowOnlySet(Workload):
-    """A set that only grows. Values are the numbers from 0 on."""
+    """A set that only grows. Values are consecutive integers, starting at 0."""
 
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]] = {"add": Done, "read": SetRead}
     last: ClassVar = {"type": "read"}
     add, value, values = "add", "element", "value"
-    """The request that adds, its field, and the field that lists all values."""
+    """The type of the add request, its value field, and the read reply's field that lists all values."""
 
     def __init__(self, draw: random.Random, concurrency: int) -> None:
         super().__init__(draw, concurrency)
@@ -42,7 +42,7 @@ class GrowOnlySet(Workload):
         self._known: dict[int, int] = {}
         """Values that are in the set, with the first time at which that was certain."""
         self._absent: dict[int, int] = {}
-        """The last time at which a read began that did not return a known value."""
+        """For each known value, the start time of the latest read that missed it."""
 
     def request(self) -> Body:
         if self.draw.random() < 0.5:
@@ -60,14 +60,14 @@ class GrowOnlySet(Workload):
             return
         listed = operation.reply[self.values]
         found = self._found(operation)
-        strange = [each for each in listed if type(each) is not int or not 0 <= each < self._next]
+        invented = [each for each in listed if type(each) is not int or not 0 <= each < self._next]
         for kind, wrong, what in (
-            ("invented_value", strange, "which nobody has sent"),
+            ("invented_value", invented, "which nobody has sent"),
             ("refused_value", sorted(found & self._refused), "whose request was answered with an error"),
         ):
             if wrong:
                 self.findings.add(kind, f"{operation.node} returned {_named(wrong)}, {what}")
-        if len(listed) > len(found) + len(strange):
+        if len(listed) > len(found) + len(invented):
             self.findings.add("duplicate_value", f"{operation.node} returned a value twice", operation)
         for each in found - self._known.keys():
             self._known[each] = operation.end_ns

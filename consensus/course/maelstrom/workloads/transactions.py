@@ -13,7 +13,7 @@ from consensus.course.maelstrom.workloads.list_order import STRICT, Model, judge
 
 KEYS: Final = 5
 APPENDS_MAX: Final = 16
-"""A key is replaced by a new one after so many appends."""
+"""A key is replaced by a new one after this many appends."""
 STEPS_MAX: Final = 4
 
 
@@ -69,11 +69,13 @@ class Transactions(Workload):
 
 def _is_completed(operation: Operation) -> bool:
     """Whether the answer is the transaction that was sent, with a list for each read."""
-    asked, came = operation.request["txn"], operation.reply["txn"]
-    if len(asked) != len(came):
+    requested, replied = operation.request["txn"], operation.reply["txn"]
+    if len(requested) != len(replied):
         return False
-    for (function, key, value), (function_too, key_too, found) in zip(asked, came, strict=True):
-        if (function, key) != (function_too, key_too):
+    for (function, key, value), (returned_function, returned_key, found) in zip(
+        requested, replied, strict=True
+    ):
+        if (function, key) != (returned_function, returned_key):
             return False
         if not (found is None or isinstance(found, list) if function == "r" else found == value):
             return False
