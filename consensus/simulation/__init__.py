@@ -1,1 +1,1 @@
-"""The whole of a cluster under virtual time, with faults drawn from a seed."""
+"""Simulates whole clusters in virtual time, with random faults generated from a seed."""

@@ -1,8 +1,8 @@
 """A simulated client: session, transactions with retries under the same TxId, deadlines, resolve, reads.
 
-It follows the rules of the client library without an event loop: the world calls ``tick`` at the client's
-times and ``receive`` for each reply. Every reply is checked by the checker of its cluster. The client sends a
-transaction to the cluster that owns its payer, as far as it has learnt.
+It follows the rules of the client library without an event loop: the world calls ``tick`` when the client is
+due and ``receive`` for each reply. Every reply is checked by the checker of its cluster. The client sends a
+transaction to the payer's last known owner.
 """
 
 from __future__ import annotations
@@ -169,7 +169,7 @@ class SimClient:
             frames.append((place.target, [Open(self.session)]))
 
     def _begin(self, now_us: int) -> list[Transaction]:
-        """Start transactions. Returns those for the home cluster; others are due at the owner."""
+        """Start transactions. Returns those for the home cluster; the rest are marked due for sending."""
         if self.draining or self._leaving:
             return []
         retries = self._retries

@@ -19,7 +19,7 @@ from consensus.simulation.seeded_random import SeededRandom
 READS_MAX: Final = 8
 OTHER_LEVELS: Final = (Level.EVENTUAL, Level.RYW, Level.BOUNDED, Level.BOUNDED, Level.LEASE)
 BOUNDS_MS: Final = (20, 120, 600)
-"""Bounds of bounded reads: too short, sufficient at times, sufficient without faults."""
+"""Staleness bounds for bounded reads: too short, sometimes sufficient, and sufficient without faults."""
 Frame = tuple[NodeId, list[Message]]
 
 
@@ -31,7 +31,7 @@ class PendingRead(msgspec.Struct):
 
 
 class ClientReads:
-    """Reads without an answer, in ``pending``. Draws, accounts and routes are shared with the client."""
+    """Tracks unanswered reads in ``pending``. Shares the client's random stream, accounts and routes."""
 
     def __init__(
         self,
@@ -50,12 +50,12 @@ class ClientReads:
         self._habits = habits
         self._checkers = checkers
         self._seen = checkers[home]
-        """Knows which versions the client has seen, in whichever cluster."""
+        """Tracks the versions that the client has seen in any cluster."""
         self._requests = 0
 
     @property
     def oldest_us(self) -> int:
-        """When the read that waits longest was sent; there must be one."""
+        """When the oldest pending read was sent; ``pending`` must not be empty."""
         return min([read.sent_us for read in self.pending.values()])
 
     def begin(self, now_us: int) -> Frame:

@@ -1,4 +1,4 @@
-"""Draws the transactions of simulated clients: transfers, transactions across clusters, unusual ones."""
+"""Generates random transactions for simulated clients: transfers, cross-cluster transactions, edge cases."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class Habits(msgspec.Struct, frozen=True):
     """Behaviour of the clients in a run. Times in microseconds."""
 
     window: int = 8
-    """Transactions that a client has open at most."""
+    """Maximum number of open transactions per client."""
     tick_min_us: int = 1_000
     tick_max_us: int = 10_000
     retry_us: int = 120_000
@@ -23,17 +23,17 @@ class Habits(msgspec.Struct, frozen=True):
     reads: float = 0.1
     """Probability per tick of a read."""
     odd: float = 0.1
-    """Share of transactions that are invalid, have conditions, or many legs."""
+    """Share of transactions that are invalid, have conditions, or have many legs."""
     new_session: float = 0.0
     """Probability per tick that a client starts a new session once its transactions are finished."""
     stray_reads: float = 0.2
     """Share of strong reads that go to any node, such as a follower or a deposed leader."""
     hot_accounts: int = 10
-    """Accounts of each cluster in use. Few make conflicts and empty accounts likely."""
+    """Number of accounts used per cluster. A small number makes conflicts and empty accounts likely."""
     cross: float = 0.0
-    """Share of transactions across clusters, if there are several."""
+    """Share of transactions across clusters, if the bank has several clusters."""
     back_off_us: int = 0
-    """A transaction waits once to twice this long before it is retried after a lock conflict."""
+    """Backoff after a lock conflict: the retry waits between one and two times this long."""
     insists: float = 0.5
     """Probability that a transaction is retried after a lock conflict, with a new number and its old age."""
     restarts: float = 0.0
@@ -42,7 +42,7 @@ class Habits(msgspec.Struct, frozen=True):
 
 
 class ClientRequests:
-    """Generates the transactions of a client of ``cluster``, on accounts that clusters own at first."""
+    """Generates the transactions for a client of ``cluster``, based on the initial account placement."""
 
     def __init__(
         self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
@@ -63,7 +63,7 @@ class ClientRequests:
         return Item(number, (sender, -amount, receiver, amount))
 
     def _across(self, number: int, now_us: int) -> Item:
-        """A transaction across clusters. The first debited leg is in this one, so it coordinates."""
+        """A transaction across clusters. The first debited leg is in the home cluster, which coordinates."""
         draws = self._draws
         other = draws.pick(self._others)
         if not draws.chance(self._habits.odd):

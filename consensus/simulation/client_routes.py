@@ -1,4 +1,4 @@
-"""Owners of accounts and leaders of clusters, as far as a simulated client has learnt them."""
+"""A simulated client's cache of account owners and cluster leaders."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ LONG_AGO_US: Final = -(1 << 60)
 
 
 class Place:
-    """A cluster's state at the client. ``target``: the node that it takes for the leader."""
+    """The client's state for one cluster. ``target`` is the presumed leader."""
 
     __slots__ = ("cluster", "open_sent_us", "opened", "target", "urgent")
 
@@ -22,11 +22,11 @@ class Place:
         self.opened = False
         self.open_sent_us = LONG_AGO_US
         self.urgent = False
-        """The leader has changed: send everything open to ``target`` at once."""
+        """The leader has changed: resend all pending requests to ``target`` at once."""
 
 
 class Routes:
-    """Where a client sends its requests. ``by_node``: the place of each node's cluster."""
+    """Where a client sends its requests. ``by_node`` maps each node to its cluster's :class:`Place`."""
 
     def __init__(self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...]) -> None:
         self.home = Place(cluster)
@@ -65,7 +65,7 @@ class Routes:
         place.target = self._draws.pick(place.cluster.members)
 
     def follow(self, node: NodeId, place: Place, leader: NodeId) -> bool:
-        """A node refused as ``not_leader`` and may have named the leader."""
+        """Follow the leader hint in a ``not_leader`` refusal. Returns whether the target changed."""
         if node != place.target or not leader or leader == node:
             return False
         return self.set_leader(place, leader)
@@ -77,7 +77,7 @@ class Routes:
         return True
 
     def clear_urgent(self) -> None:
-        """Everything open was sent to the new leaders."""
+        """Record that all pending requests were resent to the new leaders."""
         self.urgent = False
         for place in self.places.values():
             place.urgent = False

@@ -1,7 +1,7 @@
-"""Configuration of a run, drawn from its seed: cluster size, limits, network, clients, kinds of faults.
+"""Configuration of a run, generated from its seed: cluster size, limits, network, clients, kinds of faults.
 
 Each run has only some kinds of faults, and its own mixture of settings (swarm testing: Groce et al., 2012).
-That finds more than runs with all faults at once.
+That finds more bugs than runs with all faults at once.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from consensus.simulation.seeded_random import SeededRandom
 from consensus.simulation.small_limits import SESSION_NAMES, draw_tight
 
 FAULTS_UNTIL_US: Final = 120_000_000
-"""Faults are drawn up to this virtual time. Runs end earlier, by their number of steps."""
+"""Faults are generated up to this virtual time. Runs reach their step limit earlier."""
 BATCH_DELAYS_MS: Final = (0.0, 2.0, 2.0, 5.0)
 TURNS_US: Final = (0, 0, 200, 2_000)
 LAZY: Final = 0.7
@@ -39,11 +39,11 @@ class Config(msgspec.Struct, frozen=True):
     schedule: list[Fault] = []
     segment_bytes: int = 8_192
     sync_us: int = 300
-    """Least duration of a sync."""
+    """Minimum duration of a sync."""
     drift_ppm: int = 0
-    """Greatest drift of a clock."""
+    """Maximum clock drift."""
     hash_every: int = 1
-    """State hashes are compared at multiples of this slot, and after steps that applied several slots."""
+    """State hashes are compared every this many slots, and after steps that applied several slots."""
     wire: bool = False
     """Encode and decode every message."""
     checkpoint_rows: int = 20
@@ -55,11 +55,11 @@ class Config(msgspec.Struct, frozen=True):
     move_every_us: int = 0
     """Interval of migrations; 0: none."""
     turn_us: int = 0
-    """Greatest length of a node's loop turn; inputs that arrive within one are processed together."""
+    """Maximum length of a node's loop turn; inputs that arrive within one are processed together."""
     left_down: bool = False
-    """At the end the bank must come to rest without a minority of the nodes first, then with all."""
+    """At the end, the bank must settle first with a minority of its nodes down, then with all nodes up."""
     lazy: bool = False
-    """Nodes leave idle messages until they have other work, as in ADR 78."""
+    """Nodes defer idle messages until they have other work, as in ADR 78."""
 
 
 def topology_of(
@@ -88,7 +88,7 @@ def topology_of(
 
 
 def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
-    """The run of ``seed``. ``schedule`` replaces the faults drawn from the seed."""
+    """Generate the configuration for ``seed``. ``schedule`` replaces the random faults."""
     draws = SeededRandom(seed, "config")
     nodes = draws.pick((3, 3, 3, 3, 3, 5, 5, 1))
     accounts, balance = draws.pick((12, 40, 130)), draws.pick((5, 60, 1_000))

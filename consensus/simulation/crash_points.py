@@ -26,7 +26,7 @@ ENTRY_NAMES = {CrossPrepare: "P", PartPrepare: "P", Decide: "CA", PartDecide: "C
 class Moment(NamedTuple):
     """A phase of an operation of a node.
 
-    ``act``: send or receive (``about`` is the message, ``other`` the far end), or persist (``about`` is a
+    ``act``: send or receive (``about`` is the message, ``other`` the peer), or persist (``about`` is a
     list of records). ``phase``: before, after, or for persist also during.
     """
 
@@ -38,7 +38,7 @@ class Moment(NamedTuple):
 
 
 class Point(NamedTuple):
-    """The ``nth`` occurrence of a moment, from 1 on. ``label``: names of the message or records."""
+    """The ``nth`` occurrence of a moment, counting from 1. ``label``: names of the message or records."""
 
     act: str
     phase: str

@@ -62,12 +62,12 @@ class Disk:
         self._waiting: deque[Write] = deque()
         self._nonce = 0
         self.crashes_writing = 0
-        """Crashes during a write …"""
+        """Number of crashes during a write."""
         self.crashes_torn = 0
-        """… of which a part reached the disk."""
+        """Number of crashes in which only part of the write reached the disk."""
         self.segments_dropped = 0
 
-    # --- life ----------------------------------------------------------------------
+    # --- lifecycle -----------------------------------------------------------------
 
     def format(self, promised: Ballot) -> None:
         """Create the data folder of a new incarnation, with the promise ``promised``."""
@@ -88,7 +88,7 @@ class Disk:
         segments.publish(self._files, _FOLDER, 1)
 
     def recover(self, bootstrap: bool) -> tuple[Recovered, str]:
-        """Contents for a starting process, and the reason if records may be missing."""
+        """Read the disk for a starting process; also returns the reason if records may be missing."""
         rows = decode_rows(encode_rows([self._rows[key] for key in sorted(self._rows, key=repr)]))
         found = segments.recover(
             self._files, _FOLDER, self.node, INCARNATION, self._size, self.checkpoint_slot
@@ -114,7 +114,7 @@ class Disk:
         self.synced: Position = 0
 
     def crash(self) -> list[Record]:
-        """End the process. Returns those records of the write in flight that recovery will find.
+        """Simulate a crash. Returns the records of the write in flight that recovery will find.
 
         They are the ones before the first sector that did not reach the disk.
         """
@@ -122,7 +122,7 @@ class Disk:
         write, self.writing = self.writing, None
         if write is not None:
             reached = self._tear(write)
-            # A segment's head comes before its records, and is none of them.
+            # A segment's head comes before its records, and is not one of them.
             ends = list(accumulate(map(len, write.parts)))[len(write.parts) - len(write.records) :]
             survived = write.records[: bisect_right(ends, reached)]
         self._waiting.clear()

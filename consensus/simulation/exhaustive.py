@@ -9,9 +9,9 @@ breadth first, so it finds a shortest path to a violation. It stores a 64-bit ha
 Invariants of every state:
 
 * agreement: all values that a majority has accepted in one ballot for a slot are equal;
-* no node marks a value as chosen that is not, or forgets a chosen value while its process runs;
+* no node marks an unchosen value as chosen, or forgets a chosen value while its process runs;
 * each ballot has one value for a slot;
-* promises never decrease, not even over restarts, and no vote is below a promise.
+* promises never decrease, not even across restarts, and no vote is below a promise.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ MAJORITY: Final = majority(len(NODES))
 PROGRESS_EVERY: Final = 10_000
 TOLD_EVERY: Final = PROGRESS_EVERY  # its name in an earlier release
 State = tuple[int, int, int, int, int]
-"""Numbers of the three nodes' states, then sent messages and synced votes as bit sets."""
+"""Indexes of the three nodes' states, then sent messages and synced votes as bit sets."""
 SET_BYTES: Final = 128
 """Size of a bit set in a state's hash; a larger set ends the search with an error."""
 
@@ -96,7 +96,7 @@ class Step(NamedTuple):
 
 
 class Event(NamedTuple):
-    """A step of the way to a violation. ``source`` and ``message``: of one that arrives at ``node``."""
+    """A step on the path to a violation. ``source`` and ``message`` are set if a message arrives."""
 
     node: NodeId
     name: str
@@ -117,7 +117,7 @@ class Search:
     """One search.
 
     ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states. ``forgetful``:
-    leave messages and votes without further effect out of states.
+    omit from each state the messages and votes that can have no further effect.
     """
 
     @renamed.arguments(told="on_progress")
@@ -127,7 +127,7 @@ class Search:
         self.found = Found(scope.name)
         self.forgetful = forgetful
         self.way: list[Event] = []
-        """The shortest way to a violation."""
+        """The shortest path to a violation."""
         self._scope = scope
         self._report = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
@@ -140,7 +140,7 @@ class Search:
         self._questions = 0
         self._accepts = 0
         self._spent: dict[tuple[int, bool], tuple[int, int]] = {}
-        """By a node's state, and whether a restart is possible: count of checked messages, and spent ones."""
+        """(node state, restart possible) → (count of messages checked, bit set of the spent ones)."""
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
         self._chosen: dict[int, dict[Slot, bytes]] = {}
@@ -213,27 +213,27 @@ class Search:
     def _unneeded(self, numbers: list[int], sent: int) -> int:
         """The subset of messages ``sent`` that has no further effect."""
         locals_ = [self._locals[number] for number in numbers]
-        again = sum(local.budget.restarts for local in locals_) < self._scope.restarts
+        may_restart = sum(local.budget.restarts for local in locals_) < self._scope.restarts
         unneeded = 0
         for number in numbers:
-            unneeded |= self._spent_for(number, again)
+            unneeded |= self._spent_for(number, may_restart)
         # Votes are critical: verify by execution that an Accept causes none.
         for mid in _bits(sent & unneeded & self._accepts):
             target = self._messages[mid][1]
             try:
                 has_effect = self._move(numbers[target - 1], mid, crash=False) is not None
             except (ViolationError, AssertionError):
-                has_effect = True  # found again when the message arrives, as the last step of the way
+                has_effect = True  # found again when the message arrives, as the last step of the path
             if has_effect:
                 unneeded ^= 1 << mid
         for mid in _bits(sent & self._questions & ~unneeded):
             source, target, message = self._messages[mid]
-            if unwanted(message, locals_[target - 1], locals_[source - 1], again):
+            if unwanted(message, locals_[target - 1], locals_[source - 1], may_restart):
                 unneeded |= 1 << mid
         return unneeded
 
     def _counting(self, numbers: list[int], votes: int) -> int:
-        """The subset of ``votes`` that can be part of a majority; of a complete majority, the first ones."""
+        """The ``votes`` that can still be part of a majority, without any beyond the first majority."""
         promised = tuple(self._locals[number].promised for number in numbers)
         known = self._counted.get((promised, votes))
         if known is None:
@@ -305,7 +305,7 @@ class Search:
         return made
 
     def _entered(self, node: NodeId, done: Done) -> Move:
-        """Number the new state, messages and votes of an event."""
+        """Assign indexes to the new state, messages and votes of an event."""
         key = done.after.key
         number = self._local_ids.setdefault(key, len(self._locals))
         if number == len(self._locals):
@@ -381,7 +381,7 @@ def meaning_of(message: Message) -> object:
 
 
 def _bits(mask: int) -> Iterator[int]:
-    """Numbers of the bits that are set."""
+    """Indexes of the bits that are set."""
     while mask:
         bit = mask & -mask
         mask ^= bit

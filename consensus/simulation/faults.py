@@ -1,4 +1,4 @@
-"""Injects the faults of a schedule, and ends them."""
+"""Injects the faults of a schedule, and clears them afterwards."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Injector:
     def take_minorities_down(self) -> None:
         """Crash a minority of each cluster, including its leader.
 
-        Clusters with a learner are left alone, since it needs answers of every other member.
+        Clusters with a learner are left alone, since a learner needs answers from every other member.
         """
         world = self.world
         for cluster in world.config.topology.clusters:
@@ -208,7 +208,7 @@ class Injector:
         return True
 
     def _damage(self, node: SimNode, fault: Fault, act: Callable[[SimNode], bool]) -> bool:
-        """Crash the node, damage its disk, and restart it later; only if a minority is damaged then."""
+        """Crash the node, damage its disk, and restart it later; at most a minority may end up damaged."""
         damaged = set(node.checker.damaged()) | {node.id}
         members = len(self._others(node)) + 1
         if len(damaged) > (members - 1) // 2:

@@ -54,7 +54,7 @@ class Hosts:
         self.hook: Callable[[Moment], None] | None = None
         """Called before and after every message and write; it may crash nodes."""
         self.tracer: Tracer | None = None
-        """Records every step, without influence on the run."""
+        """Records every step, without affecting the run."""
         self.network = Network(config.seed, config.profile)
         self.whole = WholeBank(config.topology)
         self.checkers: dict[int, Checker] = {}
@@ -102,7 +102,7 @@ class Hosts:
         self.push(self.now_us, self._tick, client)
 
     def push(self, at_us: int, act: Callable[[Any], None], argument: Any) -> None:
-        """Schedule ``act(argument)`` at ``at_us``. Events of the same time run in the order of scheduling."""
+        """Schedule ``act(argument)`` at ``at_us``. Simultaneous events run in the order scheduled."""
         heappush(self._queue, (at_us, next(self._order), act, argument))
 
     # --- nodes -----------------------------------------------------------------------
@@ -183,7 +183,7 @@ class Hosts:
             self.step(node, InputGroup(inputs))
 
     def _ended_by_hook(self, act: str, phase: str, node: SimNode, about: Any, other: NodeId = 0) -> bool:
-        """Call the hook, which must be set. Returns whether it ended the node's process."""
+        """Call the hook, which must be set. Returns whether it crashed the node."""
         assert self.hook is not None
         life = node.life
         self.hook(Moment(act, phase, node.id, about, other))
@@ -259,7 +259,7 @@ class Hosts:
             self._ended_by_hook("receive", "after", node, messages[0], source)
 
     def _store_idle(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
-        """An idle message arrives. Like a real node, the receiver leaves it until it has other work."""
+        """An idle message arrives. Like a real node, the receiver defers it until it has other work."""
         node = self.nodes[argument[1]]
         if node.replica is None or node.replica.frozen:
             self._deliver(argument)
@@ -267,7 +267,7 @@ class Hosts:
             node.idle.append(Idle(*argument, node.clock.local(self.now_us)))
 
     def _idle_inputs(self, node: SimNode, sender: NodeId = 0) -> list[Input]:
-        """Take the idle messages of ``sender``, or all, for the node's next step."""
+        """Dequeue the idle messages from ``sender`` (0: from all senders) for the node's next step."""
         found: list[Input] = []
         if not node.idle:
             return found
@@ -321,7 +321,7 @@ class Hosts:
         self.step(node, done)
 
     def boot(self, node: SimNode) -> None:
-        """Start a node's process again, unless it runs."""
+        """Restart a node's process, unless it is already running."""
         if node.replica is None:
             node.clock.paused_until_us = 0
             node.boot()

@@ -117,7 +117,7 @@ class Checker(ReplyChecker):
 
     @property
     def elections(self) -> int:
-        """Number of ballots that had a leader, without the first."""
+        """Number of ballots that had a leader, not counting the first."""
         return max(0, len(self._leaders) - 1)
 
     # --- disks -----------------------------------------------------------------------
@@ -126,7 +126,7 @@ class Checker(ReplyChecker):
         self._watched[node].synced_promise = promised
 
     def appended(self, record: Record) -> None:
-        """A record was appended: each (ballot, slot) has one value."""
+        """Check an appended record: each (ballot, slot) has one value."""
         if type(record) is AcceptedValue:
             values = self._values.setdefault(record.slot, {})
             held = values.setdefault(record.ballot, record.value)
@@ -136,7 +136,7 @@ class Checker(ReplyChecker):
                 )
 
     def synced(self, node: NodeId, records: list[Record]) -> None:
-        """Records of ``node`` are synced."""
+        """Note that ``node`` has synced these records."""
         watched = self._watched[node]
         for record in records:
             kind = type(record)
@@ -210,7 +210,7 @@ class Checker(ReplyChecker):
         self._check_state(node, replica, 0)
 
     def stepped(self, node: NodeId, life: int, replica: Replica) -> None:
-        """After each step of ``node``."""
+        """Check the invariants after a step of ``node``."""
         watched = self._watched[node]
         acceptor = replica.acceptor
         log = acceptor.log
@@ -317,7 +317,7 @@ class Checker(ReplyChecker):
                 raise Violation("leader completeness", f"n{node} leads {ballot} without chosen slot {slot}")
 
     def _check_rebuilt(self, node: NodeId, replica: Replica) -> None:
-        """A node that lost its disk votes again: it must keep promises, unless the candidate lost its own."""
+        """A rebuilt node must keep its earlier promises, unless the candidate also lost its disk."""
         watched = self._watched[node]
         watched.damaged = False
         self.rebuilt += 1
@@ -330,7 +330,7 @@ class Checker(ReplyChecker):
     # --- messages ------------------------------------------------------------------------
 
     def leaving(self, node: NodeId, replica: Replica, message: Message) -> None:
-        """``node`` sends a message now."""
+        """Check a message that ``node`` is about to send."""
         kind = type(message)
         watched = self._watched[node]
         if kind is Accepted:

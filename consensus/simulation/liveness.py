@@ -1,6 +1,8 @@
-"""Liveness checks at the end of a run: after all faults the bank must make progress and come to rest in time.
+"""Liveness checks at the end of a run: once faults stop, the bank must make progress and settle in time.
 
-At rest every request is answered, no transaction is in doubt, and the replicas of a cluster are identical.
+The bank is "at rest" when every request is answered, no transaction is in doubt, and the replicas of each
+cluster are identical.
+
 With ``left_down`` this must hold first with only a majority of each cluster.
 """
 
@@ -18,7 +20,7 @@ from consensus.simulation.world import World
 RECOVER_US: Final = 120_000_000
 """Virtual time after the faults within which the required transactions must commit."""
 SETTLE_US: Final = 30_000_000
-"""Virtual time after that within which the bank must be at rest."""
+"""Additional virtual time within which the bank must be at rest."""
 
 
 def recover(world: World, commits: int) -> None:
@@ -72,8 +74,8 @@ def unrest(world: World) -> str:
         if not client.idle:
             return f"client {client.number} waits for {client.open_numbers}"
     for cluster in world.config.topology.clusters:
-        if restless := _unrest_in(world, cluster):
-            return restless
+        if busy_reason := _unrest_in(world, cluster):
+            return busy_reason
     return ""
 
 

@@ -23,7 +23,7 @@ from consensus.simulation.node import FAR_US, SimNode
 from consensus.simulation.whole_bank import WholeBank
 
 ROUNDS_MAX = 100_000
-"""Steps without progress of time that count as an endless loop."""
+"""This many steps without the clock advancing count as an infinite loop."""
 
 
 class Flight(NamedTuple):
@@ -288,7 +288,7 @@ class ManualCluster:
     # --- faults ------------------------------------------------------------------------
 
     def cut(self, source: NodeId, target: NodeId, both: bool = True) -> None:
-        """Drop all messages from ``source`` to ``target``, and with ``both`` also back."""
+        """Drop all messages from ``source`` to ``target``, and with ``both`` in both directions."""
         self._cut.add((source, target))
         if both:
             self._cut.add((target, source))
@@ -304,7 +304,7 @@ class ManualCluster:
         self._held.add((source, target))
 
     def heal(self) -> None:
-        """End all faults of links, disks and processes."""
+        """Clear all link, disk and process faults."""
         self._cut.clear()
         self._held.clear()
         self.stuck.clear()

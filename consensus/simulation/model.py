@@ -40,7 +40,9 @@ from consensus.protocol.types import (
     TxId,
 )
 from consensus.simulation.model_migration import ModelMigration, MoveEntry
-from consensus.simulation.model_state import OPEN_SPAN as OPEN_SPAN  # programs find it here
+from consensus.simulation.model_state import (
+    OPEN_SPAN as OPEN_SPAN,
+)  # re-exported for programs that import it from here
 from consensus.simulation.model_state import Held, ModelError, ModelSession, ModelState, Snapshot, Verdict
 from consensus.simulation.whole_bank import Part, WholeBank, WholeBankError
 
@@ -370,7 +372,7 @@ def _triples(conditions: tuple[int, ...]) -> list[tuple[int, int, int]]:
 
 
 def _shape(item: Item | CrossItem) -> bool:
-    """2–16 legs on distinct accounts that sum to zero, within limits; conditions on accounts among them."""
+    """Whether it has 2–16 zero-sum legs on distinct accounts, within limits, and conditions only on those."""
     if len(item.legs) % 2 or not 2 <= len(item.legs) // 2 <= 16:
         return False
     accounts, deltas = item.legs[::2], item.legs[1::2]

@@ -176,4 +176,4 @@ class ModelMigration:
 
 
 NOWHERE = -1
-"""Balance of a version that was made in another cluster."""
+"""Placeholder balance for a version that was created in another cluster."""

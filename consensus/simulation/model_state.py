@@ -27,7 +27,10 @@ class Verdict(NamedTuple):
 
 
 class Held(NamedTuple):
-    """A prepared transaction. ``at``: attempt slot; ``legs``: local ones; ``all_legs``: coordinator only."""
+    """A prepared transaction.
+
+    ``at`` is the attempt slot. ``legs`` are this cluster's legs; only the coordinator has ``all_legs``.
+    """
 
     coordinator: ClusterId
     at: Slot
@@ -83,7 +86,7 @@ class ModelSession:
     def in_window(self, number: int) -> bool:
         return self.settled_below <= number < self.settled_below + OPEN_SPAN
 
-    takes, spans = accepts, in_window  # names of an earlier release
+    takes, spans = accepts, in_window  # their names in an earlier release
 
     def settle(self, below: int) -> None:
         if below > self.settled_below:
@@ -115,7 +118,7 @@ class ModelState:
         self.sessions: dict[SessionId, ModelSession] = {}
         self.evicted: set[SessionId] = set()
         self.displaced = 0
-        """Number of sessions that were evicted for one that migrated here."""
+        """Number of sessions evicted to make room for a session that migrated here."""
         self.ended: dict[TxId, Verdict] = {}
         """All outcomes, forever."""
         whole.ended[own] = self.ended
@@ -127,7 +130,7 @@ class ModelState:
         self.owned: dict[AccountId, list[tuple[Slot, bool]]] = {
             account: [(0, True)] for account in self.balances
         }
-        """By account: slots at which its ownership changed, and whether it is owned here since."""
+        """By account: slots at which its ownership changed, and whether this cluster owns it from then on."""
         self.migrating: dict[AccountId, int] = {}
         """Migrating accounts, with the number of their batch."""
         self.held: dict[TxId, Held] = {}
@@ -157,7 +160,7 @@ class ModelState:
         return settled_below > known.settled_below
 
     def moved_in(self, session: SessionId, opened: bool) -> ModelSession:
-        """The session, created if necessary; without room, the one idle for longest is evicted."""
+        """Get or create a migrated session; if the table is full, evict the least recently used session."""
         if session not in self.sessions and len(self.sessions) >= self.sessions_max:
             idle = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
             self._evict(idle)

@@ -1,4 +1,4 @@
-"""Draws the configurations of runs with several clusters."""
+"""Generates random configurations for runs with several clusters."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ RESTARTS: Final = (0.0, 0.0, 0.01, 0.05)
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
 """Faults that restart nodes. Most runs have one of them."""
 BATCH_BYTES_MIN: Final = 2_048
-"""Least ``batch_bytes`` that a topology allows; the longest transaction fits."""
+"""The smallest ``batch_bytes`` that a topology allows; the longest transaction fits."""
 
 
 def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
-    """The run of ``seed``, with one cluster or several; with ``schedule``, under these faults."""
+    """The configuration for ``seed``, with one or more clusters. ``schedule`` replaces the random faults."""
     if not SeededRandom(seed, "several").chance(SEVERAL):
         return draw_config(seed, schedule)
     config = cross_config(seed, schedule)

@@ -1,7 +1,7 @@
 """The network between nodes and clients: loses, delays and duplicates messages, and cuts links.
 
 It guarantees less than the TCP connections of real nodes: single messages are lost, reordered or duplicated,
-and may arrive at a later process of their receiver. A core that is correct on this network is correct on the
+and may arrive after their receiver has restarted. A core that is correct on this network is correct on the
 real one.
 """
 
@@ -16,7 +16,7 @@ from consensus.protocol.codec import decode_frame, frame
 from consensus.simulation.seeded_random import stream
 
 End = int
-"""A node's id, or minus a client's number."""
+"""An endpoint: a node id, or a negated client number."""
 
 
 class Profile(msgspec.Struct, frozen=True):
@@ -35,18 +35,18 @@ QUIET: Final = Profile()
 
 
 class Link:
-    """One direction between two ends."""
+    """One direction between two endpoints."""
 
     __slots__ = ("cut", "delay_us", "draw", "loss")
 
     def __init__(self, draw: Callable[[], float]) -> None:
         self.draw = draw
-        """Every message draws two numbers, even if it is lost."""
+        """Every message consumes two random numbers, even if it is lost."""
         self.cut = False
         self.delay_us = 0
-        """Additional delay, by a fault."""
+        """Additional delay caused by a fault."""
         self.loss = 0.0
-        """Additional loss, by a fault."""
+        """Additional loss caused by a fault."""
 
 
 class Network:
@@ -81,7 +81,7 @@ class Network:
         return (first,)
 
     def _delay(self, late: float) -> int:
-        """The delay for ``late``, uniform in [0, 1): the lowest values give the tail."""
+        """Map ``late``, a uniform random number in [0, 1), to a delay; the lowest values give the tail."""
         profile = self.profile
         if late < profile.tail:
             return profile.delay_min_us + profile.delay_spread_us + int(late / profile.tail * profile.tail_us)
@@ -103,5 +103,5 @@ class Network:
 
 
 def decoded(message: Any) -> list[Any]:
-    """A message that travelled, or its encoding, as a frame's messages."""
+    """Return a delivered message as a one-element list, decoding it if it is bytes."""
     return decode_frame(frame(1, [message], 1))[1] if type(message) is bytes else [message]

@@ -1,8 +1,8 @@
 """One simulated node: the process around a replica, with its disk and clock.
 
 It handles the outputs of a step by the same rules as a worker: it appends and syncs records in groups, sends
-a message once the journal is synced up to its position, and writes checkpoints in pieces that count when
-complete.
+a message once the journal is synced up to its position, and writes checkpoints in pieces. A checkpoint
+takes effect only when it is complete.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ FAR_US = 1 << 60
 
 
 class Idle(NamedTuple):
-    """An idle message that has arrived and is not processed yet. ``number``: on its link, for the trace."""
+    """An idle message awaiting processing. ``number`` is its sequence number on the link, for the trace."""
 
     source: NodeId
     target: NodeId
     message: Any
     number: int
     arrived_us: int
-    """By the clock of the receiver."""
+    """Arrival time on the receiver's clock."""
 
 
 class SimNode:
-    """A node over all its crashes. ``life`` counts its processes."""
+    """A node, which persists across crashes. ``life`` counts its process starts."""
 
     def __init__(
         self, seed: int, node: NodeId, topology: Topology, disk: Disk, clock: Clock, checker: Checker
@@ -61,7 +61,7 @@ class SimNode:
         self.wake_due_us = FAR_US
         """The time of that wake by the node's clock, as it was requested."""
         self.disk_stuck = False
-        """Set by faults: no sync ends meanwhile."""
+        """Set by faults: no sync completes while this is true."""
         self.disk_slowdown = 1
         """Set by faults: factor for the duration of disk operations."""
         self._seed = seed
@@ -80,7 +80,7 @@ class SimNode:
     def frozen(self) -> bool:
         return self.replica is not None and self.replica.frozen
 
-    # --- life ------------------------------------------------------------------------
+    # --- lifecycle -------------------------------------------------------------------
 
     def format(self) -> None:
         """Create the data folder of a new incarnation."""
@@ -100,7 +100,7 @@ class SimNode:
         self.checker.booted(self.id, self.replica)
 
     def crash(self) -> None:
-        """End the process; unsynced data is lost."""
+        """Kill the process; unsynced data is lost."""
         assert self.replica is not None
         self.checker.synced(self.id, self.disk.crash())
         self.replica = None
@@ -151,7 +151,7 @@ class SimNode:
         return leaving
 
     def synced(self) -> Persisted:
-        """End the write in flight. Returns the input for the next step."""
+        """Complete the write in flight. Returns the input for the next step."""
         position, records = self.disk.finish_write()
         self.checker.synced(self.id, records)
         return Persisted(position)

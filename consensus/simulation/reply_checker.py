@@ -11,7 +11,7 @@ from consensus.simulation.model import Bank
 from consensus.simulation.whole_bank import WholeBank, WholeBankError
 
 DRIFT_ALLOWED: Final = 1.01
-"""Tolerance for the age of bounded reads, which nodes measure by clocks that drift half of this at most."""
+"""Allows bounded reads 1 % extra age, since nodes measure it with clocks that drift by up to 0.5 %."""
 
 
 class Violation(AssertionError):
@@ -60,7 +60,7 @@ class ReplyChecker:
     def least_versions(
         self, accounts: tuple[AccountId, ...], level: Level, bound_ms: int, now_us: int
     ) -> tuple[int, ...]:
-        """Least versions that a read of ``level`` must return if it starts now."""
+        """The minimum versions that a read of ``level`` must return if it starts now."""
         if level == Level.EVENTUAL:
             return (0,) * len(accounts)
         age_us = int(bound_ms * 1_000 * DRIFT_ALLOWED) if level == Level.BOUNDED else 0

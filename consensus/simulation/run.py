@@ -1,4 +1,4 @@
-"""Runs seeds, one or many on several processes, and reports the results."""
+"""Runs one or many seeds, optionally in several processes, and reports the results."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ from consensus.simulation.world import World
 
 Around = Callable[[], AbstractContextManager[None]]
 STEPS: Final = 5_000
-"""Steps of replicas under faults; recovery at the end of the run takes further ones."""
+"""Number of replica steps with faults; recovery at the end of the run takes additional steps."""
 COMMITS: Final = 100
 """Transactions that must commit before a run ends. If faults prevent some, they must commit afterwards."""
 LATER_US: Final = 500_000
-"""How much later than the full schedule a smaller one may fail."""
+"""A shrunk schedule may fail at most this much later than the full schedule."""
 _COLLECT_EVERY: Final = 50_000
 """Threshold of the garbage collector: a run creates few reference cycles."""
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """The invariant that a run broke, and the step. Seed, ``steps`` and ``schedule`` repeat the run.
+    """The invariant that a run broke, and the step. Seed, ``steps`` and ``schedule`` reproduce the run.
 
     ``steps``: the number requested for the run; ``step``: where it failed.
     """
@@ -64,7 +64,7 @@ class Run(msgspec.Struct, frozen=True):
     seconds: float
     trace_hash: str
     coverage: dict[str, Any]
-    """Counts of what runs should cover; most runs have some of each."""
+    """Counts of the events that runs should cover; in most runs all are nonzero."""
     seen: dict[str, Any]
     """Further counts."""
     failure: Failure | None = None
@@ -99,7 +99,7 @@ def play(
 
 
 def config_of(seed: int, schedule: list[Fault] | None = None, scenario: str = "") -> Config:
-    """Configuration of a seed: drawn freely, or for a scenario."""
+    """Configuration of a seed: fully random, or for a scenario."""
     return scenario_config(scenario, seed, schedule) if scenario else draw_run(seed, schedule)
 
 
@@ -110,13 +110,13 @@ def run_seed(
     small: bool = True,
     scenario: str = "",
 ) -> Run:
-    """Run a seed, with the faults it draws or those of ``schedule``.
+    """Run a seed, with its random faults or with the given ``schedule``.
 
     ``small``: when it fails, find a smaller schedule that fails in the same way.
     """
     config = config_of(seed, schedule, scenario)
     begun = time.perf_counter()
-    with _seldom_collected():
+    with _infrequent_gc():
         world, violation = play(config, steps, commits=COMMITS)
     seconds = time.perf_counter() - begun
     failure = None
@@ -124,7 +124,7 @@ def run_seed(
         faults = [fault for fault in config.schedule if fault.at_us <= world.now_us]
         found = world
         if small:
-            # A failure during the faults must appear by then with fewer of them, or it is another one.
+            # With fewer faults it must fail by about the same time, or it counts as a different failure.
             until_us = 0 if world.injector.ended else world.now_us + LATER_US
             faults, found, violation = _shrunk(faults, world, violation, seed, steps, scenario, until_us)
         failure = Failure(
@@ -149,15 +149,15 @@ def _set_aside() -> None:
 
 
 @contextmanager
-def _seldom_collected() -> Iterator[None]:
+def _infrequent_gc() -> Iterator[None]:
     """Collect the objects of earlier runs, then raise the collector's threshold."""
     gc.collect()
-    usual = gc.get_threshold()
+    old_threshold = gc.get_threshold()
     gc.set_threshold(_COLLECT_EVERY)
     try:
         yield
     finally:
-        gc.set_threshold(*usual)
+        gc.set_threshold(*old_threshold)
 
 
 def record(
@@ -209,13 +209,13 @@ def run_seeds(
 ) -> Iterator[Run]:
     """Run every seed, in order, on ``jobs`` processes, each in a context that ``around`` makes."""
     if jobs <= 1 or len(seeds) <= 1:
-        usual = gc.get_threshold()
+        old_threshold = gc.get_threshold()
         _set_aside()
         try:
             for seed in seeds:
                 yield _run_within(around, seed, steps, schedule, scenario)
         finally:
-            gc.set_threshold(*usual)
+            gc.set_threshold(*old_threshold)
             gc.unfreeze()
         return
     context = multiprocessing.get_context("spawn")
@@ -243,7 +243,7 @@ def coverage(world: World) -> dict[str, Any]:
 
 
 def seen(world: World) -> dict[str, Any]:
-    """Counts that ``simulate --json`` reports as ``seen``. Many seeds have none of some."""
+    """Counts that ``simulate --json`` reports as ``seen``. Some of them are zero for many seeds."""
     clients = world.clients.values()
     checkers = world.checkers.values()
     return {
@@ -267,7 +267,7 @@ def seen(world: World) -> dict[str, Any]:
 def report(runs: list[Run]) -> dict[str, Any]:
     """The document of ``simulate --json``. ``steps_per_second`` is the rate of one process.
 
-    ``steps_per_second_by_nodes`` has it by size of the bank, since steps cost more with fewer nodes.
+    ``steps_per_second_by_nodes`` breaks the rate down by bank size, since steps cost more with fewer nodes.
     """
     failures = [run.failure for run in runs if run.failure is not None]
     sizes = sorted({run.nodes for run in runs})
@@ -302,7 +302,7 @@ def _pace(runs: list[Run]) -> int:
 
 
 def _place(error: AssertionError) -> str:
-    """Function and module of an assertion without a text."""
+    """Function and module of an assertion without a message."""
     frame = error.__traceback__
     while frame is not None and frame.tb_next is not None:
         frame = frame.tb_next

@@ -75,7 +75,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
 
 
 def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -> Config:
-    """The run of ``seed`` in a scenario. ``schedule`` replaces the faults drawn from the seed.
+    """The configuration for ``seed`` in a scenario. ``schedule`` replaces the random faults.
 
     Raises:
         KeyError: there is no such scenario.

@@ -1,4 +1,4 @@
-"""Schedules of faults, drawn from a seed or read from a file.
+"""Fault schedules, generated from a seed or read from a file.
 
 A fault that is impossible at its time (a crash of a node that is down, damage to a further disk when a
 minority is damaged) is skipped and counted. So any subset of a schedule is a valid schedule.
@@ -45,7 +45,7 @@ BURST: Final = 0.5
 def draw(
     seed: int, members: tuple[NodeId, ...], kinds: tuple[str, ...], gap_us: int, until_us: int
 ) -> list[Fault]:
-    """Draw faults of these kinds up to ``until_us``, in bursts ``gap_us`` apart on average."""
+    """Generate random faults of these kinds up to ``until_us``, in bursts ``gap_us`` apart on average."""
     draws = SeededRandom(seed, "schedule")
     faults: list[Fault] = []
     at = draws.below(2 * gap_us)
@@ -74,9 +74,9 @@ def to_plain(faults: list[Fault]) -> list[dict[str, Any]]:
 
 
 class Replay(msgspec.Struct, frozen=True):
-    """A failing run, which ``simulate --schedule`` repeats. The command's seed and steps fill missing ones.
+    """A failing run for ``simulate --schedule``. A missing seed or step count comes from the command line.
 
-    ``invariant``: the one that it breaks. ``finds``: in a regression test, the mutation that it detects.
+    ``invariant``: the broken invariant. ``finds``: in a regression test, the mutation that it detects.
     """
 
     schedule: list[Fault]
@@ -91,7 +91,7 @@ def load(path: Path) -> Replay:
     """Read a JSON list of faults, a :class:`Replay`, or the first failure of a ``simulate --json`` document.
 
     Raises:
-        ScheduleError: the file cannot be read, or has another content.
+        ScheduleError: the file cannot be read, or is in none of these formats.
     """
     try:
         data = msgspec.json.decode(decoded(path.read_bytes()))

@@ -1,4 +1,4 @@
-"""Finds a smaller schedule that still fails, by removing faults (after Zeller and Hildebrandt, 2002).
+"""Finds a smaller schedule that still fails, by removing faults (based on Zeller and Hildebrandt, 2002).
 
 Removing a fault does not change the random numbers of links, disks and clients, so the run stays similar.
 """

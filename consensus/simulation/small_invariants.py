@@ -1,4 +1,4 @@
-"""Invariants of the exhaustive search. The stepped cluster checks the same ones after each move of a way."""
+"""Invariants of the exhaustive search. The stepped cluster also checks them after each move of a path."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class ViolationError(Exception):
 
 
 class Beliefs(Protocol):
-    """What a node has promised, and the values that it takes for chosen."""
+    """What a node has promised, and the values that it considers chosen."""
 
     @property
     def node(self) -> NodeId: ...
@@ -45,10 +45,10 @@ def check_node(before: Beliefs, after: Beliefs, votes: Iterable[Vote], restarted
 
 
 def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
-    """Compare the values that a node takes for chosen with those that are.
+    """Compare the values that a node considers chosen with the values actually chosen.
 
     Raises:
-        ViolationError: one is not.
+        ViolationError: the node wrongly considers a value chosen.
     """
     for slot, value in local.chosen.items():
         if decided.get(slot) != value:
@@ -57,7 +57,7 @@ def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
 
 
 def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], bool]:
-    """Chosen values by slot, and whether one is chosen in two ballots.
+    """Chosen values by slot, and whether any slot is chosen in two ballots.
 
     Raises:
         ViolationError: a ballot or a slot has two values.

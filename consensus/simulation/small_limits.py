@@ -1,4 +1,4 @@
-"""Sets limits of the core, which are constants, to small values, so that runs often exceed them."""
+"""Patches the core's constant limits to small values, so that runs often hit them."""
 
 from __future__ import annotations
 

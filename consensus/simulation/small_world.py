@@ -60,7 +60,7 @@ class Local:
     Attributes:
         inputs: all inputs since the process started, with their times.
         records: journal records at the start of the process.
-        chosen: values that the node takes for chosen, by slot.
+        chosen: values that the node considers chosen, by slot.
         key: identifies the state; with ``disk``, it includes what a restart would recover.
     """
 
@@ -153,7 +153,7 @@ class Run:
 def begin(node: NodeId, topology: Topology, asks: int, disk: bool) -> Done:
     """A started node of a new bank; the first leader has already proposed ``asks`` slots.
 
-    Proposing them at the start loses no case, since messages may be late.
+    Proposing them at the start misses no behaviour, since messages may be delayed.
     """
     head = SegmentHead(1, Ballot(1, topology.cluster_by_node[node].first_leader), 0, False)
     run = Run(node, topology, (head,), fresh=True)
@@ -174,8 +174,8 @@ def act(
 ) -> Done:
     """The effect of ``event`` on ``local``; ``message``, with its sender, arrives if there is one.
 
-    ``crash``: the process ends before any record of the event is synced. Event ``restart``: it ends between
-    events.
+    ``crash``: the process crashes before any record of the event is synced. With the event ``restart``, it
+    crashes between events instead.
     """
     run = local.run(topology)
     before, kept = len(run.sends), run.records
@@ -194,9 +194,9 @@ def act(
     if not crash and event != "restart":
         return Done(Local(run, budget, disk), _carried(run.sends[before:]), run.votes)
     budget = budget._replace(restarts=budget.restarts + 1)
-    again = Run(local.node, topology, kept, fresh=False)
-    again.feed(run.now_us, Wake())
-    return Done(Local(again, budget, disk), _carried(run.unsynced_sends if crash else []), [])
+    restarted = Run(local.node, topology, kept, fresh=False)
+    restarted.feed(run.now_us, Wake())
+    return Done(Local(restarted, budget, disk), _carried(run.unsynced_sends if crash else []), [])
 
 
 def _ask(run: Run, number: int) -> None:

@@ -26,7 +26,7 @@ from consensus.simulation.small_world import Local
 
 
 def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
-    """Whether ``message`` of ``source`` has no further effect on ``target``.
+    """Whether ``message`` from ``source`` has no further effect on ``target``.
 
     ``again``: the target may still restart, which loses its watermark.
     """

@@ -33,7 +33,7 @@ def check_at_rest(bank: Bank, replicas: Mapping[NodeId, Replica]) -> None:
     """The bank is at rest: every replica must equal the model completely.
 
     Raises:
-        Violation: one does not.
+        Violation: a replica differs from the model.
     """
     for node, replica in replicas.items():
         _check_replica(bank, node, replica.machine.state)

@@ -38,7 +38,7 @@ T0_US: Final = 946_684_800_000_000
 """2000-01-01, UTC."""
 WINDOW_US: Final = 100_000
 TX_MAX: Final = 8
-"""Transactions of a message that are traced, with an event for each."""
+"""Maximum number of transactions traced per message; each gets its own event."""
 CONNECTION: Final = "sim"
 _NAMES: Final[dict[type[Message], str]] = {
     **paxos.TRACE_NAMES,
@@ -48,7 +48,7 @@ _NAMES: Final[dict[type[Message], str]] = {
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
 _TOUCHING: Final = frozenset(("tx.apply", "tx.lock"))
 _UNTRACED: Final = frozenset((paxos.HeartbeatAck,))
-"""Half of all messages, which the viewer does not show."""
+"""Not traced: these make up half of all messages, and the viewer does not show them."""
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -98,7 +98,7 @@ class Tracer:
     # --- events of the run -----------------------------------------------------------------
 
     def stepped(self, world: Watched, node: SimNode, events: list[Event]) -> None:
-        """A node made a step with these trace events."""
+        """Record the trace events of a node's step."""
         self._now_us = world.now_us
         if node.replica is not None:
             node.replica.trace_level = 1
@@ -216,7 +216,7 @@ class Tracer:
             self._write_event(reporter, kind, 0, {**fields, **about})
 
     def _processes(self, world: Watched) -> None:
-        """Write which processes have started or ended since the last step."""
+        """Write which processes have started or crashed since the last step."""
         for node in world.nodes.values():
             before = self._up.get(node.id)
             now = node.life if node.up else None
@@ -250,7 +250,7 @@ class Tracer:
     def _write_event(
         self, node: NodeId, kind: str, least: int, fields: Mapping[str, Any], ts: int = 0
     ) -> int:
-        """Write an event. Returns its number among those of ``node``."""
+        """Write an event. Returns its sequence number on ``node``."""
         event: dict[str, Any] = {"k": kind, "n": node, "inc": 1, "ts": ts or self.wall_us()}
         if node:
             self._sequence[node] += 1
@@ -267,7 +267,7 @@ def _mid(source: NodeId, to: NodeId, number: int) -> str:
 
 
 def _dropped(least: int) -> None:
-    """Ignore dropped events: above the limits of a live node the trace is incomplete, as a live one is."""
+    """Ignore dropped events: a simulated trace has the same limits, and thus gaps, as a live trace."""
 
 
 @contextmanager

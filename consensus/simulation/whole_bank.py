@@ -27,7 +27,7 @@ class Part(NamedTuple):
 
 
 class Carried(NamedTuple):
-    """Contents of a migrating account; ``epoch`` is the one at its new owner."""
+    """Contents of a migrating account; ``epoch`` is its epoch at the new owner."""
 
     balance: int
     version: int
@@ -165,7 +165,7 @@ class WholeBank:
         """The source flipped a batch.
 
         Raises:
-            WholeBankError: the source does not own an account of it, or the batch was flipped before.
+            WholeBankError: the source does not own all the accounts, or the batch was flipped before.
         """
         if batch in self._on_its_way:
             raise WholeBankError(f"batch {batch} is flipped twice")
@@ -219,8 +219,7 @@ class WholeBank:
 
         Raises:
             WholeBankError: money or accounts are still in flight, the sum is wrong, or a client received an
-            abort of
-                a committed transaction.
+                abort for a committed transaction.
         """
         self._check_aborts()
         if self._due:

@@ -35,7 +35,7 @@ class World(Hosts):
         super().__init__(config)
         self.injector = Injector(self)
         self.events = 0
-        """Events of the queue that were processed, the current one included."""
+        """Number of queue events processed so far, including the current one."""
         self._faults = iter(config.schedule)
         self._await_fault()
         if config.audit_every_us:
@@ -86,7 +86,7 @@ class World(Hosts):
         self.injector.inject(fault)
 
     def _audit(self, number: int) -> None:
-        """Start audit cut ``number`` at one cluster, whose messages spread it; not at the end of a run."""
+        """Start audit cut ``number`` at one cluster, whose messages spread it, unless faults have ended."""
         if self.injector.ended:
             return
         clusters = self.config.topology.clusters
@@ -98,7 +98,7 @@ class World(Hosts):
         self.push(self.now_us + self.config.audit_every_us, self._audit, number + 1)
 
     def _move(self, part: int) -> None:
-        """Migrate a few accounts from one cluster to another; not at the end of a run."""
+        """Migrate a few accounts from one cluster to another, unless the fault phase has ended."""
         if self.injector.ended:
             return
         draws, clusters = self._mover, self.config.topology.clusters
@@ -116,7 +116,7 @@ class World(Hosts):
 
     @property
     def committed(self) -> int:
-        """Committed transactions, by the replies that clients received."""
+        """Number of committed transactions, according to the replies that clients received."""
         return sum(client.committed for client in self.clients.values())
 
     @property

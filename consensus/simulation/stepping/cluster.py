@@ -2,7 +2,7 @@
 
 Three rules make a small set of moves reach everything that can go wrong, as in the exhaustive search:
 
-* A message that was sent may arrive now, later, twice or never. So none is removed when it arrives.
+* A message that was sent may arrive now, later, twice or never. So delivery does not remove it.
 * Each node's clock advances only by the moves of that node: any timer may be early or late.
 * A disk has written everything before the next move, unless the node crashes in between.
 """
@@ -40,11 +40,11 @@ class MoveError(Exception):
 
 
 class BrokenError(Exception):
-    """The cluster has broken a promise of Paxos; the text says which."""
+    """The cluster has violated a guarantee of Paxos; the text says which."""
 
 
 class Sent(NamedTuple):
-    """A message that was sent. ``name``: its link and type, and a number from the second of a type on."""
+    """A sent message. ``name`` is its link and type, plus a counter if that pair has occurred before."""
 
     name: str
     source: NodeId
@@ -55,8 +55,8 @@ class Sent(NamedTuple):
 class SteppedCluster(ManualCluster):
     """Three nodes. n1 leads, and has proposed a payment that no other node has received yet.
 
-    ``checked``: by the invariants of simulated runs. A cluster without a rule is not, so that it continues
-    until the damage is visible.
+    ``checked`` enables the invariant checks of simulated runs. They are off when a rule is switched off, so
+    that the cluster continues until the damage is visible.
     """
 
     TOPOLOGY = topology_of(NODES, ACCOUNTS, BALANCE)
@@ -69,11 +69,11 @@ class SteppedCluster(ManualCluster):
         """Events and messages of the current step."""
         self._clocks: dict[NodeId, int] = {}
         self.sent: list[Sent] = []
-        """All messages that differ, oldest first."""
+        """All distinct messages, oldest first."""
         self.effects: list[str] = []
         """Effects of the current move."""
         self.chosen: dict[Slot, dict[bytes, NodeId]] = {}
-        """By slot: the values that nodes have taken for chosen, each with the first of these nodes."""
+        """By slot: the values that nodes have considered chosen, each with the first node to do so."""
         self.answered = False
         """Whether a client has received an outcome."""
         self._meanings: set[tuple[NodeId, NodeId, object]] = set()
@@ -104,12 +104,12 @@ class SteppedCluster(ManualCluster):
         return (Checker if self._checked else Unchecked)(topology, cluster, self.whole)
 
     def end_move(self) -> None:
-        """A move is over. Raises: BrokenError: it broke something that is not checked after each step."""
+        """Hook for checks that run after a whole move instead of each step; may raise BrokenError."""
 
     # --- moves -------------------------------------------------------------------------
 
     def deliver(self, name: str, crash: bool = False) -> None:  # type: ignore[override]
-        """Let the message ``name`` arrive. ``crash``: the receiver ends before its disk has written."""
+        """Deliver the message ``name``. With ``crash``, the receiver crashes before it syncs its disk."""
         found = next((sent for sent in self.sent if sent.name == name), None)
         if found is None:
             raise MoveError(f"No such message was sent: {name}")
@@ -119,7 +119,7 @@ class SteppedCluster(ManualCluster):
         self.receive(Flight(found.source, found.target, found.message), crash)
 
     def receive(self, flight: Flight, crash: bool = False) -> None:
-        """A message arrives. ``crash``: the receiver ends before its disk has written."""
+        """Deliver a message. With ``crash``, the receiver crashes before it syncs its disk."""
         self.acting = (flight.target, False)
         self.step(flight.target, Receive(flight.source, [flight.message]))
         if crash:
@@ -143,7 +143,7 @@ class SteppedCluster(ManualCluster):
             self._rest(node)
 
     def announce(self, node: NodeId) -> None:
-        """The leader ``node`` sends how far the log is chosen."""
+        """The leader ``node`` announces up to which slot the log is chosen."""
         leader = self.replica(node).leader
         self.acting = (node, False)
         if leader is None:
@@ -153,7 +153,7 @@ class SteppedCluster(ManualCluster):
         self._wake_until(node, lambda: leader.commit_us == 0)
 
     def restart(self, node: NodeId) -> None:
-        """End the process of ``node`` and start it again from its disk."""
+        """Crash ``node`` and restart it from its disk."""
         self.crash(node)
         self.acting = (node, True)
         self.effects.append(f"n{node} crashes and starts again from its disk")
@@ -241,14 +241,14 @@ class SteppedCluster(ManualCluster):
     # --- observations --------------------------------------------------------------------
 
     def moves(self, node: NodeId) -> list[str]:
-        """What ``node`` can do by itself."""
+        """The moves available to ``node``, other than message deliveries."""
         leader = self.replica(node).leader
         if leader is None:
             return [f"stand {node}", f"restart {node}"]
         return [*([f"announce {node}"] if leader.commit_us else []), f"retry {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
-        """Compare the values that ``node`` takes for chosen with those of all nodes before.
+        """Compare the values that ``node`` considers chosen with those recorded so far for all nodes.
 
         Raises:
             BrokenError: two values are chosen for one slot, or an account has paid twice.
@@ -276,10 +276,10 @@ class SteppedCluster(ManualCluster):
                 )
 
     def _check_accept(self, sent: Sent) -> None:
-        """The receiver of an Accept would replace a chosen value, which the core's own assertions refuse.
+        """Detect an Accept that would replace a chosen value, before the core's own assertions reject it.
 
         Raises:
-            BrokenError: it would.
+            BrokenError: the Accept would replace a chosen value.
         """
         replica, message = self.replica(sent.target), sent.message
         if not isinstance(message, Accept) or message.ballot < replica.acceptor.promised:
@@ -293,7 +293,7 @@ class SteppedCluster(ManualCluster):
 
     @property
     def _damage(self) -> str:
-        """The damage to a client, which may have been told that its payment is committed."""
+        """A sentence about the harm to the client; empty if the client has received no outcome."""
         return (
             " A client was told that its payment is committed, and it can be lost." if self.answered else ""
         )

@@ -1,11 +1,11 @@
 """Exhaustive search of a payment between two clusters, with the real replica code.
 
 Each cluster has one node, so that only two-phase commit is searched: :mod:`consensus.simulation.exhaustive`
-does the same for Paxos. Messages arrive in any order, late, twice or never; timeouts expire and processes end
-at any time, within the bounds of :class:`Budget`. The search is breadth first, so it finds a shortest path to
-a violation: one cluster commits the payment, and the other cannot.
+does the same for Paxos. Messages arrive in any order, late, twice or never; timeouts expire and processes
+crash at any time, within the bounds of :class:`Budget`. The search is breadth first, so it finds a shortest
+path to a violation: one cluster commits the payment, and the other cannot.
 
-A node's state follows from what happened at it, so each event's effect on it is computed once.
+A node's state depends only on its own events, so each event's effect on it is computed once.
 """
 
 from __future__ import annotations
@@ -46,14 +46,14 @@ class Local(NamedTuple):
 
 
 class Step(NamedTuple):
-    """A transition of one node: the number of its new state, and the bits of the messages it sends."""
+    """A transition of one node: the index of its new state, and the bits of the messages it sends."""
 
     local: int
     sent: int
 
 
 State = tuple[int, int, int]
-"""Numbers of both nodes' states, and the sent messages as a bit set."""
+"""Indexes of both nodes' states, and the sent messages as a bit set."""
 
 
 class CommitSearch:
@@ -64,13 +64,13 @@ class CommitSearch:
     ) -> None:
         self.found = Found(NAME)
         self.way: list[Event] = []
-        """The shortest way to a violation."""
+        """The shortest path to a violation."""
         self._report = on_progress
         self._budget = budget
         self._locals: list[Local] = []
         self._local_ids: dict[object, int] = {}
         self._steps: dict[tuple[int, str, int, bool], Step] = {}
-        """By a node's state, and event, message and crash."""
+        """Cached transitions, keyed by (node state, event, message, crash)."""
         self._messages: list[Flight] = []
         self._message_ids: dict[tuple[NodeId, NodeId, bytes], int] = {}
 
@@ -107,7 +107,7 @@ class CommitSearch:
         return self.found
 
     def _events(self, state: State) -> Iterator[tuple[int, Event]]:
-        """All events that are possible in a state, each with the number of its message; -1: none."""
+        """All events that are possible in a state, each with the index of its message, or -1."""
         for number in state[:2]:
             node, _, used, _ = self._locals[number]
             crashes = (False, True) if used.restarts < self._budget.restarts else (False,)
@@ -128,13 +128,13 @@ class CommitSearch:
         step = self._steps.get(key)
         if step is None:
             _, history, used, _ = self._locals[number]
-            ends = event.crash or event.name == "restart"
-            used = Budget(used.waits + (event.name == "wait"), used.restarts + ends)
+            is_restart = event.crash or event.name == "restart"
+            used = Budget(used.waits + (event.name == "wait"), used.restarts + is_restart)
             step = self._steps[key] = self._enter(event.node, (*history, event), used)
         return (step.local, two, sent | step.sent) if event.node == 1 else (one, step.local, sent | step.sent)
 
     def _enter(self, node: NodeId, history: tuple[Event, ...], used: Budget) -> Step:
-        """Number the state of ``node`` after ``history``, and the messages that its last event sends."""
+        """Assign indexes to the state of ``node`` after ``history`` and to its last event's messages."""
         cluster = _OneNode(node)
         for event in history:
             cluster.leaving = []
@@ -173,7 +173,7 @@ class _OneNode(TwoClusters):
             self.leaving.append(flight)
 
     def _check(self, node: NodeId) -> None:
-        """The search compares both nodes."""
+        """Do nothing: the search itself compares the two nodes."""
 
     def key(self) -> tuple[Any, ...]:
         """Identifies the node's state, without clocks."""

@@ -20,12 +20,13 @@ ACTS = {"campaign": "stand", "commit": "announce", "restart": "restart", "wait":
 
 
 def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> list[str]:
-    """The moves of ``way``, under the rules that are on now. The last one is not made, as it breaks the bank.
+    """Convert the path ``way`` to moves, under the rules that are currently on.
 
-    ``cluster``: new, and then in the state before that move; by default one of three nodes.
+    The moves are played on ``cluster``, which must be fresh (default: three nodes). The last move is returned
+    but not played, since it breaks the bank.
 
     Raises:
-        LookupError: the stepped cluster did not send a message of the way.
+        LookupError: the stepped cluster did not send a message of the path.
     """
     cluster = cluster or SteppedCluster(checked=False)
     exact = isinstance(cluster, TwoClusters)
@@ -65,7 +66,7 @@ def _content(message: Message, shift: int = 0) -> tuple[Any, ...]:
 class StepBefore(NamedTuple):
     """The moves before a violation, and the last one, which breaks the bank.
 
-    ``hash``: of the state between them. ``searched`` and ``commit``: see
+    ``hash`` identifies the state before the last move. ``searched`` and ``commit``: see
     :func:`~consensus.simulation.stepping.play.play`.
     """
 
@@ -82,7 +83,7 @@ def search_of(scope: str, on_progress: Callable[[Found], None]) -> Search | Comm
 
 
 def step_before(search: Search | CommitSearch, rule: str = "") -> StepBefore:
-    """The step before the violation that ``search`` has found without ``rule``."""
+    """The step before the violation that ``search`` has found with ``rule`` switched off."""
     commit = isinstance(search, CommitSearch)
     searched = 1 if commit else SCOPES[search.found.scope].asks
     with switched_off(rule):

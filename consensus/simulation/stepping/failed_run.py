@@ -1,8 +1,8 @@
 """Opens a failed simulated run one event before the violation, and lets a visitor choose the next events.
 
-The run is repeated from its seed and its faults. Then each move lets one of the waiting events happen: a
-message arrives, a timer expires, a disk has written, a client goes on, a fault begins. An event that is left
-out happens late, or never. So the page shows only what the simulation could reach.
+The run is replayed from its seed and its faults. Then each move triggers one pending event: a message
+arrives, a timer expires, a disk write completes, a client ticks, or a fault begins. A skipped event happens
+later, or never. So the page shows only states that the simulation could reach.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from consensus.simulation.world import World
 SLOTS_SHOWN: Final = 6
 MOVES_MAX: Final = 100
 CRASH: Final = " crash"
-"""Ends a move after which the receiver crashes, before its disk has written."""
+"""Suffix of a move after which the receiver crashes before it syncs its disk."""
 Pending = tuple[int, int, Callable[[Any], None], Any]
-"""An event of the world's queue: time, order, act and its argument."""
+"""An event of the world's queue: time, order, callback and its argument."""
 _NODE_EVENTS: Final = {
     "_wake": "timer",
     "_synced": "written",
@@ -45,7 +45,7 @@ _NODE_EVENTS: Final = {
 
 
 class FailedRun(msgspec.Struct, frozen=True):
-    """What repeats a run. ``event`` breaks ``invariant``; ``rule`` was off, if it is not empty."""
+    """The data to replay a run. ``event`` breaks ``invariant``; ``rule`` is the disabled rule, if any."""
 
     seed: int
     steps: int
@@ -90,7 +90,7 @@ class _Effects:
 
 
 class SteppedWorld(World):
-    """Runs by itself until its ``event``-th event is next. Then ``choose`` names each event, or raises."""
+    """Runs normally up to its ``event``-th event. From there ``choose`` picks each event, or raises."""
 
     def __init__(self, config: Config, event: int, choose: Callable[[SteppedWorld], str]) -> None:
         super().__init__(config)
@@ -124,15 +124,15 @@ class SteppedWorld(World):
         return found
 
     def _name(self, pending: Pending) -> str:
-        """The move that lets an event happen. Empty for one without an effect, unless it is the next one."""
+        """The move that triggers an event; empty if the event has no effect and is not next in the queue."""
         _, _, act, argument = pending
         kind = act.__name__
         if kind in _NODE_EVENTS:
             node, life = argument[:2]
-            is_over = node.life != life or node.replica is None
+            is_stale = node.life != life or node.replica is None
             if kind == "_wake":
-                is_over = is_over or argument[2] != node.wake_us  # another timer took its place
-            if is_over and pending is not self._queue[0]:
+                is_stale = is_stale or argument[2] != node.wake_us  # another timer took its place
+            if is_stale and pending is not self._queue[0]:
                 return ""
             return f"{_NODE_EVENTS[kind]} {node.id}"
         if kind in ("_deliver", "_store_idle"):
@@ -204,13 +204,13 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
     begin = partial(SteppedWorld, event=run.event, choose=choose)
     with switched_off(run.rule):
         try:
-            ended, violation = play(
+            final_world, violation = play(
                 config_of(run.seed, run.schedule, run.scenario), run.steps, tracer, COMMITS, begin=begin
             )
             if violation is not None:
                 end, reason = "broken", f"{violation.invariant}: {violation.detail}"
                 if tracer is not None:
-                    tracer.violated(ended, violation.invariant, violation.detail)
+                    tracer.violated(final_world, violation.invariant, violation.detail)
             if turns:
                 turns[-1].effects = effects.found
         except PausedError:
@@ -218,8 +218,8 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
         except LookupError as error:
             end, reason = "impossible", f"“{str(error.args[0])[:60]}” cannot happen now."
         if world is None:
-            assert isinstance(ended, SteppedWorld)
-            world = ended
+            assert isinstance(final_world, SteppedWorld)
+            world = final_world
             reason = f"The run does not reach the event of this address any more. {reason}"
         return _view(run, world, turns, end, reason)
 

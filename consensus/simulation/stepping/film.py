@@ -35,7 +35,7 @@ class Film:
         self._tracer.mark(self, words)
 
     def stepped(self, node: NodeId, events: list[Event], leaving: list[Flight]) -> None:
-        """A node made a step with these events, and sent these messages."""
+        """Record a node's step, with its events and the messages that it sent."""
         self.now_us += STEP_US
         self._tracer.stepped(self, self.nodes[node], events)
         for source, target, message in leaving:
@@ -50,5 +50,5 @@ class Film:
         self._tracer.replied(self, node, message)
 
     def end(self, reason: str) -> None:
-        """The bank is broken, for this reason."""
+        """Record the safety violation that ends the session."""
         self._tracer.violated(self, "safety", reason)

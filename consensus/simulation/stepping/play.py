@@ -1,13 +1,13 @@
 """Plays a list of moves and describes the cluster after them. The same list gives the same description.
 
-Moves, as in the address of the page:
+Moves, as written in the page's URL:
 
-  deliver 1-2 Accept [crash]   a message arrives; ``crash``: the receiver crashes before its disk has written
+  deliver 1-2 Accept [crash]   a message arrives; ``crash``: the receiver crashes before it syncs its disk
   stand 2                      n2 stands for election
-  announce 1                   the leader n1 sends how far the log is chosen
+  announce 1                   the leader n1 announces up to which slot the log is chosen
   wait 2                       ten seconds pass at n2 (two clusters)
   restart 3                    n3 crashes and starts again from its disk
-  retry 1                      the client asks n1 for its last payment again
+  retry 1                      the client resends its last payment to n1
   pay 1 3-4 5                  a client asks n1 to move 5 from account 3 to account 4
 """
 
@@ -39,9 +39,9 @@ def play(
 
     Args:
         rule: name of the rule that is off; "" for none.
-        filmed: with a trace.
-        commit: on two clusters, as rules of two-phase commit are.
-        searched: begin and end as the exhaustive search does, with this number of proposed slots.
+        filmed: also record a trace.
+        commit: use two clusters, as the two-phase commit rules always do.
+        searched: if nonzero, use the exhaustive search's start state and checks, with this many slots.
 
     With every rule on, ``broken`` means a defect of the core.
     """
@@ -83,7 +83,7 @@ def begin(rule: str, filmed: bool = False, commit: bool = False, searched: int =
 
 
 def play_kept(moves: list[str], rule: str) -> View:
-    """Play ``moves`` with every rule on, up to the first move that ends otherwise without ``rule``."""
+    """Play ``moves`` with every rule on, up to the first move whose result differs without ``rule``."""
     commit = RULES[rule].commit
     without, kept = play(moves, rule), play(moves, commit=commit)
     for number, (one, other) in enumerate(zip(without.turns, kept.turns, strict=False), start=1):
@@ -95,7 +95,7 @@ def play_kept(moves: list[str], rule: str) -> View:
 
 
 def _make(cluster: SteppedCluster, move: str) -> None:
-    """Make one move. Raises: MoveError: it is not possible, or is no move."""
+    """Make one move. Raises MoveError if the move is impossible or malformed."""
     name, _, rest = move.partition(" ")
     if name == "deliver":
         text, crash = (rest[: -len(" crash")], True) if rest.endswith(" crash") else (rest, False)

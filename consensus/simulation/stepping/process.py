@@ -2,10 +2,10 @@
 
 Reads a :class:`Request` and writes a :class:`~consensus.simulation.stepping.view.View`, each as a line of
 JSON. Rules are switched off for the whole process, which is why the site does not play moves itself. The
-process ends when its input does, and after :data:`IDLE_S` without a request.
+process exits at the end of its input, or after :data:`IDLE_S` without a request.
 
 Repeating a simulated run up to its violation can take seconds. So the process keeps the run in that state,
-and answers each request about it from a fork, which makes the moves and ends.
+and answers each request about it from a fork, which makes the moves and exits.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ IDLE_S: Final = 600.0
 
 
 class Request(msgspec.Struct):
-    """The moves to play, without ``rule``. ``kept``: with it, to see what it prevents. ``filmed``: traced.
+    """The moves to play, with ``rule`` switched off.
 
-    ``commit``: on two clusters. ``searched``: as in the exhaustive search, see
-    :func:`~consensus.simulation.stepping.play.play`. ``run``: after the events of a simulated run.
+    ``kept`` leaves the rule on, to show what it prevents. With ``run``, the moves continue a simulated run.
+    For ``filmed``, ``commit`` and ``searched``, see :func:`~consensus.simulation.stepping.play.play`.
     """
 
     moves: list[str]
@@ -75,11 +75,11 @@ def _film(run: FailedRun, moves: list[str]) -> View:
 
 
 def _answer_from(run: FailedRun, request: Request | None) -> Request | None:
-    """Answer ``request`` and all that follow about ``run``. Returns the first other one."""
+    """Answer consecutive requests about ``run``. Returns the first request that is not handled here."""
     parent = os.getpid()
 
     def moves() -> list[str]:
-        """Return in a fork for each request, with its moves."""
+        """Fork for each request. Only the child returns, with that request's moves."""
         nonlocal request
         while request is not None and request.run == run and not request.filmed:
             child = os.fork()
@@ -101,7 +101,7 @@ def _answer_from(run: FailedRun, request: Request | None) -> Request | None:
 
 
 def _read() -> Request | None:
-    """The next request; None at the end of the input, or if none comes."""
+    """The next request; None at the end of the input, or after the idle timeout."""
     source = sys.stdin.buffer
     line = source.readline() if select.select([source], [], [], IDLE_S)[0] else b""
     return msgspec.json.decode(line, type=Request) if line else None

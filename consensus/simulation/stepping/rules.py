@@ -29,7 +29,7 @@ from consensus.simulation.stepping.unsafe_paxos import (
 
 
 class Rule(NamedTuple):
-    """A safety rule. ``switch_off`` removes it; then ``par`` moves, and no fewer, break the bank."""
+    """A safety rule. ``switch_off`` removes it; ``par`` is the fewest moves that then break the bank."""
 
     title: str
     sentence: str
@@ -39,7 +39,7 @@ class Rule(NamedTuple):
     switch_off: Callable[[Patch], None]
     goal: str = "Make two nodes take different values for chosen in the same slot."
     commit: bool = False
-    """The rule is one of two-phase commit: two clusters show what it is for."""
+    """Whether this is a two-phase commit rule, which is demonstrated on two clusters."""
 
 
 class _Undoable:
@@ -59,7 +59,7 @@ class _Undoable:
 
 @contextmanager
 def switched_off(rule: str) -> Iterator[None]:
-    """The core without the rule of this name; with every rule for an empty name."""
+    """Switch off the named rule during the block; an empty name leaves every rule on."""
     patch = _Undoable()
     if rule:
         RULES[rule].switch_off(patch)

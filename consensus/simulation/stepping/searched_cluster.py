@@ -1,4 +1,4 @@
-"""The cluster of the exhaustive search, stepped by hand: the ways that the search finds end here as there."""
+"""The exhaustive search's cluster, stepped by hand: a path that the search finds has the same result here."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class SearchChecker(Unchecked):
         self._seen: dict[NodeId, Seen] = {}
 
     def begin(self, replicas: Mapping[NodeId, Any]) -> None:
-        """The first move follows."""
+        """Record the initial votes and node states, before the first move."""
         self._votes, self._new = self._new, []
         for node, replica in replicas.items():
             self.see(node, replica)
@@ -58,7 +58,7 @@ class SearchChecker(Unchecked):
         return seen
 
     def moved(self, node: NodeId, replica: Any, restarted: bool) -> None:
-        """``node`` has made a move.
+        """Check the invariants after a move by ``node``.
 
         Raises:
             ViolationError: it breaks an invariant.

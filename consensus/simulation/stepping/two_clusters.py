@@ -58,7 +58,7 @@ class TwoClusters(SteppedCluster):
         check_payment(self.payment_state(1), self.payment_state(2))
 
     def payment_state(self, node: NodeId) -> str:
-        """What has become of the payment at ``node``: ``open``, ``prepared`` or ``committed``."""
+        """The state of the payment at ``node``: ``open``, ``prepared`` or ``committed``."""
         account, change = SIDES[node]
         state: BankState = self.replica(node).machine.state
         if TxId(CLIENT, 1) in state.cross.prepared:

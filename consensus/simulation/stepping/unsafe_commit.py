@@ -1,4 +1,4 @@
-"""The core without one rule of two-phase commit: functions that replace the code that keeps it."""
+"""Patches that each remove one two-phase commit rule from the core."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from consensus.simulation.stepping.unsafe_paxos import Patch
 
 
 def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
-    """19: the leader tells its decision when it has made it."""
+    """19: the leader sends its decision as soon as it makes it, before it is chosen."""
     propose = Coordinator._propose
 
     def hasty(self: Coordinator, tx: TxId, row: DecideRow) -> None:
         open_ = self._open[tx]
         for cluster in open_.rows:
-            told = DecisionRow(tx.session, tx.number, open_.attempt_slot, not row.status)
-            self._decisions.setdefault((cluster, False), []).append(told)
+            decision_row = DecisionRow(tx.session, tx.number, open_.attempt_slot, not row.status)
+            self._decisions.setdefault((cluster, False), []).append(decision_row)
         propose(self, tx, row)
 
     patch.setattr(Coordinator, "_propose", hasty)
 
 
 def yes_without_an_entry(patch: Patch) -> None:
-    """23: a participant's leader says yes to what its log does not know."""
+    """23: a participant's leader votes yes for a transaction that is not in its log."""
 
     def trusting(self: Participant, coordinator: int, tx: TxId, row: PrepareRow) -> None:
         vote = VoteRow(

@@ -1,4 +1,4 @@
-"""The core without one safety rule of Paxos: functions that replace the code that keeps it."""
+"""Patches that each remove one Paxos safety rule from the core."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from consensus.protocol.types import Ballot
 
 
 class Patch(Protocol):
-    """Replaces attributes until it is undone; pytest's MonkeyPatch is one."""
+    """Replaces attributes until it is undone; pytest's MonkeyPatch implements this protocol."""
 
     def setattr(self, target: Any, name: str, value: Any) -> None: ...
 
@@ -29,12 +29,12 @@ def _unsynced(patch: Patch, kind: type) -> None:
 
 
 def promise_only_in_memory(patch: Patch) -> None:
-    """1: the promise leaves before it is on the disk."""
+    """1: the promise is sent before it is on disk."""
     _unsynced(patch, Promise)
 
 
 def accepted_only_in_memory(patch: Patch) -> None:
-    """1: the acceptance leaves before it is on the disk."""
+    """1: the acceptance is sent before it is on disk."""
     _unsynced(patch, Accepted)
 
 
@@ -55,7 +55,7 @@ def values_of_the_quorum_ignored(patch: Patch) -> None:
 
 
 def lowest_ballot_wins(patch: Patch) -> None:
-    """Of two values for a slot the one of the lower ballot is proposed again."""
+    """Given two values for a slot, a new leader proposes the one with the lower ballot."""
     progress = Election.on_progress
 
     def inverted(self: Election) -> Elected | None:
@@ -74,7 +74,7 @@ def lowest_ballot_wins(patch: Patch) -> None:
 
 def commit_by_slot_alone(patch: Patch) -> None:
     """6: any value accepted for a slot counts as chosen when the watermark passes the slot."""
-    judged = Acceptor.on_watermark
+    original = Acceptor.on_watermark
 
     def by_slot(self: Acceptor, ballot: Ballot, watermark: int) -> bool:
         for slot in range(self.log.watermark + 1, watermark + 1):
@@ -82,7 +82,7 @@ def commit_by_slot_alone(patch: Patch) -> None:
             if entry is None:
                 break
             entry.chosen = True
-        return judged(self, ballot, watermark)
+        return original(self, ballot, watermark)
 
     patch.setattr(Acceptor, "on_watermark", by_slot)
 

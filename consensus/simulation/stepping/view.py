@@ -1,4 +1,4 @@
-"""What the page of steps shows: nodes, messages and moves, as the player sends them to the site."""
+"""The data for the stepping page: nodes, messages and moves, as the player process sends them to the site."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Entry(msgspec.Struct):
 
 
 class NodeView(msgspec.Struct):
-    """A node after the last move. ``moves``: what it can do by itself."""
+    """A node after the last move. ``moves``: its available moves, other than message deliveries."""
 
     id: NodeId
     leads: bool
@@ -35,12 +35,12 @@ class NodeView(msgspec.Struct):
     moves: list[str]
     up: bool = True
     watermark: int = 0
-    """Every slot up to this one is chosen, as far as the node knows; ``last`` is the last with a value."""
+    """The node has every slot up to this one as chosen; ``last`` is its highest slot with a value."""
     last: int = 0
 
 
 class MessageView(msgspec.Struct):
-    """A message that may arrive. ``arrived``: how often it has. ``source``: a client is negative."""
+    """A message that may arrive. ``arrived`` counts its deliveries; a negative ``source`` is a client."""
 
     name: str
     source: NodeId
@@ -59,14 +59,14 @@ class Turn(msgspec.Struct):
 
 
 class RunView(msgspec.Struct):
-    """Where a simulated run stands. ``next``: the move that it makes next; empty at its end."""
+    """The current position in a simulated run. ``next``: the move that it makes next; empty at its end."""
 
     seed: int
     event: int
     time_ms: float
     next: str
     others: list[str]
-    """Further possible moves, of clients and faults."""
+    """Other possible moves, such as client actions and faults."""
     invariant: str
 
 
@@ -74,9 +74,9 @@ class View(msgspec.Struct):
     """The cluster after all moves, or after the one that ended the play.
 
     ``end``: ``broken``: two values are chosen, or the core noticed that it would choose a second one;
-    ``impossible``: the last move cannot be made; ``kept``: the last move has another
-    result than without the rule; ``over``: the simulated run ends here,
-    and holds. ``reason`` explains it. ``hash`` identifies everything else.
+    ``impossible``: the last move cannot be made; ``kept``: the last move has a different result with the rule
+    on; ``over``: the simulated run ends here without a violation. ``reason`` explains the ending. ``hash`` is
+    a hash of the rest of the view, without the trace.
     """
 
     nodes: list[NodeView]
@@ -88,11 +88,11 @@ class View(msgspec.Struct):
     trace: list[msgspec.Raw] = []
     """Lines of a recording, if one was asked for."""
     run: RunView | None = None
-    """Set if the cluster is the one of a simulated run."""
+    """Set if the cluster belongs to a simulated run."""
 
 
 def identified(view: View) -> View:
-    """Set the hash of a view, which must be complete but for its trace."""
+    """Set the hash of a view, which must be complete except for its trace."""
     view.hash = sha256(msgspec.json.encode(view)).hexdigest()[:16]
     return view
 
@@ -105,9 +105,10 @@ def node_view(
     balance: int = 0,
     sessions: bool = True,
 ) -> NodeView:
-    """Describe a node. ``shown``: only so many slots of its log, about the last chosen one.
+    """Describe a node.
 
-    ``balance``: list accounts with another one, if it is positive. ``sessions``: list slots that open one.
+    A nonzero ``shown`` limits the log to that many slots around the last chosen slot. A positive ``balance``
+    lists the accounts whose balance differs from it. ``sessions`` includes slots that open a session.
     """
     if replica is None:
         return NodeView(node, False, False, "", [], {}, moves, up=False)

@@ -127,7 +127,7 @@ def message(found: Message) -> str:
 
 
 def move_in_words(move: str) -> str:
-    """Describe a move of the page's address."""
+    """Describe a move from the page's URL."""
     name, _, rest = move.partition(" ")
     if name == "deliver":
         link, _, kind = rest.removesuffix(" crash").partition(" ")
@@ -150,7 +150,7 @@ def move_in_words(move: str) -> str:
 
 
 def _event_in_words(name: str, rest: str) -> str:
-    """A move that lets an event of a simulated run happen; empty for another one."""
+    """Describe a move that triggers an event of a simulated run; empty for any other move."""
     who, _, what = rest.partition(" ")
     source, _, target = who.partition("-")
     sentences = {
@@ -171,7 +171,7 @@ def _event_in_words(name: str, rest: str) -> str:
 
 
 def record(found: Record) -> str:
-    """The effect that a journal record shows; empty for records that only keep the journal."""
+    """The effect that a journal record shows; empty for bookkeeping records."""
     if isinstance(found, Promised):
         return f"promises {found.ballot}"
     if isinstance(found, AcceptedValue):
