@@ -26,27 +26,27 @@ GROUP: Final = 6
 LEVEL_S: Final = 2.0
 """Longest wait until the healthy nodes of a cluster have applied the same slots."""
 PROGRESS_S: Final = 0.5
-"""The time between two reports of a long step."""
+"""Interval between progress reports during a long step."""
 _BREAKS: Final = {"kill": "was killed", "fail": "failed", "cut": "was cut off"}
 _MENDS: Final = {"restart": "started again", "recover": "recovered"}
 
 
 class UnexpectedError(Exception):
-    """A step had another result than the scenario expects; the message says which."""
+    """A step's result differs from the expected one; the message says how."""
 
 
 class Actions:
     """Carries out steps, and keeps the state that later steps and questions refer to.
 
     Attributes:
-        named: transfers by the name that the file gives them; the last one also as ``""``.
+        named: transfers by their name in the file; the latest is also stored under ``""``.
         victims: nodes that the last fault hit.
-        dead: nodes whose process was killed and not started again. A call to one would wait for its deadline.
+        dead: nodes that were killed and not restarted. Calling such a node would block until the deadline.
         cut_off: nodes that no other node reaches.
         partners: accounts that each account has traded with.
-        changes: changes of each account by transfers of this run.
+        changes: each account's balance changes from this run's transfers.
         away: nodes that receive no changes because of a fault.
-        on_progress: called with a text while a long step runs.
+        on_progress: called with a progress message while a long step runs.
     """
 
     def __init__(
@@ -106,7 +106,7 @@ class Actions:
 
     async def _burst(self, order: spec.Burst) -> str:
         payers = [payer for first, last in order.from_ for payer in range(first, last + 1)]
-        calls = [self._insist(payer, order.to, order.amount) for payer in payers]
+        calls = [self._transfer_with_retries(payer, order.to, order.amount) for payer in payers]
         results = await asyncio.gather(*calls)
         lost = [result for result in results if result.outcome != COMMITTED]
         if lost:
@@ -114,7 +114,7 @@ class Actions:
         slowest = max(result.latency_ms for result in results)
         return f"all {len(payers)} committed, the slowest in {slowest:.0f} ms"
 
-    async def _insist(self, payer: AccountId, payee: AccountId, amount: int) -> TxResult:
+    async def _transfer_with_retries(self, payer: AccountId, payee: AccountId, amount: int) -> TxResult:
         return self._note(await submit_until(self._client, transfer_legs(payer, payee, amount), WAIT_S))
 
     def _note(self, result: TxResult, legs: Sequence[int] = ()) -> TxResult:
@@ -157,7 +157,7 @@ class Actions:
         async def one(payer: AccountId, payee: AccountId) -> None:
             nonlocal crossed, done, reported
             async with room:
-                result = await self._insist(payer, payee, 1)
+                result = await self._transfer_with_retries(payer, payee, 1)
             crossed += len(set(result.clusters)) > 1
             self.partners[payer].add(payee)
             self.partners[payee].add(payer)
@@ -188,7 +188,7 @@ class Actions:
             f" and {after} of the next should"
         )
 
-    # --- looking -------------------------------------------------------------------------
+    # --- inspection ----------------------------------------------------------------------
 
     async def _read(self, order: spec.Read) -> str:
         values = await self._client.read([order.account], deadline_s=WAIT_S)
@@ -221,11 +221,11 @@ class Actions:
             for node, body in bodies.items():
                 for account, balance, *_ in body["accounts"]:
                     found[account][node] = balance
-            level = all(
+            in_sync = all(
                 len({balance for node, balance in held.items() if node not in self.away}) <= 1
                 for held in found.values()
             )
-            if level or time.monotonic() > deadline:
+            if in_sync or time.monotonic() > deadline:
                 return found
             await asyncio.sleep(POLL_S)
 
@@ -306,7 +306,7 @@ class Actions:
         return "all links work"
 
     async def nodes(self, words: str) -> list[NodeId]:
-        """Find ``n3``, ``leader of 1``, ``follower of 1``, ``followers of 1`` or ``victims``."""
+        """Resolve ``n3``, ``leader of 1``, ``follower of 1``, ``followers of 1`` or ``victims`` to nodes."""
         if words.startswith("victim"):
             return self.victims
         if words.startswith("n"):
@@ -324,7 +324,7 @@ class Actions:
         return [leader] if role == "leader" else followers[:1] if role == "follower" else followers
 
     async def filled(self, text: str) -> str:
-        """Replace descriptions in braces, such as ``{leader of 1}``, by names of nodes."""
+        """Replace descriptions in braces, such as ``{leader of 1}``, with node names."""
         for words in spec.NAMED.findall(text):
             text = text.replace(f"{{{words}}}", f"n{(await self.nodes(words))[0]}")
         return text
@@ -352,13 +352,13 @@ def _expected(result: TxResult, expect: list[str], reason: str) -> str:
 
 
 def listed(numbers: Sequence[int]) -> str:
-    """``1, 2 and 3``."""
+    """Format numbers as ``1, 2 and 3``."""
     *most, last = map(str, numbers)
     return f"{', '.join(most)} and {last}" if most else last
 
 
 def _done(nodes: Sequence[NodeId], what: str) -> str:
-    """``n5 and n6 were cut off``."""
+    """Build a phrase such as ``n5 and n6 were cut off``."""
     return f"{names(nodes)} {what.replace('was ', 'were ') if len(nodes) > 1 else what}"
 
 

@@ -1,4 +1,4 @@
-"""Checks that a scenario fits its private bank: accounts and nodes exist, and sizes are within bounds.
+"""Checks that a scenario fits its temporary bank: accounts and nodes exist, and sizes are within bounds.
 
 Lessons are uploaded files. Bounds on transfers, waits and texts keep them from overloading the machine
 or a page.
@@ -31,22 +31,22 @@ NONE_LEADS: Final = "none"
 """Answer for a cluster without a leader."""
 SAME: Final = "same"
 ANOTHER: Final = "another"
-"""Answers about a leader that need no name: it is still the node from before the step, or it is not."""
+"""Answers that name no node: the leader is the same as before the step, or a different one."""
 FINAL: Final = "final"
 OPEN: Final = "open"
 """Answers about an outcome: committed or aborted, or neither yet."""
 TOGETHER: Final = ("together", "apart")
 THIS: Final = "it"
-"""Names the transfer of the step itself in a question about an outcome."""
+"""In a question about an outcome, refers to the step's own transfer."""
 _ROLES: Final = ("leader", "follower", "followers")
 _NODE: Final = re.compile(r"n(\d{1,4})|victims?|(\w+) of (\d{1,4})")
 
 Wrong = tuple[tuple[str | int, ...], str]
-"""The place of a mistake in the document, and its description."""
+"""The path of an error in the document, and its description."""
 
 
 def wrong(scenario: Scenario) -> Iterator[Wrong]:
-    """Check texts and sizes of ``scenario`` without its steps."""
+    """Check the top-level texts and sizes of ``scenario``, but not its individual steps."""
     yield from _text(("title",), scenario.title, TITLE_MAX)
     yield from _text(("about",), scenario.about, TEXT_MAX)
     if not 1 <= len(scenario.steps) <= STEPS_MAX:
@@ -82,9 +82,9 @@ class Steps:
             if not 1 <= account <= self._bank.accounts:
                 yield (action,), f"there is no account {account}; there are 1 to {self._bank.accounts}"
                 return
-        looked_at = getattr(self, f"_{action}", None)
-        if looked_at is not None:
-            yield from (((action, *where), text) for where, text in looked_at(value))
+        check_action = getattr(self, f"_{action}", None)
+        if check_action is not None:
+            yield from (((action, *where), text) for where, text in check_action(value))
         if step.ask is not None:
             yield from ((("ask", *where), text) for where, text in self._ask(step, step.ask))
         if step.fault is not None and step.fault.node and not step.fault.node.startswith("victim"):

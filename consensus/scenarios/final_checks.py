@@ -13,10 +13,10 @@ from consensus.supervisor.consistent_cut import take_cut
 
 
 async def check_bank(bank: TargetBank, fleet: AdminClient, killed: Iterable[NodeId]) -> list[dict[str, Any]]:
-    """End all faults, start the ``killed`` nodes, and return each check with its finding.
+    """Clear all faults, restart the ``killed`` nodes, and return each check with its finding.
 
     Raises:
-        TimeoutError: the bank did not come to rest.
+        TimeoutError: the bank did not become idle in time.
     """
     topology = bank.topology
     await bank.heal()
@@ -56,11 +56,11 @@ async def _difference(fleet: AdminClient) -> str:
     clusters = fleet.topology.clusters
     found: dict[NodeId, dict[str, Any]] = {}
 
-    async def level() -> bool:
+    async def at_same_slot() -> bool:
         found.update(await fleet.ask(fleet.topology.nodes, "hash"))
         return all(len({found[member]["slot"] for member in cluster.members}) == 1 for cluster in clusters)
 
-    await until(level)
+    await until(at_same_slot)
     differing = [
         str(cluster.id)
         for cluster in clusters

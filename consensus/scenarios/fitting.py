@@ -10,7 +10,7 @@ from consensus.protocol.types import AccountId
 from consensus.scenarios.steps import Scenario, Step
 
 CLUSTERS = NODES = 3
-"""Clusters, and nodes of each, in the private bank that scenarios are written for."""
+"""Number of clusters, and nodes per cluster, in the temporary bank that scenarios are written for."""
 TRADERS_MIN = 60
 
 

@@ -57,7 +57,7 @@ class ScenarioObserver:
         )
 
     async def until(self, at_us: int, fits: Callable[[Event], bool], timeout_s: float) -> list[Event]:
-        """Wait until an event since ``at_us`` ``fits``, or time is up; returns all events since then."""
+        """Return the events since ``at_us``, as soon as one satisfies ``fits`` or the timeout expires."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
             found = self.since(at_us)
@@ -67,6 +67,6 @@ class ScenarioObserver:
 
 
 def sentences(events: Iterable[Event]) -> str:
-    """Describe events; equal sentences appear once."""
+    """Describe events; duplicate sentences are omitted."""
     found = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
     return " ".join(f"{sentence}." for sentence in found)

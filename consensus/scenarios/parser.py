@@ -17,7 +17,7 @@ from consensus.spreadsheets import NoTextError, decoded
 
 BYTES_MAX: Final = 64 << 10
 NAMED_MAX: Final = 10
-"""Most mistakes in one message."""
+"""Maximum number of errors listed in one message."""
 _PATH: Final = re.compile(r" - at `\$(.*)`$")
 _PART: Final = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")
 _UNKNOWN: Final = re.compile(r"Object contains unknown field `(.*)`")
@@ -54,7 +54,7 @@ def parse(data: bytes, name: str) -> Scenario:
         mark = error.problem_mark or error.context_mark
         where = f", line {mark.line + 1}" if mark else ""
         raise ScenarioError(f"{name}{where}: is no YAML: {error.problem or error.context}") from None
-    except (yaml.YAMLError, ValueError) as error:  # a date that is none, a character that YAML forbids
+    except (yaml.YAMLError, ValueError) as error:  # an invalid date, or a character that YAML forbids
         raise ScenarioError(f"{name}: is no YAML: {' '.join(str(error).split())}") from None
     found: list[tuple[Path, str]] = []
     scenario = _scenario(document, found)
@@ -110,9 +110,9 @@ def _scenario(document: Any, found: list[tuple[Path, str]]) -> Scenario | None:
     found += checking.wrong(scenario)
     if found:
         return None
-    looked_at = checking.Steps(scenario.accounts, scenario.balance)
+    step_checker = checking.Steps(scenario.accounts, scenario.balance)
     for index, step in enumerate(scenario.steps):
-        found += ((("steps", index, *where), text) for where, text in looked_at.wrong(step, index == 0))
+        found += ((("steps", index, *where), text) for where, text in step_checker.wrong(step, index == 0))
     return scenario
 
 

@@ -22,7 +22,7 @@ from consensus.trace.balances import names, why_balance
 from consensus.trace.words import explained
 
 REPORTED_S: Final = 1.0
-"""Longest delay until a node has reported an event."""
+"""How long to wait for a node to report an event."""
 OUTCOMES: Final = ("committed", "aborted")
 PARTNERS_MAX: Final = 8
 LABELS: Final = {
@@ -42,7 +42,7 @@ class Choice(msgspec.Struct, frozen=True):
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """A question with names of nodes in it. Without choices the answer is a whole number."""
+    """A question with its node names filled in. Without choices the answer is a whole number."""
 
     question: str
     choices: list[Choice]
@@ -147,7 +147,7 @@ class Questions:
         return Answer(steps[0], steps[-1], asked.question, asked.choices, truth, label, reason)
 
     def _general(self, truth: str) -> tuple[str, ...]:
-        """Choices that cover several true answers."""
+        """The broader choices that may cover ``truth``, such as ``same`` or ``final``."""
         return (
             SAME if truth == f"n{self._leader_before}" else ANOTHER,
             FINAL if truth in OUTCOMES else OPEN,
@@ -177,16 +177,16 @@ class Questions:
         result = await self._actions.result("" if value == THIS else value)
         key = str(result.id)
 
-        def ended(event: Event) -> bool:
+        def is_reply(event: Event) -> bool:
             return event["k"] == "tx.reply" and event.get("tx") == key
 
-        events = await self._observer.until(since_us, ended, REPORTED_S)
+        events = await self._observer.until(since_us, is_reply, REPORTED_S)
         votes = [
             event for event in events if event.get("tx") == key and event["k"] in ("tx.vote", "tx.decide")
         ]
-        means = explained(result.reason or "") or explained(result.outcome)
-        told = [sentences(votes), _sentence(words_of(result)), means and _sentence(means)]
-        return result.outcome, " ".join(filter(None, told))
+        explanation = explained(result.reason or "") or explained(result.outcome)
+        parts = [sentences(votes), _sentence(words_of(result)), explanation and _sentence(explanation)]
+        return result.outcome, " ".join(filter(None, parts))
 
     async def _balance(self, value: Held, since_us: int) -> tuple[str, str]:
         account = value.account
@@ -234,7 +234,7 @@ class Questions:
 
 
 def _sentence(words: str) -> str:
-    """Add a full stop and a capital letter, except to the name of a node."""
+    """Add a full stop, and capitalize the first word unless it is a node name."""
     return f"{words if words[1:2].isdigit() else words[0].upper() + words[1:]}."
 
 

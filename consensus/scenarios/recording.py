@@ -22,9 +22,9 @@ from consensus.trace import events as trace
 HZ: Final = 10.0
 LEVEL: Final = 1
 EVENTS_MAX: Final = 100_000
-"""Further events are left out; a last event says how many."""
+"""Events beyond this limit are left out; a final event says how many."""
 LAST_S: Final = 0.5
-"""Wait for the last reports of the nodes."""
+"""How long to wait for the nodes' final reports."""
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -121,7 +121,7 @@ class BankRecording:
         self.start(work)
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Add an event that no node reports, with the present time."""
+        """Add an event that no node reports, with the current time."""
         self._add({"k": kind, "ts": _now_us(), **fields})
 
     def tell(self, kind: str, **fields: Any) -> None:

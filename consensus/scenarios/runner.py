@@ -30,14 +30,14 @@ __all__ = [
 RESULT: Final = "→ "
 """Prefix of the mark for a step's result in a recording; the mark before it is the caption."""
 SHOWN_MAX: Final = 3
-"""Most accounts whose balances are shown between steps."""
+"""Maximum number of accounts whose balances are shown between steps."""
 
 
 class Done(msgspec.Struct, frozen=True):
-    """A step that is over.
+    """A finished step.
 
     Attributes:
-        caption: the step's caption with names of nodes.
+        caption: the step's caption with node names filled in.
         action: name of the action.
         at_s: seconds from the start of the run to the start of the step.
         over_us: end of the step (microseconds since 1970); recordings are played from there.
@@ -124,7 +124,7 @@ async def play(
 ) -> Report:
     """Run ``scenario`` on a running bank.
 
-    A step with an unexpected result ends the run; the checks at the end are made in any case.
+    A step with an unexpected result ends the run; the final checks run regardless.
 
     Args:
         name: name of the scenario, for the report.
@@ -137,7 +137,7 @@ async def play(
         on_progress: called with a sentence while a long step runs.
 
     Raises:
-        TimeoutError: the bank did not come to rest.
+        TimeoutError: the bank did not become idle in time.
     """
     async with contextlib.AsyncExitStack() as stack:
         client = await stack.enter_async_context(BankClient(stage.topology, stage.secret, name="scenario"))
@@ -177,7 +177,7 @@ class _Run:
         self._begun = time.monotonic()
 
     async def round(self, steps: list[int], guide: Guide | None) -> bool:
-        """Run a step and the ones after it with ``at_once``; returns whether all had the expected result."""
+        """Run a step and the ``at_once`` steps that follow it; returns whether all went as expected."""
         first = self._scenario.steps[steps[0]]
         try:
             asked = None if first.ask is None else await self._questions.ask(first.ask)
@@ -218,7 +218,7 @@ class _Run:
 
 
 async def _look(fleet: AdminClient, actions: Actions, scenario: Scenario, before: int) -> Look:
-    """The nodes before step ``before``, with the balances of the accounts in this step and the last one."""
+    """Node states before step ``before``, with balances of the accounts in that step and the previous one."""
     statuses = await fleet.statuses(actions.living)
     leaders = set(leaders_in(statuses).values())
     words: dict[int, str] = {}

@@ -35,7 +35,7 @@ __all__ = [
 ]  # fmt: skip
 FOLDER: Final = Path(__file__).parent / "files"
 LESSON: Final = Path(__file__).parent / "lesson.yaml"
-"""An example lesson to begin with."""
+"""An example lesson to use as a template."""
 
 
 def read(path: Path) -> Scenario:
@@ -50,7 +50,7 @@ def read(path: Path) -> Scenario:
 
 @cache
 def scenarios() -> dict[str, Scenario]:
-    """All shipped scenarios by name, in the order of their ``next``."""
+    """All shipped scenarios by name, ordered by following their ``next`` fields."""
     found = {path.stem: read(path) for path in sorted(FOLDER.glob("*.yaml"))}
     ordered: dict[str, Scenario] = {}
     name = FIRST

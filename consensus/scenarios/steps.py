@@ -1,4 +1,4 @@
-"""The structs of a scenario file. A step has a caption, exactly one action, and perhaps a question."""
+"""The structs of a scenario file. A step has a caption, exactly one action, and optionally a question."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ FIRST: Final = "first-transfer"
 
 
 NAMED: Final = re.compile(r"\{([^{}]*)\}")
-"""A node in a caption or a question, such as ``{victim}``. The run inserts its name."""
+"""Matches a node placeholder such as ``{victim}`` in a caption or question; the run fills in the name."""
 _ASIDE: Final = re.compile(r",? \{[^{}]*\}(,(?= ))?")
 
 
 def unnamed(text: str) -> str:
-    """Remove nodes in braces from a text that is shown before the run."""
+    """Remove node placeholders from a text that is shown before the run."""
     return _ASIDE.sub("", text)
 
 
 class ScenarioError(ValueError):
-    """A file is no scenario. The message has a line for each mistake."""
+    """A file is not a valid scenario. The message has a line for each mistake."""
 
 
 class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename={"from_": "from", "as_": "as"}):
@@ -60,7 +60,7 @@ class Legs(Strict, frozen=True):
 
 
 class Burst(Strict, frozen=True):
-    """All accounts in the ranges ``from`` pay ``to`` at once. A payment that meets a lock is retried."""
+    """All accounts in the ranges ``from`` pay ``to`` at once. A payment that hits a lock is retried."""
 
     to: int
     from_: list[tuple[int, int]]
@@ -87,11 +87,12 @@ class Place(Strict, frozen=True):
 
 
 class Cause(Strict, frozen=True):
-    """A fault, or its end.
+    """Injects or clears a fault.
 
     Attributes:
         kind: one of :data:`FAULTS`.
-        node: ``n3``, ``leader of 1``, ``follower of 1``, ``followers of 2``; ``victim``: of the fault before.
+        node: ``n3``, ``leader of 1``, ``follower of 1``, ``followers of 2``, or ``victim`` for the nodes
+            hit by the previous fault.
         from_: with ``slow`` and ``link``, the cluster that sends.
         to: the cluster that receives.
         delay_ms: with ``slow``, how much longer each message takes.
@@ -112,7 +113,7 @@ class Cause(Strict, frozen=True):
 
 
 class NewLeader(Strict, frozen=True):
-    """Wait until another node than the victims leads the cluster."""
+    """Wait until a node other than the last fault's victims leads the cluster."""
 
     cluster: int
 
@@ -149,8 +150,8 @@ class Question(Strict, frozen=True):
 
     Attributes:
         question: the text; nodes in braces are replaced by their names.
-        choices: the answers, or a text for each. Without them they follow from the field below; a balance is
-            a number to type.
+        choices: the possible answers, or a mapping from answer to label. By default they depend on which
+            field below is set; for a balance, the user types a number.
         leader: the leader of a cluster.
         outcome: how the transfer of this name ended; ``it``: the transfer of this step.
         balance: a balance.
@@ -217,7 +218,7 @@ ACTIONS: Final = tuple(name for name in Step.__struct_fields__ if name not in _O
 
 
 class Scenario(Strict, frozen=True):
-    """A scenario. ``next`` names the one after it; accounts and balance describe its private bank."""
+    """A scenario. ``next`` names its successor; ``accounts`` and ``balance`` configure its temporary bank."""
 
     title: str
     about: str

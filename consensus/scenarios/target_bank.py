@@ -1,4 +1,4 @@
-"""The interface between a scenario and the bank that it runs on, and its implementation for private banks."""
+"""The interface between a scenario and its bank, with an implementation for temporary banks."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ class TargetBank(Protocol):
     def secret(self) -> str: ...
 
     async def act(self, node: NodeId, what: str) -> None:
-        """``kill``, ``restart``, ``fail`` or ``recover`` it."""
+        """Apply ``what`` to the node: ``kill``, ``restart``, ``fail`` or ``recover``."""
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
         """Make the link faulty. ``fault``: fields of :class:`~consensus.protocol.faults.LinkFault`."""
 
     async def heal(self) -> None:
-        """End the faults of all links."""
+        """Clear all link faults."""
 
     async def wait_ready(self, timeout_s: float) -> None:
         """Wait until each cluster has a leader.
 
         Raises:
-            StartError, TimeoutError: a cluster has none in time.
+            StartError, TimeoutError: a cluster still has no leader at the timeout.
         """
 
     async def reshard(self, on_progress: Callable[[str], None] = lambda text: None) -> Reshard:
@@ -84,6 +84,6 @@ class PrivateTarget:
 
 @asynccontextmanager
 async def private_target(bank: LocalBank) -> AsyncIterator[PrivateTarget]:
-    """Connect to a bank of this process, for a scenario."""
+    """Connect to a bank that this process started, for a scenario."""
     async with AdminClient(bank.topology, bank.secret) as fleet:
         yield PrivateTarget(bank, fleet)
