@@ -1,4 +1,4 @@
-"""Explains the balances of an account's replicas by its changes and by the nodes that missed some."""
+"""Explains each replica's balance of an account from the account's changes and which nodes missed them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Change(msgspec.Struct, frozen=True):
 class Absence(msgspec.Struct, frozen=True):
     """A node that has applied no change since ``since``.
 
-    ``cause`` connects the node with its missing changes in a sentence: ``failed before``.
+    ``cause`` is the phrase between the node and its missed changes, such as ``failed before``.
     """
 
     node: NodeId

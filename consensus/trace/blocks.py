@@ -27,7 +27,7 @@ from consensus.trace.events import TraceError
 BLOCK_BYTES: Final = 8 << 20
 """Uncompressed size of a block of a single file: the most that a reader scans to find an event."""
 MEMBER_BYTES: Final = 6 << 20
-"""Uncompressed size of a gzip member. It is below that of a block, so that blocks end where members do."""
+"""Uncompressed size of a gzip member. It is smaller than a block, so that blocks end where members do."""
 PIECE_BYTES: Final = 1 << 18
 PACKED_BYTES: Final = 1 << 14
 LINE_BYTES_MAX: Final = 16 << 20
@@ -41,12 +41,12 @@ FILES_MAX: Final = 4
 """Maximum number of indexes in memory. Each has up to 128 blocks with a decompressor state of 40 KB, a digest
 and a packed state, 15 MB together."""
 TAIL_BUNCHES: Final = 40
-"""Some megabytes: more than the distance between two keyframes."""
+"""Chunks kept from the end of a file; a few MB, more than the distance between two keyframes."""
 GZIP: Final = 16 + zlib.MAX_WBITS
 
 
 class Line(msgspec.Struct, gc=False):
-    """The fields that are decoded of every line. Only headers have a version, only events a kind.
+    """The fields that are decoded from every line. Only headers have a version, only events a kind.
 
     ``ts`` is the highest time up to this line, because the clocks of nodes differ slightly.
     """
@@ -244,7 +244,7 @@ def _size(held: list[tuple[Line, bytes]]) -> int:
 
 
 def opened(block: Block) -> Block:
-    """Add the start of a segment's block, if the keyframe after the segment's header is written by now."""
+    """Fill in the start of a segment's block, if the keyframe after its header has been written."""
     if block.start is not None:
         return block
     point = _opening(block.path, *_stamp(block.path))

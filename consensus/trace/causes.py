@@ -1,7 +1,7 @@
 """Sets ``cause`` of events: the order number of the event that led to them.
 
 A node refers to the cause of an event by the ``ns`` of one of its own earlier events (field ``by``). The
-cause of a received message is the event of its sending, if that was reported before.
+cause of a received message is its send event, if that was reported earlier.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from consensus.trace.schema import Header, inexact, mismatch
 from consensus.trace.schema_state import Keyframe
 
 PLAIN_BYTES_MAX: Final = 1 << 30
-"""Maximum uncompressed size of a recording: above that of a full ring."""
+"""Maximum uncompressed size of a recording: larger than a full ring."""
 LINE_BYTES_MAX: Final = 1 << 20
 NODES_MAX: Final = 180
 
@@ -56,7 +56,7 @@ def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
 
 
 def _readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[int], bytes]:
-    """A ``readline`` with UTF-8 results, also for a file that an editor or PowerShell has saved in UTF-16."""
+    """A ``readline`` that returns UTF-8, even for a file that an editor or PowerShell has saved in UTF-16."""
     try:
         start = stream.peek(4)[:4]
     except (EOFError, zlib.error, gzip.BadGzipFile):

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 SCHEMA_VERSION: Final = 1
 JUDGED: Final = "judged"
-"""The source of a judged set: a program that somebody wrote took the role of the bank."""
+"""The source of a judged set: an external program took the role of the bank."""
 SOURCES: Final = ("live", "replay", "sim", JUDGED)
 
 TraceEvent = dict[str, Any]
@@ -107,7 +107,7 @@ _MESSAGE: Final = {
     "to": "int",
     "m": "text",
     "bytes": "int",
-}  # `tx`: one it is about
+}  # `tx`: a transaction that the message concerns
 _HEAD: Final = {
     "w": "int",
     "again": "list",
@@ -127,8 +127,8 @@ KINDS: Final[dict[str, Kind]] = {
     # Messages. In all three kinds, `n` is the sender and `to` the receiver. A message about kept transactions
     # has one event for each, with `tx`. Messages within a cluster also have `b` (ballot), `s` (slot; for a
     # commit, the last one), `w` (chosen up to here), `again` (slots of the accepted values in a promise), and
-    # `first` and `last` (slots that a NEW-VIEW proposes again). `body`: the text of a message of another
-    # program's nodes.
+    # `first` and `last` (slots that a NEW-VIEW proposes again). `body`: the text of a message between nodes
+    # of an external program.
     "msg.send": Kind(_MESSAGE, _HEAD, step=True),
     "msg.recv": Kind(_MESSAGE, _HEAD, step=True),
     "msg.drop": Kind(_MESSAGE, {"why": "text"} | _HEAD, step=True),
@@ -183,7 +183,7 @@ KINDS: Final[dict[str, Kind]] = {
     "link.heal": Kind(_LINK, notable=True),
     # Migrations and the partitioner. `map.epoch`: the cluster of the node owns `accounts` now. `epochs`: for
     # each of them, the number of its moves so far; of two claims about an account, the one with the higher
-    # epoch is valid. `map.moved`: owners that the site has found out without an event; `rows` is flat:
+    # epoch is valid. `map.moved`: owners that the site has learned without an event; `rows` is flat:
     # account, cluster, epoch.
     "map.epoch": Kind({"epoch": "int"}, {"accounts": "list"} | _EPOCHS, step=True),
     "map.moved": Kind({"rows": "list"}, step=True),
@@ -275,7 +275,7 @@ HIST_BUCKETS_MAX: Final = 72
 
 
 def hist_index(latency_us: float) -> int:
-    """The bucket of a latency; bucket 0 is for all up to ``HIST_BASE_US``."""
+    """The bucket of a latency; bucket 0 holds all latencies up to ``HIST_BASE_US``."""
     if latency_us <= HIST_BASE_US:
         return 0
     return min(
@@ -293,7 +293,7 @@ def hist_bound_us(index: int) -> float:
 
 
 def problems(event: Any) -> list[str]:
-    """The violations of the schema by ``event``; empty if it is valid.
+    """The schema violations in ``event``; empty if it is valid.
 
     ``q`` is not required, because events get it later. Unknown fields are allowed, because later versions may
     add fields.
@@ -396,6 +396,6 @@ class Numbering:
 
 
 def node_names(header: dict[str, Any]) -> dict[int, str]:
-    """The names that a recording of another program gives its nodes; empty for a bank."""
+    """The names that a recording of an external program gives its nodes; empty for a bank."""
     clusters = header["topology"]["clusters"]
     return {int(node): name for cluster in clusters for node, name in cluster.get("names", {}).items()}

@@ -1,6 +1,6 @@
 """Exports to Chrome trace JSON (the Trace Event Format), for Perfetto and chrome://tracing.
 
-Each cluster and the site are a process; each node is a thread, on which a slice shows its time as leader. A
+Each cluster is a process, as is the site; each node is a thread, on which a slice shows its time as leader. A
 node has further threads for overlapping activities: slots from accepted to applied, locks, transactions
 from arrival to reply, and downtimes. Messages are short slices connected by arrows; counts are counters.
 Times are in microseconds since the start of the recording.
@@ -18,7 +18,7 @@ from consensus.trace.events import TraceEvent, node_names
 from consensus.trace.narrate import narrate
 
 LANES: Final = 40
-"""Maximum number of threads per node for overlapping activities; the last one gets all others."""
+"""Maximum number of threads per node for overlapping activities; the last one takes the overflow."""
 MESSAGE_US: Final = 1
 _WORDS: Final = {"node.down": "down", "node.fail": "failed", "node.pause": "paused"}
 _INSTANT: Final = frozenset(

@@ -1,4 +1,4 @@
-"""Exports people's transfers and commands as a script for the shell, as REST requests, or as a test set.
+"""Exports users' transfers and commands as a script for the shell, as REST requests, or as a test set.
 
 The export contains the kept transfers (from forms, single requests and the shell) and the successful commands
 to nodes, links and the bank. It has no reads, which are not traced, and no transfers of benchmarks,
@@ -22,7 +22,7 @@ _KEPT_HEX: Final = KEPT_PREFIX.hex()
 _TO_NODES: Final = ("fail", "recover", "kill", "restart", "pause", "resume")
 _TAKEN: Final = (*_TO_NODES, "link", "heal", "reset")
 _DOWN: Final = frozenset(("fail", "kill", "pause"))
-"""Commands that become F in a test set; the others to nodes become R."""
+"""Commands that become F in a test set; other node commands become R."""
 
 
 class Act(NamedTuple):
@@ -34,7 +34,7 @@ class Act(NamedTuple):
 
 
 def acts(events: Iterable[TraceEvent]) -> Iterator[Act]:
-    """People's transfers and commands, in order, without retries."""
+    """Users' transfers and commands, in order, without retries."""
     seen: set[str] = set()
     for event in events:
         if event["k"] == "tx.submit" and event["tx"].startswith(_KEPT_HEX) and event["tx"] not in seen:

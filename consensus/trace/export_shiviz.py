@@ -56,7 +56,7 @@ def host_of(event: TraceEvent, names: dict[int, str] | None = None) -> str:
 
 
 def causally(events: list[TraceEvent]) -> Iterator[TraceEvent]:
-    """Sort the events causally: each host's in their order, every message sent before it is received."""
+    """Sort the events causally: keep each host's order, and put every send before its receive."""
     queues: dict[str, deque[TraceEvent]] = defaultdict(deque)
     for event in events:
         queues[host_of(event)].append(event)

@@ -1,9 +1,9 @@
 """Computes the state that a page shows, as a pure function of trace events.
 
 ``static/js/reducer.js`` is the same function for the browser, which folds live events. This one writes the
-keyframes of recordings and computes states for seeks and REST. Both must return the same JSON value, also
-from any keyframe on; the fixtures in tests/data/traces test that. So the functions use no clock and no
-rounding, iterate in a defined order, and bound every list.
+keyframes of recordings and computes states for seeks and REST. Both must return the same JSON value, even
+when starting from a keyframe; the fixtures in tests/data/traces test that. So the functions use no clock and
+no rounding, iterate in a defined order, and bound every list.
 
 A state is never modified: :class:`consensus.trace.copy_on_write.CopyOnWrite` copies each part once per call,
 before its first change.
@@ -32,7 +32,7 @@ _STATUS_FIELDS: Final = tuple(name for name in NODE_STATUS if name not in ("stat
 
 
 def empty() -> State:
-    """The state without any information."""
+    """The state before anything is known."""
     return {
         "v": SCHEMA_VERSION,
         "run": "",

@@ -1,4 +1,4 @@
-"""The part of the fold for uses of accounts over time, as in ``static/js/fold/heat.js``."""
+"""The part of the fold that counts account accesses over time, as in ``static/js/fold/heat.js``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from consensus.trace.copy_on_write import CopyOnWrite
 from consensus.trace.events import HEAT_WINDOW_US, TraceEvent
 
 ROWS_MAX: Final = 30
-"""The last minute."""
+"""Enough rows for the last minute."""
 ROWS_BACK: Final = 3
 """Number of rows to which a late window can still be added."""
 TOP_MAX: Final = 60
@@ -16,7 +16,7 @@ TOP_MAX: Final = 60
 
 
 def used(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Add the uses of accounts at a node: ``heat`` by range, ``topk`` for the most used accounts."""
+    """Add a node's account accesses: ``heat`` by range, ``topk`` for the most used accounts."""
     start = event["ts"] - event["ts"] % HEAT_WINDOW_US
     row = draft.row("heat", {"ts": start, "uses": {}, "top": {}}, ROWS_MAX, ROWS_BACK)
     if row is None:

@@ -52,7 +52,7 @@ def epoch(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def moved(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``map.moved``: owners that the site has found out without an event."""
+    """``map.moved``: owners that the site has learned without an event."""
     rows = event["rows"]
     for account, cluster, epoch in zip(rows[::3], rows[1::3], rows[2::3], strict=False):
         _own(draft, account, cluster, epoch)

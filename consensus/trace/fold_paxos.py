@@ -22,9 +22,9 @@ SLOTS_MAX: Final = 48
 SLOT_TX_MAX: Final = 8
 VIEWS_MAX: Final = 20
 MESSAGES_MAX: Final = 160
-"""Maximum number of messages about slots, and of messages of elections."""
+"""Maximum length of each message list: ``messages`` and ``elections``."""
 MESSAGES_BACK: Final = 80
-"""Number of messages that are searched for the one that the other end has reported."""
+"""How many recent messages are searched to match a send with its receive."""
 PACE_MAX: Final = 48
 PACE_US: Final = 250_000
 
@@ -34,7 +34,7 @@ _MORE: Final = ("w", "again", "first", "last", "granted", "body")
 
 
 def fresh() -> dict[str, Any]:
-    """The state of a cluster without any information."""
+    """The state of a cluster before anything is known."""
     return {"slots": [], "views": [], "messages": [], "elections": [], "pace": []}
 
 
@@ -190,7 +190,7 @@ def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
 def message(draft: CopyOnWrite, event: TraceEvent) -> None:
     """``msg.send``, ``msg.recv``, ``msg.drop`` between nodes of a cluster.
 
-    Of the bank's own nodes, only messages about slots and elections are kept.
+    For the bank's own nodes, only messages about slots and elections are kept.
     """
     if event["m"] in _ELECTION:
         name = "elections"
@@ -223,7 +223,7 @@ def message(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _is_named(draft: CopyOnWrite, node: int) -> bool:
-    """Whether a node is a program of somebody else, which has a name."""
+    """Whether a node is an external program; only those nodes have names."""
     known = draft.state["nodes"].get(str(node))
     return known is not None and "names" in draft.state["clusters"][str(known["cluster"])]
 

@@ -11,7 +11,7 @@ from consensus.trace.events import TraceEvent
 
 TRANSACTIONS_MAX: Final = 100
 AMBIENT_MAX: Final = 20
-"""Maximum number of ambient transactions among them, so that they do not displace those of people."""
+"""Maximum number of ambient transactions in the list, so that they do not displace users' transactions."""
 APPLIED_MAX: Final = 16
 """Maximum number of nodes in a transaction's ``applied``."""
 _AMBIENT_HEX: Final = AMBIENT_PREFIX.hex()

@@ -1,7 +1,7 @@
 """Stores the index of a recording's file next to it, for later processes.
 
 The index file is a cache. If it is missing, damaged or out of date, the index is built again; if it cannot be
-written, only the time for that is lost.
+written, the only cost is building it again.
 """
 
 from __future__ import annotations

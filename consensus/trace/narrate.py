@@ -1,9 +1,9 @@
 """Describes events in sentences, from templates, at three levels of detail.
 
 ``static/js/narrate.js`` uses the same templates (``sentences.json``). A kind has several variants per level;
-the first one applies whose ``if`` fields are equal and whose ``has`` fields exist and are not empty.
-``plain`` describes the event, ``course`` adds its meaning, and ``paper`` adds a reference. Without a variant
-of their own, the latter two use the plain sentence.
+the first match is used. A variant matches if the event has the values in its ``if``, and the fields in its
+``has`` are present and not empty. ``plain`` describes the event, ``course`` adds its meaning, and ``paper``
+adds a reference. Without a variant of their own, the latter two use the plain sentence.
 """
 
 from __future__ import annotations

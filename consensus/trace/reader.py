@@ -50,7 +50,7 @@ class Recording:
             self.header = {**first, "truncated": True}
 
     def lines(self, paths: list[Path] | None = None) -> Iterator[dict[str, Any]]:
-        """The events and keyframes in order, without headers; only of the segments ``paths``, if given."""
+        """The events and keyframes in order, without headers; only from the segments ``paths``, if given."""
         for path in self._paths if paths is None else paths:
             for line in _lines(path):
                 if "v" not in line:
@@ -72,7 +72,7 @@ class Recording:
         return [Block(path) for path in self._paths] if self._is_ring else blocks.divided(self._paths[0])
 
     def _from(self, ts: int, q: int = -1) -> Sequence[Block]:
-        """The blocks from the last one on that starts at or before the time ``ts`` or the number ``q``."""
+        """The last block that starts at or before time ``ts`` or number ``q``, and all later blocks."""
         found = self._blocks()
         first, beyond = 0, len(found)
         while beyond - first > 1:
@@ -104,7 +104,7 @@ class Recording:
                 yield line.q, raw
 
     def _chosen(self, found: Sequence[Block], kinds: Collection[str] | None) -> Iterator[tuple[Line, bytes]]:
-        """The lines of the given blocks; for a block whose digest has all events of ``kinds``, only these."""
+        """The lines of the given blocks, from a block's digest if that has all events of ``kinds``."""
         for block in found:
             # The newest segment may still grow, so it has no digest.
             if kinds is None or (self._is_ring and block is found[-1]):
@@ -169,7 +169,7 @@ class Recording:
         return _folded(state, pending)
 
     def _from_state(self, name: str, value: int) -> Sequence[Block]:
-        """The blocks from the last one on with a state whose ``name`` is not above ``value``, or all."""
+        """The last block with a state whose ``name`` is at most ``value``, and all later ones; else all."""
         found = self._blocks()
         first = len(found) - len(self._from(value) if name == "ts" else self._from(-1, value))
         while first and not found[first].folded:

@@ -32,9 +32,9 @@ Time = Annotated[int, Meta(ge=0, lt=YEAR_10000_US)]
 Word = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_LINE)]
 """A name or an id: one line."""
 Text = Annotated[str, Meta(max_length=TEXT_CHARS_MAX)]
-"""A text for people; it may have several lines."""
+"""Human-readable text; it may have several lines."""
 Path = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_PATH)]
-"""The address of a page of this site."""
+"""The URL path of a page of this site."""
 Digits = Annotated[str, Meta(pattern=_DIGITS)]
 """A number as the key of a JSON object."""
 Number = Int | float
@@ -44,7 +44,7 @@ Bins = dict[Digits, Int]
 
 
 class Members(Struct):
-    """A cluster in the topology of a header. ``names``: of nodes that are programs of somebody else."""
+    """A cluster in the topology of a header. ``names`` is set if its nodes are external programs."""
 
     id: Int
     nodes: list[Int]

@@ -53,7 +53,7 @@ def _is_of_slots(message: Message | bytes) -> bool:
 
 
 class Open:
-    """An open slot. The numbers are those of events that may be causes of later ones."""
+    """An open slot. It stores the numbers of its events, which later events may cite as their cause."""
 
     __slots__ = ("accepted", "applied", "chosen", "chosen_by", "got", "least", "owed", "until_s")
 
@@ -152,7 +152,7 @@ class SlotTrace:
                 self._record_message(frame, index, head)
 
     def _concerns(self, head: Head, peer: NodeId) -> bool:
-        """Whether a message is about an open slot, or the first of these two nodes to report it chosen."""
+        """Whether a message is about an open slot, or the first on this link to report one as chosen."""
         before = self._peer_watermark[peer]
         is_first = False
         if head.watermark > before:

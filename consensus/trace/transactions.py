@@ -131,7 +131,7 @@ class Rows:
         return self._found.get(tx)
 
     def since(self, q: int) -> list[Row]:
-        """The rows with a ``q`` from ``q`` on, in that order."""
+        """The rows whose order number is at least ``q``, sorted by it."""
         return sorted(
             [row for row in self._found.values() if row.about["q"] >= q], key=lambda row: row.about["q"]
         )
