@@ -17,7 +17,7 @@ CYCLE_MIN: Final = 2
 
 
 class Graph(Generic[Item]):
-    """Nodes 0 to n - 1 are the operations, later ones are helpers. A helper has the reason of its edges."""
+    """Nodes 0 to n - 1 are operations; the rest are helpers, which store the reason for their edges."""
 
     def __init__(self, operations: Sequence[Item]) -> None:
         self.operations = operations
@@ -56,7 +56,7 @@ class Graph(Generic[Item]):
                 self.edge(last, at)
 
     def smallest_cycle(self) -> list[tuple[Item, str]]:
-        """Find a short cycle: operations, each with the reason why it precedes the next. Or empty."""
+        """A short cycle of operations, each with the reason why it precedes the next; empty if none."""
         left = self._trim()
         best: list[int] = []
         starts = [at for at in range(len(self.operations)) if left[at]]

@@ -18,16 +18,16 @@ READ: Final = "read"
 AUDIT: Final = "audit"
 GENESIS: Final = "genesis"
 ACKNOWLEDGED: Final = "committed"
-"""Reason of an ``info`` event."""
+"""The reason in an ``info`` event for a commit that was acknowledged without versions."""
 FOREVER_NS: Final = 2**62
-"""End of an operation without a known outcome."""
+"""End time of an operation without a known outcome."""
 UNVERSIONED: Final = -1
-"""Version in an answer that names none; only the search for linearizability accepts it."""
+"""Placeholder version for an answer without one; only the search for linearizability accepts it."""
 _INT: Final = 2**62
 
 
 class HistoryError(Exception):
-    """A file is no history. The message begins with the line number."""
+    """A file is not a valid history. The message begins with the line number."""
 
 
 class Seen(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -89,7 +89,7 @@ class Operation(msgspec.Struct):
 
     @property
     def deltas(self) -> dict[int, int]:
-        """The change of each account; several legs on one are one change."""
+        """The net change of each account, summed over its legs."""
         found: dict[int, int] = {}
         for account, delta in self.invoke.legs:
             found[account] = found.get(account, 0) + delta

@@ -12,7 +12,7 @@ OPERATIONS_MAX: Final = 40
 
 
 def linearizable(history: History) -> bool:
-    """Whether some order of the operations explains every answer and keeps to real time.
+    """Whether some order of the operations explains every answer and respects real time.
 
     Raises:
         ValueError: the history is longer than ``OPERATIONS_MAX``.

@@ -2,7 +2,7 @@
 
 :mod:`~consensus.verification.checker.version_order` finds every change of a balance that no answer explains.
 This module names the payment behind it: one that was done twice, is lost, or was reported as not done. It can
-do so because a client shares its accounts with no other, gives each payment another amount, and takes new
+do so because each client has private accounts, uses a different amount for each payment, and switches to new
 accounts after a payment without a known outcome.
 """
 
@@ -16,7 +16,7 @@ from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.checker.version_order import Chain, VersionGap, chains_of
 
 SUSPECTS_MAX: Final = 15
-"""One or several of this many payments, the latest before a change of the balance, may explain it."""
+"""How many of the latest payments before a balance change are tried, alone or combined, to explain it."""
 
 
 def check(history: History) -> list[Anomaly]:
@@ -36,7 +36,7 @@ def check(history: History) -> list[Anomaly]:
     for account, chain in sorted(chains_of(history, accounts).items()):
         for step in chain.unexplained:
             for operation in _made(step, account, paid[account]):
-                found.setdefault(operation.id, _undue(operation, step, paid[account]))
+                found.setdefault(operation.id, _anomaly_of(operation, step, paid[account]))
         if account in last:
             for operation in _lost(chain, last[account], paid[account]):
                 text = f"{operation.id} was acknowledged, and its money did not move"
@@ -46,7 +46,7 @@ def check(history: History) -> list[Anomaly]:
 
 
 def _made(step: VersionGap, account: int, paid: list[Operation]) -> tuple[Operation, ...]:
-    """Find payments that explain a change if they were done (once more); refused ones are preferred."""
+    """Find payments that would explain a change if executed (or executed twice); prefer refused ones."""
     seen_ns = FOREVER_NS if step.source is None else step.source.end_ns
     before = [one for one in paid if one.invoke.t_ns < seen_ns]
     # An abort that names versions was decided by the bank.
@@ -59,7 +59,7 @@ def _made(step: VersionGap, account: int, paid: list[Operation]) -> tuple[Operat
     return ()
 
 
-def _undue(operation: Operation, step: VersionGap, paid: list[Operation]) -> Anomaly:
+def _anomaly_of(operation: Operation, step: VersionGap, paid: list[Operation]) -> Anomaly:
     evidence = [operation.words()] + ([] if step.source is None else [step.source.words()])
     if operation.outcome != "fail":
         text = f"{operation.id} was acknowledged once at most, and moved its money twice"

@@ -1,4 +1,4 @@
-"""Searches an order of operations that explains their answers and keeps to real time.
+"""Searches for an order of operations that explains their answers and respects real time.
 
 Wing, Gong: Testing and Verifying Concurrent Objects, 1993; Lowe: Testing for Linearizability, 2017. An
 operation without an answer may take effect at any time after its invocation, or never. The search is
@@ -33,14 +33,14 @@ def explained(
     memory: Callable[[State], Hashable],
     states_max: int | None = None,
 ) -> bool | None:
-    """Whether some order of the operations explains every answer and keeps to real time.
+    """Whether some order of the operations explains every answer and respects real time.
 
     Args:
         operations: in any order.
         needed: whether an operation has taken effect; any other one may be left out.
         begin: the state before all of them.
         apply: the state after an operation, or None when its answer contradicts the state before it.
-        memory: what distinguishes two states after the same set of operations.
+        memory: returns a key that distinguishes states reached by the same set of operations.
         states_max: the search gives up after this many states and returns None.
     """
     operations = sorted(operations, key=lambda one: one.begin_ns)
@@ -66,9 +66,9 @@ def explained(
 
 
 def _next(operations: Sequence[Timed], done: int) -> list[int]:
-    """The operations that may come next: none of the others that are left ended before they began."""
+    """The operations that may come next: no other remaining operation ended before they began."""
     found: list[int] = []
-    at = (~done & done + 1).bit_length() - 1  # the first that is left
+    at = (~done & done + 1).bit_length() - 1  # the first remaining operation
     first_end: int | None = None
     while at < len(operations) and (first_end is None or operations[at].begin_ns <= first_end):
         if not done >> at & 1:

@@ -33,7 +33,7 @@ class Verdict(msgspec.Struct, frozen=True):
         return not self.anomalies
 
     def to_json(self) -> dict[str, Any]:
-        """The document of ``--json``."""
+        """The output of ``--json``."""
         return {"verdict": "ok" if self.ok else "violation", **msgspec.to_builtins(self)}
 
     def words(self) -> list[str]:

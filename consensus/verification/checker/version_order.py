@@ -18,7 +18,7 @@ from consensus.verification.checker.history import TRANSFER, History, Operation
 from consensus.verification.checker.verdict import Anomaly
 
 SUBSET_MAX: Final = 12
-"""Up to this many unanswered transfers of an account are matched by amount; of more, by number only."""
+"""Up to this many unanswered transfers of an account are matched by amount; beyond that, by count only."""
 
 
 class VersionGap(NamedTuple):
@@ -34,7 +34,7 @@ class VersionGap(NamedTuple):
 
 
 class Chain:
-    """An account: writer and readers of each version that a reply named, and the balances that follow."""
+    """An account's versions as seen in replies, each with its writer, its readers and its balance."""
 
     def __init__(self, account: int, version: int, balance: int) -> None:
         self.account = account
@@ -130,7 +130,7 @@ def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
 
 
 def check(history: History) -> list[Anomaly]:
-    """Find anomalies of the chains; without any, a cycle of version order and real time.
+    """Find anomalies in the chains, and a cycle in version order combined with real time.
 
     Every reported anomaly is real. Without unanswered transfers, every anomaly is reported. With them, a
     version that several of them could have made is not attributed, and an anomaly may be missed.

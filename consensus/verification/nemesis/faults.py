@@ -22,7 +22,7 @@ ALL_KINDS: Final = faults.names(faults.VERIFY)
 SITE_KINDS: Final = faults.names(faults.VERIFY, faults.SITE)
 NODE_KINDS: Final = tuple(kind for kind in ALL_KINDS if kind not in (*SITE_KINDS, NETWORK))
 KINDS: Final = (*NODE_KINDS, *SITE_KINDS)
-"""Faults that every machine can cause, which a run does unless it is given a list."""
+"""The default faults of a run. They work on every machine."""
 CUTS: Final = {
     "cut": "no message passes between n{} and the others",
     "in": "no message reaches n{}",
@@ -40,7 +40,7 @@ BACK_S: Final = 20.0
 
 
 class Injected(NamedTuple):
-    """A fault in force. ``what`` describes it; ``node`` is 0 where it hits no node; ``undo`` ends it."""
+    """An active fault. ``what`` describes it; ``node`` is 0 if it targets no node; ``undo`` reverts it."""
 
     kind: str
     what: str
@@ -54,7 +54,7 @@ class Injector:
     Args:
         bank: started by this process, with ``PAXOS_BANK_NEMESIS`` in its environment.
         fleet: operator connections to it.
-        random: draws variants.
+        random: picks the variant of each fault.
     """
 
     def __init__(self, bank: LocalBank, fleet: AdminClient, random: Random) -> None:
@@ -75,7 +75,7 @@ class Injector:
         """Wait until ``node`` takes part again.
 
         Raises:
-            TimeoutError: it does not.
+            TimeoutError: the node did not rejoin in time.
         """
         until_s = time.monotonic() + BACK_S
         while True:
@@ -121,7 +121,7 @@ class Injector:
         return f"n{node} acts disconnected", undo
 
     async def _partition(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
-        """Cut the node off in one direction or both, or cause another fault of links in both directions."""
+        """Cut the node off in one direction or both, or cause another link fault in both directions."""
         how = self._random.choice(PARTITIONS)
         fault = LinkFault(cut=True) if how in CUTS else LinkFault.usual(how)
         links: list[tuple[NodeId, NodeId]] = []
@@ -154,7 +154,7 @@ class Injector:
 
         async def undo() -> None:
             if how != "stall":
-                # A node whose disk fails ends; it comes back on a disk that works.
+                # A node exits when its disk fails; restart it with a working disk.
                 self._bank.restart(node)
 
         return f"disk of n{node}: {how}", undo

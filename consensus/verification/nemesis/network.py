@@ -1,7 +1,7 @@
 """Drops packets on loopback with ``tc``, in a network namespace of this process.
 
 Connections stay open without traffic, and TCP retransmits at longer and longer intervals, as after an
-unplugged cable. When a process ends, its connections break instead.
+unplugged cable. By contrast, killing a process closes its connections.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ class NetworkError(RuntimeError):
 def enter_own_network() -> None:
     """Move this process, with every process and thread it starts later, into a new network namespace.
 
-    Root needs no more than the capability to do so; others get a user namespace around it, where the system
-    lets them. There is no way back: call it before the first socket is made. It also tries a filter, so that
-    what returns can drop packets.
+    Root needs only the capability for this; other users also get a user namespace, if the system allows it.
+    The move is irreversible; call this before creating any socket. It also tests a filter, so a successful
+    return means that packets can be dropped.
 
     Raises:
-        NetworkError: it is impossible here.
+        NetworkError: the namespace or the filter cannot be set up.
     """
     if not sys.platform.startswith("linux"):
         raise NetworkError(f"{_OPTION}: only Linux has network namespaces; run it there, {_INSTEAD}")

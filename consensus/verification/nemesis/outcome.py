@@ -1,4 +1,4 @@
-"""The result of a run under faults: the history, the faults, and how long each cluster was silent."""
+"""The result of a run under faults: the history, the faults, and how long each cluster was unavailable."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from consensus.verification.nemesis.faults import NETWORK
 from consensus.verification.nemesis.probe import Gap
 
 EVERYWHERE = 0
-"""Stands for the cluster of a fault that hits no cluster, or all."""
+"""The cluster id for a fault that affects no cluster, or all clusters."""
 
 
 class Period(msgspec.Struct, frozen=True):
@@ -60,7 +60,7 @@ class Outcome(msgspec.Struct):
         return dict(sorted(Counter(fault.kind for fault in self.faults).items()))
 
     def unavailable_ms(self) -> dict[str, float]:
-        """For each kind of fault the longest gap that overlaps one in its cluster; ``none``: all other gaps.
+        """Per fault kind, the longest gap during such a fault in its cluster; ``none``: all other gaps.
 
         Where a gap overlaps an outage, only its parts outside the outage count.
         """

@@ -2,9 +2,9 @@
 
 Under an Idempotency-Key a request is repeated until its answer is final. Without one it is repeated only when
 the connection failed, or when the answer says that nothing was done. Transactions with an unknown outcome are
-polled at their address. Each client has two accounts that no other uses, gives each payment another amount,
-and takes new accounts after a payment without an outcome. So each change of a balance belongs to one payment,
-and :mod:`consensus.verification.checker.payments` can name it.
+polled at their URL. Each client has two private accounts, uses a different amount for each payment, and
+switches to new accounts after a payment without an outcome. So each change of a balance belongs to one
+payment, and :mod:`consensus.verification.checker.payments` can name it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SHARED: Final = 20
 AMOUNT_MAX: Final = 150
 PAUSE_S: Final = 0.05
 TIMEOUTS_S: Final = (4.0, 15.0)
-"""Timeouts: of an impatient client, and one that is longer than the site waits for its database."""
+"""Two timeouts: an impatient one, and one that exceeds the site's database timeout."""
 AGAIN_SHARE: Final = 0.1
 """Share of requests after which an earlier one is repeated under its key, although its answer was final."""
 EARLIER_MAX: Final = 20
@@ -137,7 +137,7 @@ class Payer:
         return Request(names[0] if self.has_keys else "", names, legs, self.is_batch)
 
     async def _send(self, request: Request) -> None:
-        """Send a request as often as it may be sent, until each of its payments has its final answer."""
+        """Send a request, and retry while that is safe, until each payment has a final answer."""
         while True:
             answer = await self._rest.post(request.path, request.body, self.timeout_s, request.key)
             if answer.status in (OK, ACCEPTED):
@@ -155,7 +155,7 @@ class Payer:
             await asyncio.sleep(answer.retry_after_s)
             self.repeated += 1
             if not request.key and answer.sent:
-                # A refused payment is over; its repetition is another payment.
+                # A refusal is final; the retry counts as a new payment.
                 for name in request.names:
                     body = {"outcome": REFUSED, "reason": answer.body["code"], "positions": []}
                     self._recorder.paid(name, body)
@@ -172,7 +172,7 @@ class Payer:
     # --- answers -----------------------------------------------------------------------
 
     async def _settle(self, request: Request, answer: Answer) -> None:
-        """Record the outcome of each payment; follow those that are unknown until they are final."""
+        """Record the outcome of each payment; poll unknown outcomes until they are final."""
         for name, body in zip(request.names, _results(request, answer), strict=True):
             if body["outcome"] == UNKNOWN:
                 self._recorder.paid(name, body)
@@ -200,7 +200,7 @@ class Payer:
             self._recorder.paid(name, {"outcome": UNKNOWN, "reason": "no answer", "positions": []})
         following = next(self._pairs, None)
         if following is None:
-            self.has_keys = True  # in a very long run: from now on nothing stays open
+            self.has_keys = True  # no accounts left; with keys, no more payments stay open
         else:
             self._accounts = following
 

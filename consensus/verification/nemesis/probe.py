@@ -1,4 +1,4 @@
-"""Measures how long a cluster is silent, by transfers between two accounts that no other client uses."""
+"""Measures how long a cluster is unavailable, by transfers between two accounts that no other client uses."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Probe:
         self._accounts = accounts
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Send transfers until ``stop`` is set. The gap that is open then counts, too."""
+        """Send transfers until ``stop`` is set. The final, unfinished gap counts, too."""
         self.last_s = time.monotonic()
         sender, receiver = self._accounts
         while not stop.is_set():

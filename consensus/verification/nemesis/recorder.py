@@ -74,7 +74,7 @@ class Recorder:
         self.events.append(Event(name, "invoke", TRANSFER, name, time.monotonic_ns(), legs=legs, via=via))
 
     def paid(self, name: str, body: Mapping[str, Any]) -> None:
-        """Record the answer to a transfer; ``body`` is :meth:`TxResult.to_json`, over REST, too."""
+        """Record the answer to a transfer; ``body`` has the form of :meth:`TxResult.to_json`, as in REST."""
         outcome, reason = body["outcome"], body["reason"]
         kind = KINDS[outcome]
         seen: dict[int, Seen] = {}

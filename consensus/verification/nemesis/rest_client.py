@@ -1,4 +1,4 @@
-"""Requests to the site's REST, each over its own connection, so that a broken one ends one request."""
+"""A REST client with one connection per request, so that a broken connection fails only one request."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from typing import Any, Final, NamedTuple, Self
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
 RETRY_AFTER_S: Final = 0.5
-"""Pause before a repetition, unless the answer names one."""
+"""Delay before a retry, unless the response has a Retry-After header."""
 
 
 class Answer(NamedTuple):
-    """The answer to a request. ``status`` 0: there was none; ``sent``: the site may have the request."""
+    """A response; ``status`` is 0 if none came. ``sent``: the request may have reached the site."""
 
     status: int
     body: Any = None
@@ -41,7 +41,7 @@ class RestClient:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     async def post(self, path: str, body: Any, timeout_s: float, key: str = "") -> Answer:
-        """Send a body of JSON, under an Idempotency-Key unless that is empty."""
+        """Send a JSON body, with ``key`` as its Idempotency-Key if given."""
         headers = {"Content-Type": "application/json"} | ({"Idempotency-Key": key} if key else {})
         return await self._ask("POST", path, json.dumps(body), headers, timeout_s)
 
@@ -65,7 +65,7 @@ class RestClient:
             response = connection.getresponse()
             document = json.loads(response.read())
         except (OSError, HTTPException, ValueError):
-            # Only a connection that was never made proves that the site has no request.
+            # Only a failure to connect proves that the site did not receive the request.
             return Answer(0, sent=sent)
         finally:
             connection.close()

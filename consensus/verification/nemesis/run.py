@@ -44,14 +44,15 @@ async def break_bank(
     on_fault: OnFault,
     site: SiteProcess | None = None,
 ) -> Outcome:
-    """Load and break a running bank for ``duration_s``; heal it, let it come to rest, read everything.
+    """Run load and faults on a bank for ``duration_s``; then heal it, let it settle, read all accounts.
 
-    With ``site``, which serves that bank, REST is driven beside the client library, and the site can be
-    broken. The fault ``network`` needs :func:`consensus.verification.nemesis.network.enter_own_network`
+    If the bank's ``site`` is given, the load uses REST as well as the client library, and site faults are
+    possible. The fault ``network`` needs :func:`consensus.verification.nemesis.network.enter_own_network`
     before the bank is started.
 
     ``on_fault`` is called for each fault with ``{"at_s", "kind", "what", "node", "phase": "begin"|"end",
-    "operations"}``; ``node`` 0 is none, and the last is how many operations were begun by then.
+    "operations"}``; ``node`` is 0 if no node is targeted, and ``operations`` counts the operations started so
+    far.
 
     Raises:
         TimeoutError, StartError: a node, a cluster or the site did not come back.
@@ -139,7 +140,7 @@ class _Run:
         return used
 
     async def _read(self, recorder: Recorder, account: AccountId) -> None:
-        """Read an account, again if that fails; the client library waits for leaders itself."""
+        """Read an account, retrying on failure; the client library waits for leaders itself."""
         async with asyncio.timeout(SETTLE_S):
             for _ in range(READS_MAX):
                 if await recorder.read([account]):
@@ -162,7 +163,7 @@ class _Run:
             await self._audit(recorder, fleet)
 
     async def _audit(self, recorder: Recorder, fleet: AdminClient) -> bool:
-        """Add up all money in one consistent cut. A cut that fails during an election is no violation."""
+        """Add up all money in one consistent cut. A cut that fails during an election is not a violation."""
         topology = self._bank.topology
         name = f"audit-{len(recorder.events)}"
         recorder.events.append(Event(name, "invoke", "audit", name, time.monotonic_ns()))

@@ -1,8 +1,8 @@
 """Schedules the faults of a run: one after the other in each cluster, at the site, and in the network.
 
-At most a minority of a cluster is under a fault at any time, and the next one there begins only when the node
-of the one before takes part again. So every cluster keeps a healthy majority, and the bank must stay
-available. Only a cut of the network may leave a cluster without one, and there is no other fault meanwhile.
+At most a minority of a cluster is under a fault at any time, and the cluster's next fault begins only after
+the previous target has rejoined. So every cluster keeps a healthy majority, and the bank must stay available.
+Only a network cut may leave a cluster without a majority, and that cluster gets no other fault meanwhile.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ OnFault = Callable[[str, str, NodeId, str], None]
 
 
 class Turns:
-    """Yields kinds in rounds, each in another random order, so that all are equally frequent."""
+    """Yields kinds in rounds, each in a new random order, so that all are equally frequent."""
 
     def __init__(self, kinds: Sequence[Any], random: Random) -> None:
         self._kinds = kinds
@@ -89,7 +89,7 @@ class Schedule:
         self._kinds = kinds
         self._of_nodes = Turns([kind for kind in kinds if kind in NODE_KINDS], random)
         self._busy = {cluster.id: asyncio.Lock() for cluster in bank.topology.clusters}
-        """Held while a fault is in a cluster."""
+        """Held while a cluster has an active fault."""
         self._stop = asyncio.Event()
 
     async def run(self, duration_s: float) -> None:
@@ -135,7 +135,7 @@ class Schedule:
         try:
             injected = await self._injector.inject(kind, node, span_s)
         except (TimeoutError, ConnectionError, OperatorError):
-            # A node that does not confirm has no fault; the next one follows.
+            # The node did not confirm the fault; skip to the next one.
             return
         self._on_fault(kind, injected.what, node, "begin")
         await asyncio.sleep(span_s)
@@ -207,12 +207,12 @@ class Schedule:
         end_s = time.monotonic()
         if scope != "node":
             self.outages.append(Outage(tuple(one.id for one in hit), begin_s, end_s))
-        await self._committing([one.id for one in hit], end_s)
+        await self._wait_for_commits([one.id for one in hit], end_s)
         for member in (member for one in hit for member in one.members):
             await self._injector.back(member)
         self._over(Injected(NETWORK, what, node, _nothing), cluster, False, begin_s)
 
-    async def _committing(self, clusters: list[int], since_s: float) -> None:
+    async def _wait_for_commits(self, clusters: list[int], since_s: float) -> None:
         """Wait until each cluster has committed something after ``since_s``, for at most ``BACK_S``.
 
         The length of the gap is checked after the run.
@@ -225,4 +225,4 @@ class Schedule:
 
 
 async def _nothing() -> None:
-    """Do nothing: the network works again already."""
+    """Do nothing: the network is already restored."""

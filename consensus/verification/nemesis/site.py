@@ -1,4 +1,4 @@
-"""Runs the site of a temporary bank as a process, and causes faults of the process and its database."""
+"""Runs the site of a temporary bank as a process, and injects faults into the process and its database."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ KILLED, PAUSED = "SIGKILL of the site", "SIGSTOP of the site"
 LOCKED, FULL = "the site's database is locked", "the site cannot write to its disk"
 DATABASE_FAULTS: Final = (LOCKED, FULL) if hasattr(resource, "prlimit") else (LOCKED,)
 DIES_SHARE: Final = 0.4
-"""Share of faults of the database at whose end the site is killed."""
+"""Share of database faults that end with killing the site."""
 _OURS: Final = "PAXOS_BANK_"
 _POLL_S: Final = 0.1
 _ASK_S: Final = 5.0
@@ -65,7 +65,7 @@ class SiteProcess:
         """Start the process and wait until it answers.
 
         Raises:
-            StartError: it ended or does not answer; the text has the end of its log.
+            StartError: it exited or does not answer; the message includes the tail of its log.
         """
         self._child.spawn()
         await self.answering()
@@ -101,7 +101,7 @@ class SiteProcess:
     # --- faults ------------------------------------------------------------------------
 
     async def inject(self, kind: str, random: Random) -> Injected:
-        """Cause a fault of ``kind``, ``site`` or ``database``. After its end, call :meth:`answering`.
+        """Inject a fault; ``kind`` is ``site`` or ``database``. After undoing it, call :meth:`answering`.
 
         Raises:
             OSError, sqlite3.Error: it cannot be caused.
@@ -110,11 +110,11 @@ class SiteProcess:
         what = random.choice((KILLED, PAUSED) if kind == SITE else DATABASE_FAULTS)
         undo = await {KILLED: self._kill, PAUSED: self._pause, LOCKED: self._lock, FULL: self._fill}[what]()
         if kind == DATABASE and random.random() < DIES_SHARE:
-            return Injected(kind, f"{what}, and it dies before that ends", 0, self._dying(undo))
+            return Injected(kind, f"{what}, and it dies before that ends", 0, self._with_kill(undo))
         return Injected(kind, what, 0, undo)
 
-    def _dying(self, heal: Undo) -> Undo:
-        """Kill the process before its database works again, with answers that are not stored."""
+    def _with_kill(self, heal: Undo) -> Undo:
+        """Kill the process before its database recovers, so that unsaved answers are lost."""
 
         async def undo() -> None:
             self._child.kill()
@@ -170,7 +170,7 @@ class SiteProcess:
         resource.prlimit(pid, resource.RLIMIT_FSIZE, (0, hard))
 
         async def undo() -> None:
-            with contextlib.suppress(ProcessLookupError):  # it ended, which ``answering`` reports
+            with contextlib.suppress(ProcessLookupError):  # it exited, which ``answering`` reports
                 resource.prlimit(pid, resource.RLIMIT_FSIZE, (soft, hard))
 
         return undo
