@@ -2,11 +2,11 @@
 
 The file is a ZIP archive: ``bank.json`` describes the bank, and ``cluster-<id>`` is the state of a cluster in
 the encoding of a state transfer. All states precede the same audit cut (``core/replica/snapshot.py``), so
-money that was moving between clusters is in none twice, and open transactions continue after a restore.
+money that was moving between clusters is never counted twice, and open transactions continue after a restore.
 
 A restore writes the states to every node first. Only then does a new incarnation begin, and each node begins
-it with that state, also one that was down at that moment. The incarnation's number is the time, so no other
-reset ever begins the one that a broken restore has prepared.
+it with that state, even a node that was down at the time. The incarnation's number is a timestamp, so no
+other reset ever starts an incarnation that a failed restore has prepared.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ FORMAT: Final = 1
 ABOUT: Final = "bank.json"
 CUT_TIMEOUT_S: Final = 30.0
 STORE_TIMEOUT_S: Final = 120.0
-"""For the last chunk of a state: the node checks the whole state and writes it."""
+"""Timeout for the last chunk of a state, after which the node checks the whole state and writes it."""
 
 Report = Callable[[str], None]
 
@@ -42,7 +42,7 @@ class BackupError(Exception):
 
 
 class Backup(NamedTuple):
-    """What a file contains."""
+    """The metadata of a backup file."""
 
     made_at: str
     total: int
@@ -53,7 +53,7 @@ class Backup(NamedTuple):
 
 
 async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
-    """Write the state of the running bank into ``path``, which is replaced only by a whole backup.
+    """Write the state of the running bank into ``path``, which is replaced only by a complete backup.
 
     Raises:
         BackupError: a cluster has no node that can give its state.
@@ -128,14 +128,14 @@ async def _download(fleet: AdminClient, node: NodeId, file: IO[bytes]) -> None:
         elif index or time.monotonic() > until:
             raise BackupError(f"node {node} no longer has the state of that moment; repeat the command")
         else:
-            await asyncio.sleep(POLL_S)  # it applies the cut later than others
+            await asyncio.sleep(POLL_S)  # this node has not applied the cut yet
 
 
 def read_about(path: Path) -> Backup:
-    """What the backup in ``path`` contains.
+    """Read the metadata of the backup in ``path``.
 
     Raises:
-        BackupError: the file is no backup that this version reads.
+        BackupError: the file is not a backup that this version can read.
         OSError: it cannot be read.
     """
     try:
@@ -156,9 +156,10 @@ async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
     """Replace the state of the running bank by the one in ``path``. Every node must be up.
 
     Raises:
-        BackupError: the file is no backup, or of another bank.
+        BackupError: the file is not a backup, or is the backup of another bank.
         OperatorError: a node refuses; nothing has changed then.
-        TimeoutError, ConnectionError: a node does not answer. Before the last report, nothing has changed.
+        TimeoutError, ConnectionError: a node does not answer. Nothing has changed unless the last progress
+            line was already reported.
     """
     about = await asyncio.to_thread(read_about, path)
     _require_same(about, fleet.topology)
@@ -198,7 +199,7 @@ async def _upload(
 
 
 def _require_same(about: Backup, topology: Topology) -> None:
-    """The clusters must own the same ranges at first. Clusters that were added since then begin empty."""
+    """Require the same initial account ranges. Clusters added since the backup start empty."""
     has_all = about.clusters.items() <= _ranges(topology).items()
     if not has_all or (about.accounts, about.balance) != (topology.accounts, topology.initial_balance):
         raise BackupError(

@@ -1,4 +1,4 @@
-"""Opens a URL with a secret in the browser, without the URL on a command line that other users can read."""
+"""Opens a secret URL in the browser without putting it on a command line, which other users can read."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def open_privately(url: str, page: Path) -> None:
     """Open ``url`` in the user's browser through ``page``, a file that redirects to it.
 
     Only this user can read the file. The browser may read the file later, so the caller has to delete it. A
-    browser that runs in the terminal blocks the call until it ends, so the call runs on a thread.
+    browser that runs in the terminal blocks the call until it exits, so the call runs on a thread.
 
     Raises:
         OSError: the file cannot be written.

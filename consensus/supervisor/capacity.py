@@ -10,7 +10,7 @@ NODE_BYTES: Final = 60 << 20
 NODE_CORES: Final = 0.015
 """Share of a core that an idle node uses for heartbeats and telemetry."""
 COMFORTABLE_SHARE: Final = 0.5
-"""Share of the machine up to which the nodes leave enough for transfers, the site and a browser."""
+"""Largest share of the machine for nodes that still leaves room for transfers, the site and a browser."""
 _GIB: Final = 1 << 30
 
 
@@ -22,7 +22,7 @@ class Machine(NamedTuple):
 
 
 def cores() -> int:
-    """The number of processors that this process may use; those of the machine where that is not known."""
+    """The number of processors that this process may use or, if unknown, the machine's CPU count."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 

@@ -1,10 +1,10 @@
-"""Makes a bank's own certificate authority, and a folder for each host to copy there.
+"""Creates a bank's private certificate authority, and one folder to copy to each host.
 
 Layout of the output folder::
 
     authority/        stays here: ca.key signs further certificates
     <host>/           nodes.yaml, secret, and tls/ with ca.crt, host.crt and host.key
-    client/           the same without a certificate: enough for programs, which only dial
+    client/           the same without a certificate: enough for clients, which never listen
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ CA_KEY_FILE: Final = "ca.key"
 CA_DAYS: Final = 7300
 HOST_DAYS: Final = 3650
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
-"""Names in each certificate, since programs on a host may dial it like this."""
+"""Included in every certificate, because local programs may connect to their host by these names."""
 _CLOCK_ERROR: Final = datetime.timedelta(hours=1)
 
 

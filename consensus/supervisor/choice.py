@@ -17,7 +17,7 @@ DEFAULT_FILE = PROJECT / "config" / "nodes.yaml"
 
 
 class Sizes(NamedTuple):
-    """The sizes that the user has given; None for each of the others."""
+    """The sizes that the user has given; None where a size was omitted."""
 
     clusters: int | None = None
     nodes: int | None = None
@@ -42,7 +42,7 @@ def choose(
 
     Raises:
         topology_file.TopologyError: the file or the sizes are invalid.
-        FolderError: the bank in the folder has other sizes.
+        FolderError: the bank in the folder has different sizes.
         PortBusyError: a port in ``config`` is busy.
     """
     if config is not None:

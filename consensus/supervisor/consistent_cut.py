@@ -24,7 +24,7 @@ ROWS: Final = 2_500
 
 
 class CutError(Exception):
-    """There is no cut; the text says why."""
+    """No cut could be taken; the text says why."""
 
 
 class AccountRow(NamedTuple):
@@ -56,7 +56,7 @@ class _NodeReport(NamedTuple):
     report: AuditReport
     node: NodeId
     clusters: int
-    """How many the node's topology has; 0 from a node of the first release."""
+    """The number of clusters in the node's topology; 0 from a node of the first release."""
 
 
 async def take_cut(

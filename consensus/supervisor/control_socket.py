@@ -49,7 +49,7 @@ async def serve(path: Path, handler: Handler) -> asyncio.Server:
             finally:
                 os.umask(before)
         return await asyncio.start_unix_server(
-            lambda reader, writer: _converse(reader, writer, handler), sock=sock, limit=LINE_BYTES_MAX
+            lambda reader, writer: _serve_client(reader, writer, handler), sock=sock, limit=LINE_BYTES_MAX
         )
     except OSError:
         sock.close()
@@ -84,7 +84,7 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
     return answer.get("body")
 
 
-async def _converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, handler: Handler) -> None:
+async def _serve_client(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, handler: Handler) -> None:
     try:
         while line := await reader.readline():
             writer.write(json.dumps(_answer(line, handler)).encode() + b"\n")

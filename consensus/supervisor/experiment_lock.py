@@ -1,8 +1,9 @@
 """Locks for experiments on a live bank.
 
 The site and commands with ``--bank`` use them, so that, for example, no scenario starts during a benchmark. A
-benchmark needs exclusive control of the load, a redistribution that of the placement of accounts; all other
-experiments need both. The locks are on files in the data folder, and end with their process.
+benchmark needs exclusive control of the load; a redistribution needs exclusive control of account placement;
+all other experiments need both. The locks are on files in the data folder, and are released when their
+process exits.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def claim(folder: Path, about: dict[str, Any]) -> ExperimentLock | dict[str, Any
 
     Args:
         folder: the bank's data folder.
-        about: describes the experiment: ``what`` (its kind), and a ``title`` for people.
+        about: describes the experiment: ``what`` (its kind), and a human-readable ``title``.
 
     Raises:
         OSError: the folder cannot be written.

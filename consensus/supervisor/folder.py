@@ -1,7 +1,7 @@
 """A bank's data folder: its lock, secrets, topology, and the record of created nodes.
 
 While a bank runs, its process holds a lock on ``supervisor.pid``, which the kernel releases when the process
-ends for any reason. A pid in a file that is not locked is stale.
+exits for any reason. A pid in a file that is not locked is stale.
 """
 
 from __future__ import annotations
@@ -125,7 +125,8 @@ class DataFolder:
         """Write ``nodes.yaml``.
 
         Raises:
-            FolderError: the bank in this folder has other members or accounts, or the file cannot be written.
+            FolderError: the bank in this folder has different members or accounts, or the file cannot be
+                written.
         """
         stored = self.stored_topology()
         if stored is not None and self.created() and _identity(stored) != _identity(topology):

@@ -26,10 +26,10 @@ PROGRAM: Final = (sys.executable, "-m", "consensus.supervisor.forkserver")
 ANSWER: Final = Packing("<i")
 """A response of the server: a process id, or a negative error number."""
 ANSWER_TIMEOUT_S: Final = 30.0
-"""Timeout of a response, and of a starting server that makes no progress with its imports."""
+"""Timeout for a response, and for a starting server that makes no progress with its imports."""
 _POLL_READY_S: Final = 0.5
 STATUS_LOST: Final = 255
-"""The exit status, as in asyncio, of a process whose real one the kernel has discarded."""
+"""The exit status to report, as asyncio does, when the kernel has discarded the real one."""
 _POLL_S: Final = 0.005
 
 
@@ -50,7 +50,7 @@ class ForkServer:
         """Held from a request to its response."""
 
     async def ready(self) -> None:
-        """Start the server if it does not run, and wait until it has finished its imports.
+        """Start the server if it is not running, and wait until it has finished its imports.
 
         Otherwise the first :meth:`fork` waits for that and blocks the loop.
 
@@ -87,7 +87,7 @@ class ForkServer:
             return start_program(child, log, theirs.fileno())
 
     def fork(self, child: Child, log: BinaryIO) -> Forked:
-        """Start a node. Thread-safe. The node is a child of this process and ends with its main thread.
+        """Start a node. Thread-safe. The node is a child of this process and dies with its main thread.
 
         Raises:
             OSError: the system cannot create another process, or the server cannot run.
@@ -161,6 +161,6 @@ class Forked:
         return status
 
     def send_signal(self, sig: int) -> None:
-        """Send a signal unless the process has ended: another process may have its id then."""
+        """Send a signal unless the process has exited, since its pid may have been reused."""
         if self.poll() is None:
             os.kill(self.pid, sig)

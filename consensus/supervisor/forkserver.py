@@ -1,6 +1,6 @@
 """``python -m consensus.supervisor.forkserver``: forks the nodes of a local bank.
 
-The server imports all modules of a node in advance, which takes most of a node's start. Only
+The server imports all modules of a node in advance, because imports take most of a node's startup time. Only
 :class:`~consensus.supervisor.forking.ForkServer` uses it, over a socket on standard input. After its imports,
 the server sends :data:`READY`. A request is a node's command line with the descriptor of its log. The
 response is the node's process id, or a negative error number.
@@ -61,7 +61,7 @@ def _serve(link: socket.socket, supervisor: int) -> list[str] | None:
             if not between:
                 os.close(adopted)
                 _fork_again(link)
-                os.read(waiting, 1)  # returns when the intermediate process has ended
+                os.read(waiting, 1)  # returns when the intermediate process has exited
                 os.close(waiting)
                 _begin(link, supervisor, descriptors[0])
                 command: list[str] = msgspec.json.decode(request, type=list[str])
@@ -72,7 +72,7 @@ def _serve(link: socket.socket, supervisor: int) -> list[str] | None:
 
 
 def _fork_again(link: socket.socket) -> None:
-    """Continue in a child process, and end this one."""
+    """Continue in a child process, and exit this one."""
     try:
         child = os.fork()
     except OSError as error:

@@ -1,7 +1,7 @@
-"""``python -m consensus.supervisor.guardian``: kills processes once the one that has started them ends.
+"""``python -m consensus.supervisor.guardian``: kills child processes when their parent exits.
 
-:mod:`~consensus.supervisor.process_lifetime` uses it where the kernel cannot do that, as on macOS. The ids of
-the processes come on standard input, a line each. Its end is the end of the process that holds the other end.
+:mod:`~consensus.supervisor.process_lifetime` uses it where the kernel cannot do that, as on macOS. It reads
+pids from standard input, one per line. EOF means that the parent, which holds the pipe, has exited.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ import psutil
 
 
 def guard(lines: Iterable[str]) -> None:
-    """Read process ids until ``lines`` end, then kill the processes that still run."""
+    """Read process ids until ``lines`` is exhausted, then kill the processes that are still running."""
     guarded: list[psutil.Process] = []
     for line in lines:
         guarded = [process for process in guarded if process.is_running()]
         with contextlib.suppress(psutil.NoSuchProcess):
             guarded.append(psutil.Process(int(line)))
     for process in guarded:
-        with contextlib.suppress(psutil.NoSuchProcess):  # also if its id has another process by now
+        with contextlib.suppress(psutil.NoSuchProcess):  # also raised if the pid has been reused
             process.kill()
 
 

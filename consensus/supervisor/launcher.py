@@ -39,7 +39,7 @@ Command = Callable[[Node, Path, Path, bool], Sequence[str]]
 
 
 class StartError(RuntimeError):
-    """The bank did not start; the text names the node and has the end of its log."""
+    """The bank did not start; the text names the node and includes the tail of its log."""
 
 
 async def probe_status(node: Node, secret: str) -> Status:
@@ -57,15 +57,15 @@ class LocalBank:
 
     ``kill``, ``restart``, ``pause`` and ``resume`` act at once; ``wait_ready`` then waits until each cluster
     has a leader again. A node that crashes stays down; :class:`~consensus.supervisor.supervisor.Supervisor`
-    restarts such nodes. All processes end with the thread that started them.
+    restarts such nodes. All processes die with the thread that started them.
 
     Args:
         topology: the bank; its ports must be free.
         data_dir: the data folder. It is created if it does not exist, and locked while the bank runs.
-        control_url: the websocket address of the site, if there is one.
-        progress: called with a line of text about the progress of the start.
-        environment: the environment of the processes; None for that of this process.
-        command: returns another command line for a node's process, for tests.
+        control_url: the WebSocket URL of the site, if there is one.
+        progress: called with each line of startup progress.
+        environment: the environment of the processes; None to inherit it.
+        command: overrides the command line of a node's process, for tests.
         probe: requests a node's status.
     """
 
@@ -106,7 +106,7 @@ class LocalBank:
         Raises:
             FolderError: the data folder cannot be used.
             PortBusyError: a node's port is in use.
-            StartError: a process could not be started or has ended, or a cluster had no leader in time. All
+            StartError: a process could not be started or has exited, or a cluster had no leader in time. All
                 processes are stopped.
         """
         self.prepare()
@@ -173,7 +173,7 @@ class LocalBank:
             try:
                 await asyncio.shield(spawning)
             finally:
-                await asyncio.wait([spawning])  # also when cancelled, so that stop() finds the process
+                await asyncio.wait([spawning])  # even when cancelled, so that stop() finds the process
 
     def spawn(self, node_id: NodeId) -> None:
         """Start the process of one node.
@@ -213,7 +213,7 @@ class LocalBank:
         """Wait until every running node responds and each cluster (or each of ``clusters``) has a leader.
 
         Raises:
-            StartError: a node has ended, or the time is up.
+            StartError: a node has exited, or the timeout has expired.
         """
         wanted = set(self.topology.cluster_by_id if clusters is None else clusters)
         expected = {node for node, child in self.children.items() if child.running and not child.paused}
@@ -284,7 +284,7 @@ class LocalBank:
     # --- control ------------------------------------------------------------
 
     def kill(self, node_id: NodeId) -> None:
-        """Kill the node with SIGKILL; returns when its process has ended."""
+        """Kill the node with SIGKILL; returns when its process has exited."""
         self._child(node_id).kill()
 
     def restart(self, node_id: NodeId) -> None:

@@ -17,7 +17,7 @@ _EPHEMERAL_DEFAULT: Final = 32_768
 _TRIES_PER_PORT: Final = 200
 _CLAIMS_MAX: Final = 100
 _claims: dict[int, IO[bytes] | socket.socket] = {}
-"""What marks the ports last claimed by this process. The claims end with the process."""
+"""The sockets or lock files that hold this process's latest port claims. They are released on exit."""
 
 
 class PortBusyError(OSError):
@@ -28,7 +28,7 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     """Return ``count`` different ports that are free now.
 
     The ports are below the ephemeral range, because an outgoing connection could occupy a port of that range
-    while its node is down. The last hundred ports are claimed until this process ends, so that
+    while its node is down. The last hundred ports are claimed until this process exits, so that
     another bank that starts at the same time gets different ones. Another program can still occupy a port
     before it is used; the caller has to handle that.
 
@@ -85,7 +85,7 @@ def claim(port: int) -> bool:
 
 
 def _abstract_name(port: int) -> socket.socket | None:
-    """A socket with the port's name in Linux' abstract namespace, which vanishes with it; None if taken."""
+    """Bind a socket to the port's name in Linux's abstract namespace (freed on close); None if taken."""
     name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
         name.bind(f"\0paxos-bank-port-{port}")
@@ -98,7 +98,7 @@ def _abstract_name(port: int) -> socket.socket | None:
 
 
 def _locked_file(port: int) -> IO[bytes] | None:
-    """The port's lock file, locked; None if another process has locked it. The file stays."""
+    """Open and lock the port's lock file; None if another process holds it. The file is never deleted."""
     path = Path(tempfile.gettempdir()) / f"paxos-bank-port-{port}"
     try:
         file = path.open("ab")

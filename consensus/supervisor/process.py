@@ -1,4 +1,4 @@
-"""A child process with a log, which ends when its parent ends."""
+"""A child process that logs to a file and is killed when its parent exits."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Child:
     """A process that can be restarted.
 
     Signals and starts are immediate; :meth:`wait` and :meth:`stop` run on the event loop. The kernel kills
-    the process when the thread that started it ends, so call :meth:`spawn` on the main thread.
+    the process when the thread that started it exits, so call :meth:`spawn` on the main thread.
 
     Args:
         name: the name in messages.
@@ -110,15 +110,15 @@ class Child:
             return Path(os.devnull).open("ab")
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal, unless the process has ended."""
+        """Send a signal, unless the process has exited."""
         if self._process is not None:
             self._process.send_signal(number)
 
     def kill(self) -> None:
-        """Kill the process with SIGKILL, and wait until it has ended, so that its port and files are free.
+        """Kill the process with SIGKILL, and wait until it has exited, so that its port and files are free.
 
         Raises:
-            TimeoutError: the process is blocked in the kernel, and ends when the device responds.
+            TimeoutError: the process is blocked in the kernel, and will exit when the device responds.
         """
         self.paused = False
         if self._process is None:
@@ -143,12 +143,12 @@ class Child:
         self.paused = False
 
     async def wait(self) -> int:
-        """Wait until the process has ended; returns its exit status (negative for a signal)."""
+        """Wait until the process has exited; returns its exit status (negative for a signal)."""
         process = self._process
         assert process is not None, f"{self.name} was never started"
         try:
             handle = os.pidfd_open(process.pid)
-        except (AttributeError, OSError):  # the kernel lacks it, or the process has ended
+        except (AttributeError, OSError):  # the kernel has no pidfd, or the process has exited
             while (status := process.poll()) is None:  # noqa: ASYNC110  (there is no event to wait for)
                 await asyncio.sleep(_POLL_S)
             return status
@@ -194,7 +194,7 @@ class Child:
         return "\n".join(text.splitlines()[-lines:])
 
     def last_words(self) -> str:
-        """The reason for the end according to the log: its last plain line, or the last error in it."""
+        """The exit reason according to the log: its last unstructured line or error entry."""
         for line in reversed(self.tail(WORDS_LINES).splitlines()):
             try:
                 entry = msgspec.json.decode(line)
@@ -215,7 +215,7 @@ class Child:
             return 0
 
     def describe_end(self) -> str:
-        """Describe the end of the process: ``stopped with status 2`` or ``was ended by SIGKILL``."""
+        """Describe how the process exited: ``stopped with status 2`` or ``was ended by SIGKILL``."""
         status = self.exit_status
         if status is None:
             return "has not ended"

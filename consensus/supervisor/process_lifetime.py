@@ -1,7 +1,7 @@
-"""Ties child processes to their parent, and reassigns orphaned processes.
+"""Ties child processes to their parent, and reparents orphaned processes.
 
-On Linux, the kernel does both (prctl(2)). Elsewhere, as on macOS, a guardian process ends the children
-(:mod:`consensus.supervisor.guardian`), and orphans cannot be reassigned.
+On Linux, the kernel does both (prctl(2)). Elsewhere, as on macOS, a guardian process kills the children
+(:mod:`consensus.supervisor.guardian`), and orphans cannot be reparented.
 """
 
 from __future__ import annotations
@@ -44,9 +44,9 @@ def keep_exit_statuses() -> None:
 
 
 def end_with(parent: int) -> None:
-    """On Linux, have the kernel kill this process when the parent's thread that started it ends.
+    """On Linux, have the kernel kill this process when the parent's thread that started it exits.
 
-    If ``parent`` has ended already, this process ends at once.
+    If ``parent`` has already exited, this process exits at once.
     """
     if _LIBC is None:
         return
@@ -56,7 +56,7 @@ def end_with(parent: int) -> None:
 
 
 def ending_with_this() -> Callable[[], None]:
-    """A ``preexec_fn`` for a process that must end with this one.
+    """A ``preexec_fn`` for a process that must be killed when this one exits.
 
     It takes no lock, so it is safe with other threads.
     """
@@ -66,7 +66,7 @@ def ending_with_this() -> Callable[[], None]:
 
 
 def _guardian_input() -> int:
-    """The descriptor of the guardian's standard input; starts the guardian if it does not run."""
+    """The descriptor of the guardian's standard input; starts the guardian if it is not running."""
     global _guardian  # noqa: PLW0603  (one for this process)
     if _guardian is None or _guardian.poll() is not None:
         command = [sys.executable, "-m", "consensus.supervisor.guardian"]

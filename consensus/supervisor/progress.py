@@ -1,4 +1,4 @@
-"""Progress lines for people, whose delivery may fail without stopping the work."""
+"""Progress reporting whose failures do not stop the work."""
 
 from __future__ import annotations
 

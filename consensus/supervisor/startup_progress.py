@@ -10,7 +10,7 @@ from consensus.supervisor.process import Child
 LEAST_S: Final = 0.1
 """Minimum CPU time that counts as progress; a waiting process uses less."""
 BUSY_SHARE: Final = 0.5
-"""A starting process needs a whole core. If it gets less than this share, other programs use the machine."""
+"""A starting process needs a whole core. Getting less than this share means that the machine is busy."""
 
 
 class StartupProgress:
@@ -26,7 +26,7 @@ class StartupProgress:
 
     def idle_s(self) -> float:
         """The time since the last progress."""
-        self.used_s = max(self.used_s, _processor_s(self._child))
+        self.used_s = max(self.used_s, _cpu_time_s(self._child))
         logged = self._child.logged()
         if self.used_s - self._last_used_s >= LEAST_S or logged != self._last_logged:
             self._last, self._last_used_s, self._last_logged = time.monotonic(), self.used_s, logged
@@ -39,7 +39,7 @@ class StartupProgress:
         return f"{text}; other programs keep this machine busy" if self.used_s < BUSY_SHARE * took_s else text
 
 
-def _processor_s(child: Child) -> float:
+def _cpu_time_s(child: Child) -> float:
     import psutil  # imported here, because nodes are forks of a process that imports this module
 
     try:

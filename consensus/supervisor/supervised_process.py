@@ -27,7 +27,7 @@ class SupervisedProcess:
     seconds. After :meth:`kill` or a configuration error, the process stays down until :meth:`restart`.
 
     Args:
-        child: the process; it may not be started yet.
+        child: the process; it need not be running yet.
         spawn: starts the process.
         report: called with a line of text on each crash; its own errors are logged.
     """
@@ -39,13 +39,13 @@ class SupervisedProcess:
         self.restarts = 0
         """The number of restarts after a crash."""
         self.reason = ""
-        """The reason for which the process is down although it should be up."""
+        """Why the process is down although it should be up."""
         self._spawn = spawn
         self._report = unfailing(report)
         self._delay_s = BACKOFF_FIRST_S
         self._changed = asyncio.Event()
         self._restart_requested = False
-        """Whether the next end of the process (or the last one) is due to :meth:`restart`."""
+        """Whether the process's next (or latest) exit is due to :meth:`restart`."""
 
     async def watch(self) -> None:
         """Keep the process in its desired state until cancelled."""

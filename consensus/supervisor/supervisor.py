@@ -62,7 +62,7 @@ class Supervisor:
     Args:
         bank: the bank, not started yet.
         site: the site to run with it, if any.
-        report: called with a line of text on the progress of the start and on each crash; its own errors are
+        report: called with a line of text for each step of the startup and for each crash; its own errors are
             logged.
     """
 
@@ -80,7 +80,8 @@ class Supervisor:
         """Start the bank and the site; returns when both respond.
 
         If a cluster has no leader after ``timeout_s``, the start succeeds with a warning, since the site
-        shows the reason. The site may take longer than ``timeout_s``, but not without progress for that time.
+        shows the reason. The site may take longer than ``timeout_s``, unless it makes no progress for that
+        long.
 
         Raises:
             FolderError: the data folder cannot be used.
@@ -182,7 +183,7 @@ class Supervisor:
             try:
                 if not self.bank.note_created():
                     return
-            except FolderError as error:  # this may pass, for example when a full disk has space again
+            except FolderError as error:  # may be transient, such as a full disk
                 if str(error) != shown:
                     shown = str(error)
                     self._report(shown)

@@ -47,13 +47,13 @@ async def private_bank(
     environment: Mapping[str, str] | None = None,
     control_url: str | None = None,
 ) -> AsyncIterator[LocalBank]:
-    """Run a bank in a temporary folder for the block; stop and delete it afterwards, also after SIGTERM.
+    """Run a bank in a temporary folder for the block; stop and delete it afterwards, even after SIGTERM.
 
     Args:
         topology: the bank.
-        report: called with a line of text about the progress of the start.
-        environment: the environment of its processes; None for that of this process.
-        control_url: the websocket address of a site for the nodes, if there is one.
+        report: called with each line of startup progress.
+        environment: the environment of its processes; None to inherit it.
+        control_url: the WebSocket URL of a site for the nodes, if there is one.
 
     Raises:
         StartError, PortBusyError, FolderError: the bank did not start; the text says why.
