@@ -1,9 +1,9 @@
-/** What of a page's address is its own: read, and written without a trace in the history. */
+/** Reads and writes the page's query parameters without adding history entries. */
 
-/** The value of a parameter of the page's address; "" when there is none. */
+/** The value of a query parameter; "" when there is none. */
 export const asked = (name) => new URLSearchParams(location.search).get(name) ?? "";
 
-/** The page's address with parameters set, or left away where the value is "". */
+/** The page's URL with parameters set, or removed if the value is "". */
 export function addressWith(values) {
   const address = new URL(location.href);
   for (const [name, value] of Object.entries(values)) {
@@ -13,7 +13,7 @@ export function addressWith(values) {
   return address;
 }
 
-/** Have the address say what is on view, so that it opens there again. */
+/** Store the view in the URL, so that a reload restores it. */
 export function keep(values) {
   const address = addressWith(values);
   if (address.href !== location.href) history.replaceState(history.state, "", address);

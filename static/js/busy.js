@@ -1,27 +1,27 @@
 /**
- * How busy accounts were in the time before the moment of a state.
+ * Recent account activity, up to the time of a state.
  *
- * Pure. Events count uses by neighbourhood of accounts, and name the accounts that were used most.
+ * Pure. Events count accesses per bin (a range of accounts), and name the accounts that were used most.
  */
 
 import { ROW_US, ROWS_MAX } from "./fold/heat.js";
 
-/** Neighbourhoods that `heat` counts by, as consensus/trace/events.py has it. */
+/** Number of bins in `heat`, as in consensus/trace/events.py. */
 const BINS = 90;
-/** Rows that count for how busy an account is now, and seconds of them. */
+/** The window for current activity, in rows and in seconds. */
 const RECENT_ROWS = 5;
 export const RECENT_S = (RECENT_ROWS * ROW_US) / 1e6;
 const HOT = 10;
 
 const binsOf = (accounts) => Math.min(BINS, accounts);
 
-/** How many accounts share a neighbourhood; 0: each is its own. */
+/** Accounts per bin; 0 if each has its own. */
 export const nearOf = (accounts) => (accounts > BINS ? Math.ceil(accounts / BINS) : 0);
 
 /** Start of the row that holds the moment of a state. The results of this module change with it. */
 export const startOf = (state) => state.ts - (state.ts % ROW_US);
 
-/** Uses by time, newest on top, and neighbourhood: for drawHistory. Null where nothing is known. */
+/** Accesses by time (newest first) and bin, for drawHistory; null without data. */
 export function historyAt(state, accounts) {
   if (!state.heat?.length) return null;
   const bins = binsOf(accounts);
@@ -34,7 +34,7 @@ export function historyAt(state, accounts) {
 }
 
 /**
- * How busy the neighbourhood of each cell of a map was in the last `RECENT_S` seconds. Null where nothing is known.
+ * Accesses to each map cell's bin in the last `RECENT_S` seconds; null without data.
  *
  * @param {object} state
  * @param {{accounts: number, per_cell: number, cells: number}} shape

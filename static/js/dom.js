@@ -1,15 +1,15 @@
-/** The few things every part does to the document. Writes happen only where something differs. */
+/** DOM helpers. They write only if the value differs. */
 
 export const find = (selector, root = document) => root.querySelector(selector);
 export const findAll = (selector, root = document) => [...root.querySelectorAll(selector)];
 
-/** Set an element's text if it is another one. A missing element is left alone. */
+/** Set an element's text if it differs. A missing element is left alone. */
 export function text(element, value) {
   const wanted = String(value);
   if (element && element.textContent !== wanted) element.textContent = wanted;
 }
 
-/** Set an attribute, or take it away for null and false. */
+/** Set an attribute, or remove it for null and false. */
 export function attribute(element, name, value) {
   if (!element) return;
   if (value === null || value === false) {
@@ -36,7 +36,7 @@ export function make(tag, attributes = {}, ...children) {
   return element;
 }
 
-/** The same of SVG. */
+/** Like `make`, for SVG. */
 export function svg(tag, attributes = {}, ...children) {
   const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -50,7 +50,7 @@ export const icon = (name) =>
 
 export const iconAddress = (name) => `${document.body.dataset.icons}#${name}`;
 
-/** The colour that a custom property stands for under the present theme. */
+/** The colour of a CSS custom property in the current theme. */
 export function colour(name, root = document.body) {
   const probe = make("span", { hidden: "" });
   probe.style.color = `var(${name})`;

@@ -28,13 +28,13 @@ export const ballot = ([round, node]) => (round === 0 ? "–" : `(${round},${nod
 /** UTC microseconds → local time of day. */
 export const timeOfDay = (micros) => clock.format(new Date(micros / 1000));
 
-/** A moment to the millisecond: time of day, or in a simulated run or a judged set seconds since its start. */
+/** Time of day to the millisecond; for a simulated run or a judged set, seconds since its start. */
 export function moment(micros, source = "live", start = 0) {
   if (["sim", "judged"].includes(source)) return `${((micros - start) / 1e6).toFixed(3)} s`;
   return `${timeOfDay(micros)}.${String(Math.floor(micros / 1000) % 1000).padStart(3, "0")}`;
 }
 
-/** Speed of a film: "1×", "1/100×", "2.5×". */
+/** Playback speed: "1×", "1/100×", "2.5×". */
 export function pace(speed) {
   if (speed >= 0.995) return `${speed.toFixed(speed < 9.95 ? 1 : 0).replace(".0", "")}×`;
   return `1/${count(1 / speed)}×`;

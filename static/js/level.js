@@ -1,4 +1,4 @@
-/** How much sentences explain: plain, as in the course, or with the place in a paper. The browser keeps the choice. */
+/** The detail level of sentences: plain, course, or paper (with a citation). Saved in the browser. */
 
 import { findAll } from "./dom.js";
 import { LEVELS } from "./narrate.js";
@@ -18,7 +18,7 @@ function read() {
 /** @param {(event: object, level?: string) => string | null} narrate */
 export const leveled = (narrate) => (event, level = chosen) => narrate(event, level);
 
-/** Every `[data-level]` chooses, and shows what is chosen. `changed` is called after a choice. */
+/** Every `[data-level]` control sets and shows the level. `changed` is called after a choice. */
 export function startLevels(changed) {
   const show = () => findAll("[data-level]").forEach((choice) => {
     choice.value = chosen;

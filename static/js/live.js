@@ -1,13 +1,13 @@
 /**
- * The live websocket: key frames, event frames and gaps in; acknowledgements out. Connects again by
- * itself, with growing pauses, for as long as the page is open.
+ * The live websocket: key frames, event frames and gaps in; acknowledgements out. Reconnects with backoff while the
+ * page is open.
  */
 
 const RETRY_MS_MIN = 500;
 const RETRY_MS_MAX = 8_000;
-/** Closed because the session is over: trying again would not help. */
+/** Close code for an expired session; retrying would not help. */
 const CLOSE_SIGNED_OUT = 4401;
-/** Older than this, what is shown is called stale. The site sends something every second. */
+/** Data older than this is stale. The site sends something every second. */
 export const STALE_MS = 2_500;
 
 /**
@@ -87,7 +87,7 @@ export class Live {
       this.lastFrame = frame.f;
       this.tell({ type: "ack", f: frame.f });
     } else if (frame.type === "gap") {
-      // Nothing joins on to what is held until the key frame that follows.
+      // No frame can be applied until the next key frame.
       this.link = "waiting";
       this.handlers.gap(frame);
     } else if (frame.type === "history") this.handlers.history?.(frame);

@@ -1,6 +1,6 @@
-/** What a time bar marks: faults and their ends, elections, epochs of the map, benchmarks, notes. */
+/** Time bar marks: faults, recoveries, elections, map epochs, benchmarks, notes. */
 
-/** Class of a mark by kind of event; a fault and what ends it are two classes. */
+/** Class of a mark by kind of event; a fault and its recovery are two classes. */
 const CLASS_OF = {
   "node.down": "fault", "node.fail": "fault", "node.pause": "fault", "link.cut": "fault",
   "node.up": "mend", "node.recover": "mend", "link.heal": "mend",
@@ -15,41 +15,41 @@ export const MARK_WORDS = {
   fault: "fault", mend: "end of a fault", election: "election", epoch: "accounts moved", benchmark: "benchmark", note: "note",
 };
 
-/** The class of an event; "" for those that are not marked. Of an election: the candidacy and the victory. */
+/** The class of an event; "" if unmarked. An election has two marks: candidacy and win. */
 export function markOf(event) {
   const cls = CLASS_OF[event.k] ?? "";
   if (cls !== "election") return cls;
   return (event.k === "paxos.ballot" ? event.b[1] : event.leader) === event.n ? cls : "";
 }
 
-/** The class of the marks between which one goes by a button: of a judged set, its lost marks. */
+/** The class of marks that the jump buttons visit: elections, or a judged set's lost marks. */
 export const landmarkOf = (state) => (state.src === "judged" ? "note" : "election");
 
-/** The word for such a mark. A run of programs whose nodes have names has findings, not marks. */
+/** The word for such a mark. A run of external programs has findings, not marks. */
 export function landmarkWord(state) {
   if (landmarkOf(state) !== "note") return "election";
   return Object.values(state.clusters).some((cluster) => "names" in cluster) ? "finding" : "lost mark";
 }
 
-/** Marks of a class that are no farther apart become one when there are too many: a time bar of ten minutes shows no more. */
+/** When thinning, marks of a class this close are merged: a ten-minute bar cannot separate them. */
 const MERGED_US = 5_000_000;
-/** How many marks are kept of a recording, which may be hours long and does not grow. */
+/** How many marks are kept for a recording, which may be hours long and does not grow. */
 export const RECORDED_MAX = 5_000;
 
 /**
  * @typedef {object} Mark
  * @property {string} cls
- * @property {object} first event, and
- * @property {object} last of those that it stands for: the same for most
- * @property {number} stands how many
+ * @property {object} first the first event that it covers
+ * @property {object} last the last one; usually the same
+ * @property {number} stands the event count
  */
 
 /**
- * Marks of a run, by time. The newest stand for themselves; of those before them close ones become one, and the oldest
- * go when that is too many.
+ * Marks of a run, by time. The newest stay separate; older ones are merged if close, and the oldest are dropped beyond
+ * the limit.
  */
 export class Marks {
-  /** @param {number} newest left whole @param {number} older after that */
+  /** @param {number} newest marks kept unmerged @param {number} older further marks kept */
   constructor(newest = 100, older = 600) {
     this.newest = newest;
     this.older = older;
@@ -60,7 +60,7 @@ export class Marks {
     this.version = 0;
   }
 
-  /** Take in the marked ones of `events`; what is known already, and what is of older order numbers, may be among them. */
+  /** Add marks for `events`, which may include duplicates and older events. */
   add(events) {
     const fresh = [];
     for (const event of events) {
@@ -84,7 +84,7 @@ export class Marks {
     if (this.marks.length > this.limit) this.#thin();
   }
 
-  /** How many events of each class were taken in and not left out. @returns {Record<string, number>} */
+  /** How many events of each class the marks cover. @returns {Record<string, number>} */
   get counts() {
     const counts = {};
     for (const { cls, stands } of this.marks) counts[cls] = (counts[cls] ?? 0) + stands;
@@ -97,7 +97,7 @@ export class Marks {
     this.version += 1;
   }
 
-  /** Marks to draw from `from` to `to`: `[class, event, how many it stands for]`, one of each class for each of `places`. */
+  /** Marks to draw from `from` to `to`: `[class, event, event count]`, one per class in each of `places`. */
   between(from, to, places = 100) {
     const width = Math.max(1, (to - from) / places);
     const found = new Map();

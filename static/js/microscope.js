@@ -1,24 +1,24 @@
 /**
- * One transaction in slow motion: where everything stands at a moment, and how its milliseconds are stretched.
+ * One transaction in slow motion: the scene at each moment, and how its milliseconds are stretched.
  *
- * Pure: made from what waterfall() gave. Only the leader reports the client's two messages, and only when they
- * were there; their way is shown with a length of its own (`LEAD`), before the first and after the last moment.
+ * Pure: computed from the result of waterfall(). Only the leader reports the client's two messages, so their travel
+ * time is unknown; they get a fixed length (`LEAD`) before the first and after the last event.
  */
 
 import { MARKS } from "./waterfall.js";
 
-/** The way between client and leader, as a part of the whole. */
+/** Travel time between client and leader, as a fraction of the span. */
 const LEAD = 0.06;
 /** A leader reports its decision after applying it; the later phase of the protocol counts. */
 const RANK = Object.keys(MARKS);
 const STEP_S = 0.35;
 const LEAST_S = 6;
 const MOST_S = 24;
-/** How much of the playing time is shared alike among steps; the rest goes by how long each took. */
+/** Share of the playing time split equally among steps; the rest is split by duration. */
 const ALIKE = 0.7;
 
 /**
- * @param {object} chart what waterfall() gave
+ * @param {object} chart from waterfall()
  * @returns {{start: number, answer: number, end: number, seconds: number, points: {at: number, play: number}[]}} `answer`: when
  *   the client has its answer; `points`: moments in milliseconds, and when each is played, from 0 to 1; between two of them time runs evenly
  */
@@ -56,12 +56,13 @@ function between(points, from, to, value) {
 }
 
 /**
- * @param {object} chart what waterfall() gave
- * @param {object} paced what pace() gave
+ * @param {object} chart from waterfall()
+ * @param {object} paced from pace()
  * @param {number} at the moment, in milliseconds since the first event
  * @returns {{lanes: {mark: string, no: boolean, locked: boolean, phase: string}[], flights: {from: number,
- *   to: number, m: string, part: number, guessed: boolean}[], row: number}} `lanes` as in the chart: the mark
- *   there that is furthest in the protocol ("" for none yet), the phase it is in; `part`: how far a message is on its way; `row`: the last step of the table
+ *   to: number, m: string, part: number, guessed: boolean}[], row: number}} `lanes` as in the chart: the lane's
+ *   furthest mark in the protocol ("" for none yet), the phase it is in; `part`: how far a message has travelled;
+ *   `row`: the last step of the table
  */
 export function sceneAt(chart, paced, at) {
   const lanes = chart.lanes.map(() => ({ mark: "", no: false, locked: false, phase: "" }));

@@ -1,15 +1,15 @@
-/** What a visitor does in time: hold, play, step, seek, back to live; and the address that leads to the same moment. */
+/** Playback controls (hold, play, step, seek, back to live) and the URL of the current moment. */
 
 import { landmarkWord, Marks } from "./marks.js";
 import { speedOf } from "./player.js";
 
-/** Position of the speed slider that is nearest to the speed of life. */
+/** Position of the speed slider that is nearest to real time. */
 export const NORMAL_POSITION = 77;
-/** The address is updated after the view has stood still for this time: browsers bound how often it may change. */
+/** Debounce delay for URL updates, which browsers rate-limit. */
 const ADDRESS_MS = 250;
 const PARAMETERS = ["recording", "t", "q", "speed", "play"];
 
-/** A number of the address; null when there is none. */
+/** A numeric query parameter; null when there is none. */
 export function numberOf(parameters, name) {
   const value = parameters.get(name);
   return value !== null && /^\d{1,17}$/.test(value) ? Number(value) : null;
@@ -18,7 +18,7 @@ export function numberOf(parameters, name) {
 export class Moves {
   /**
    * @param {import("./store.js").Store} store
-   * @param {{page: string, replays: boolean, say: (words: string) => void}} options `page`: address of the page that shows a
+   * @param {{page: string, replays: boolean, say: (words: string) => void}} options `page`: URL of the page that shows a
    *   moment of any recording; `replays`: this page does, too
    */
   constructor(store, { page, replays, say }) {
@@ -48,12 +48,12 @@ export class Moves {
 
   #useSpeed(position) {
     this.speedPosition = position;
-    // The slider has no place that is exactly one; where life is nearest, it is life.
+    // No slider position is exactly 1×, so the nearest one snaps to it.
     this.speed = position === NORMAL_POSITION ? 1 : speedOf(position);
     if (this.store.timeline) this.store.timeline.speed = this.speed;
   }
 
-  /** Hold the view; the first time where it is. */
+  /** Pause the view at its current position. */
   hold() {
     this.store.pause();
     this.store.timeline.speed = this.speed;
@@ -71,7 +71,7 @@ export class Moves {
 
   play(on) {
     if (!this.store.view.run) return;
-    // Live, the view moves as it is: there is nothing to play, only to hold.
+    // A live view is already moving, so it can only be paused.
     if (!this.store.held) return this.hold();
     const { timeline } = this.store;
     if (on && !this.store.live && timeline.clock >= timeline.end) timeline.seek(timeline.start);
@@ -118,7 +118,7 @@ export class Moves {
     this.#move(this.store.timeline.round(direction, this.marks), `No ${direction < 0 ? "earlier" : "later"} ${word} is recorded.`);
   }
 
-  /** Where the moment on view can be looked at again, by anybody. */
+  /** A shareable URL of the current moment. */
   link() {
     const { view, timeline } = this.store;
     const found = new URL(this.page, location.href);
@@ -128,7 +128,7 @@ export class Moves {
     return found.href;
   }
 
-  /** Have the address name what is on view, so that it opens there again. */
+  /** Store the view in the URL, so that a reload restores it. */
   keepAddress() {
     clearTimeout(this.timer);
     this.timer = setTimeout(() => this.#keepAddress(), ADDRESS_MS);

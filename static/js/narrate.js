@@ -2,12 +2,12 @@
 
 const FIELD = /\{(\w+)\}/g;
 const NODE = /\bn(\d+)\b/g;
-/** Fields that are lists, and what stands before each of their parts; any other list is a ballot. */
+/** List fields with the prefix of their elements; any other list is a ballot. */
 const LISTS = { accounts: "", again: "", has: "", quorum: "n" };
 const LIST_MAX = 8;
 const PLAN_CHARS = 8;
 export const LEVELS = ["plain", "course", "paper"];
-/** Where a text of another level puts the plain sentence. */
+/** Placeholder for the plain sentence in other levels' templates. */
 const PLAIN = "plain";
 const ONE_DECIMAL = new Set(["ms", "since_ms"]);
 
@@ -33,13 +33,13 @@ export function narrator(sentences) {
   };
 }
 
-/** Whether an event stands in lists of what happened; of the others there are too many. */
+/** Whether an event appears in event lists; the other kinds are too frequent. */
 export function notability(sentences) {
   const steps = new Set(sentences.steps);
   return (event) => event.k in sentences.kinds && !steps.has(event.k);
 }
 
-/** A sentence with the names of nodes that are another program. */
+/** Replace node ids in a sentence with the names of external nodes. */
 export function named(text, view) {
   const names = Object.assign({}, ...Object.values(view.clusters).map((cluster) => cluster.names ?? {}));
   return text && text.replace(NODE, (word, id) => names[id] ?? word);

@@ -1,7 +1,7 @@
 /**
- * Who owned which account at the moment of a state, the first ranges and what has moved since; and how busy each was.
+ * Each account's owner in a state (initial ranges plus later moves), and its activity.
  *
- * Pure. Of a large bank several neighbours share a cell; it has the owner of its first account, as on the live map.
+ * Pure. In a large bank, adjacent accounts share a cell; it has the owner of its first account, as on the live map.
  */
 
 import { heatAt, nearOf, RECENT_S, startOf } from "./busy.js";
@@ -9,16 +9,16 @@ import { OWNERS_MAX } from "./fold/moves.js";
 
 const CELLS_MAX = 9_000;
 
-/** A map for parts/shardmap.js; what was read is remembered until one of these parts changes. */
+/** A map for parts/shardmap.js, cached until its inputs change. */
 export class OwnersMap {
   constructor() {
     this.of = [];
     this.map = null;
   }
 
-  /** The map of a state; the same object while owners, moves and how busy accounts were are the same. */
+  /** The map of a state; the same object while owners, moves and heat are unchanged. */
   at(state) {
-    // What was lately is not any more where the time goes on without events of it.
+    // Heat expires as time passes, even without new events.
     const of = [state.run, state.owners, state.moves, state.heat, state.heat?.length ? startOf(state) : 0];
     if (of.some((part, index) => part !== this.of[index])) this.map = ownersAt(state);
     this.of = of;
@@ -27,13 +27,13 @@ export class OwnersMap {
 }
 
 /**
- * @param {object} state a fold
- * @param {number} most cells
+ * @param {object} state a folded state
+ * @param {number} most maximum cell count
  * @returns {{accounts: number, clusters: {id: number, accounts: number, first: number, came: number, left: number}[],
  *   per_cell: number, cells: number[], homes: number[], heat: number[] | null, recent_s: number, near: number,
  *   moving: {account: number, from: number, to: number}[],
  *   away: {account: number, home: number, cluster: number}[], full: boolean}} `full`: more have moved than are known;
- *   `heat`: uses of the `near` accounts that are around each cell's, in `recent_s` seconds
+ *   `heat`: accesses to the `near` accounts around each cell, in `recent_s` seconds
  */
 export function ownersAt(state, most = CELLS_MAX) {
   const clusters = Object.values(state.clusters).map(({ id, first, last }) =>

@@ -1,9 +1,9 @@
-/** Draws at most so often, at once after a calm, and always the newest view in the end. */
+/** Throttles drawing. It draws at once when idle, and always ends with the newest view. */
 
 export class Paced {
   /**
    * @param {(view: object) => void} draw
-   * @param {number} everyMs may be set anew at any time
+   * @param {number} everyMs may be changed at any time
    * @param {{now?: () => number, later?: typeof setTimeout}} [parts]
    */
   constructor(draw, everyMs, parts = {}) {
@@ -16,7 +16,7 @@ export class Paced {
     this.due = false;
   }
 
-  /** @param {boolean} [atOnce] draw now, however short ago it was */
+  /** @param {boolean} [atOnce] draw now, ignoring the throttle */
   update(view, atOnce = false) {
     this.view = view;
     const wait = this.drawnAt + this.everyMs - this.now();

@@ -1,9 +1,9 @@
 /**
- * How far the bank had come when this tab saw it last, across pages and signing in: a backup that takes the bank back
- * takes the site's sessions back, too.
+ * Remembers the bank's progress as this tab last saw it, across pages and sign-ins: restoring a backup rolls back the
+ * site's sessions along with the bank.
  */
 
-/** Of a state: its run, incarnation, and up to which slot each cluster had chosen. */
+/** A state's run, incarnation and cluster watermarks. */
 export function seen({ run, inc, clusters }) {
   const slots = Object.fromEntries(Object.values(clusters).map(({ id, watermark }) => [id, watermark]));
   return { run, inc, slots };
@@ -11,15 +11,15 @@ export function seen({ run, inc, clusters }) {
 
 export class Past {
   /**
-   * @param {string} bank which one: several may have had this address
-   * @param {() => Storage} [storage] throws where the browser blocks it; then each page begins without a past
+   * @param {string} bank the bank's id; several may have used this URL
+   * @param {() => Storage} [storage] throws if the browser blocks it; then nothing is remembered
    */
   constructor(bank, storage = () => globalThis.sessionStorage) {
     this.key = `bank-seen-${bank}`;
     this.storage = storage;
   }
 
-  /** Keep it for the next page. */
+  /** Save the progress for the next page. */
   remember(what) {
     if (!what.run) return;
     try {

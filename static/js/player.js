@@ -1,7 +1,7 @@
 /**
  * A stretch of a recording as a function of time: `at(index)` is the state after the first `index` events.
  *
- * The time of an event is the latest `ts` up to it, as that of a state. A keyframe is kept every
+ * The time of an event is the latest `ts` up to it, as for a state. A keyframe is kept every
  * `KEYFRAME_EVENTS` events, so that a seek folds at most that many.
  */
 
@@ -61,7 +61,7 @@ export class Player {
     return this.goto(this.indexAt(time));
   }
 
-  /** More events, right after the last one. */
+  /** Append events after the last one. */
   append(events) {
     for (const event of events) {
       this.end = Math.max(this.end, event.ts);
@@ -70,16 +70,16 @@ export class Player {
     }
   }
 
-  /** Index after the last event that is not a mere count; 0 when there is none. */
-  #told() {
+  /** Index after the last event that is not an `agg`; 0 when there is none. */
+  #visibleIndex() {
     let index = this.index;
-    while (index > 0 && !isTold(this.events[index - 1])) index -= 1;
+    while (index > 0 && !isVisible(this.events[index - 1])) index -= 1;
     return index;
   }
 
-  /** The event that the state stands at, counts aside; null at the start. */
+  /** The current event, ignoring `agg`; null at the start. */
   get event() {
-    return this.events[this.#told() - 1] ?? null;
+    return this.events[this.#visibleIndex() - 1] ?? null;
   }
 
   /** Time of the state. */
@@ -87,9 +87,9 @@ export class Player {
     return this.index === 0 ? this.start : this.times[this.index - 1];
   }
 
-  /** Go to the next (1) or previous (-1) event that `wanted` takes; false when there is none. */
-  step(direction, wanted = isTold) {
-    let index = (direction < 0 ? this.#told() : this.index) + direction;
+  /** Go to the next (1) or previous (-1) event that `wanted` accepts; false when there is none. */
+  step(direction, wanted = isVisible) {
+    let index = (direction < 0 ? this.#visibleIndex() : this.index) + direction;
     while (index > 0 && index <= this.events.length && !wanted(this.events[index - 1])) index += direction;
     if (index < 1 || index > this.events.length) return false;
     this.goto(index);
@@ -115,8 +115,8 @@ export class Player {
   }
 }
 
-/** Counts come all the time; a step passes over them. */
-const isTold = (event) => event.k !== "agg";
+/** Stepping skips the frequent `agg` events. */
+const isVisible = (event) => event.k !== "agg";
 
 /** Speeds of a slider of `steps` positions, 1/10,000 to 16, on a log scale. */
 export function speedOf(position, steps = 100) {

@@ -1,4 +1,4 @@
-/** A recording over REST, as a timeline needs it: stretches of events, and what its bar marks. */
+/** Fetches a recording over REST for a timeline: stretches of events, and time bar marks. */
 
 import { MARKED_KINDS } from "./marks.js";
 import { Player } from "./player.js";
@@ -7,9 +7,9 @@ import { Player } from "./player.js";
 const BEFORE_US = 20_000_000;
 const AFTER_US = 100_000_000;
 const PAGE_EVENTS = 20_000;
-/** Events of one stretch; of a busier one the end is left for the next. */
+/** Maximum events per stretch; the rest go into the next one. */
 const EVENTS_MAX = 60_000;
-/** The last events of a run that goes on may not be on disk yet. */
+/** The last events of a live run may not be on disk yet. */
 const UNWRITTEN_US = 300_000;
 const MARKS_MAX = 5_000;
 
@@ -22,7 +22,7 @@ async function ask(address) {
 
 export class Recorded {
   /**
-   * @param {string} base address of the recording over REST
+   * @param {string} base the recording's REST URL
    * @param {{id: string, start: number, grows?: boolean}} told
    */
   constructor(base, { id, start, grows = false }) {
@@ -32,13 +32,13 @@ export class Recorded {
     this.grows = grows;
   }
 
-  /** What the site says of the recording, and a reader of it. */
+  /** Fetch the recording's metadata and create its reader. */
   static async open(base, options = {}) {
     const told = await ask(base);
     return { told, recorded: new Recorded(base, { ...told, ...options }) };
   }
 
-  /** The stretch around a time of a run that ends at `end` by now. */
+  /** The stretch around `time`; `end` is the run's current end. */
   async stretch(time, end) {
     const from = Math.max(this.start, Math.floor(time - BEFORE_US));
     const last = Math.min(end, Math.ceil(time + AFTER_US));

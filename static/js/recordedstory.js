@@ -2,9 +2,9 @@
 
 /** A mark with the result of a step begins with this; twin of RESULT in consensus/scenarios/runner.py. */
 export const RESULT = "→ ";
-/** The view plays on this long after a step, time to read its result, then skips the wait until the next one. */
+/** Time to read a step's result; playback then skips to the next step. */
 export const REST_US = 3_000_000;
-/** Steps that follow each other at once stay on view for this time each, by the clock on the wall. */
+/** Minimum wall-clock time for which each step is shown. */
 export const READ_MS = 3_000;
 
 /**
@@ -24,15 +24,15 @@ export function stepsOf(marks) {
 /** Index of the step that a time belongs to; -1 before the first. */
 export const stepAt = (steps, time) => steps.findLastIndex(({ ts }) => ts <= time);
 
-/** Up to when a view may play that has shown a step for `shownMs`; Infinity once there was time to read it. */
+/** The playback limit after a step was shown for `shownMs`; Infinity once there was time to read it. */
 export function playableUntil(steps, index, shownMs, speed) {
   const isRead = shownMs >= READ_MS / Math.max(1, speed);
   return index < 0 || isRead || index + 1 >= steps.length ? Infinity : steps[index + 1].ts - 1;
 }
 
 /**
- * Where a playing view goes next: null to play on, `{next}` to skip the wait before that step, `{stop}` to stand at that
- * time, the end of a step that is played alone. Steps may follow each other at once: then it ends before the next.
+ * Where a playing view goes next: null to play on, `{next}` to skip the wait before that step, `{stop}` to stop at that
+ * time, the end of a step that is played alone. That is always before the next step begins.
  * @param {number} alone index of the step that is played alone; -1 while all are played
  */
 export function onward(steps, time, alone) {

@@ -2,7 +2,7 @@
  * The state a page shows, as a pure function of trace events. Twin of consensus/trace/fold.py.
  *
  * `fold(begin(header), e1, e2, …)` gives the same JSON value here and on the server, and folding on from
- * any keyframe gives what folding from the start gives (tests/data/traces holds both to it). So: no
+ * any keyframe gives what folding from the start gives (tests/data/traces tests both). So: no
  * clock, no rounding, no iteration whose order could differ, and every list bounded.
  *
  * A state is never changed in place: a Draft copies a part of it before the first write to it in a call.
@@ -59,7 +59,7 @@ export function fold(state, event) {
 
 /** The state after all of `events`, in order. */
 export function foldAll(state, events) {
-  // A keyframe of an earlier version may lack what is kept today.
+  // A keyframe of an earlier version may lack some fields.
   const draft = new Draft("heat" in state ? state : { ...empty(), ...state });
   for (const event of events) step(draft, event);
   return draft.state;
@@ -95,7 +95,7 @@ function step(draft, event) {
   CASES[event.k]?.(draft, event);
 }
 
-/** A reset: what was known of the incarnation before holds no more. */
+/** A reset: discard the previous incarnation's state. */
 function enter(draft, incarnation) {
   const state = draft.state;
   if (state.inc > 0) {
@@ -152,7 +152,7 @@ function noteLeadersOwn(draft, event) {
   }
 }
 
-/** Take `leader` for the leader of a cluster unless a later ballot is known; true when new. */
+/** Set the leader of a cluster unless a later ballot is known; true when new. */
 function lead(draft, number, leader, ballot) {
   const cluster = draft.entry("clusters", number);
   if (!cluster || leader === 0 || compareBallots(ballot, cluster.ballot) <= 0) return false;
@@ -266,7 +266,7 @@ function onGap(draft, event) {
   note(draft, event);
 }
 
-function onTold(draft, event) {
+function onMigration(draft, event) {
   moves.migration(draft, event);
   if (moves.whole(event)) note(draft, event);
 }
@@ -311,12 +311,12 @@ const CASES = {
   "timer.cancel": moves.timer,
   "map.epoch": moves.epoch,
   "map.moved": moves.moved,
-  "mig.plan": onTold,
+  "mig.plan": onMigration,
   "mig.start": moves.migration,
   "mig.chunk": moves.migration,
   "mig.flip": moves.migration,
-  "mig.done": onTold,
-  "mig.abort": onTold,
+  "mig.done": onMigration,
+  "mig.abort": onMigration,
   "hg.snapshot": moves.partitioner,
   "hg.level": moves.partitioner,
   "hg.moves": moves.partitioner,

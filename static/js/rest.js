@@ -1,6 +1,6 @@
-/** Reading REST with the page's session, again and again while the page is seen. */
+/** Fetches and polls REST with the page's session while the page is visible. */
 
-/** The document at an address below /api/; throws what the site says when it is no success. */
+/** The JSON at a path below /api/; throws the site's error on failure. */
 export async function read(path) {
   const answer = await fetch(`/api/${path}`, { headers: { accept: "application/json" } });
   const body = await answer.json();
@@ -9,9 +9,9 @@ export async function read(path) {
 }
 
 /**
- * Call `step` every `millis`, one after the other, while the page is visible. It stops when `step` returns false.
+ * Call `step` every `millis`, without overlap, while the page is visible. It stops when `step` returns false.
  * @param {() => Promise<boolean|void>} step
- * @param {(error: Error) => void} failed called with each failure; the next try comes in its turn
+ * @param {(error: Error) => void} failed called with each failure; polling continues
  */
 export function repeat(step, millis, failed) {
   let timer = 0;

@@ -1,4 +1,4 @@
-/** The site of a page that was saved as a file: it answers what the page's other modules ask REST for. */
+/** Stands in for the site in a page saved as a file, answering the other modules' REST requests. */
 
 import { find } from "./dom.js";
 import { Player } from "./player.js";
@@ -18,7 +18,7 @@ class SavedSite {
     this.player = new Player(state, events);
   }
 
-  /** The body for an address; undefined where there is none. */
+  /** The body for a URL; undefined where there is none. */
   answer({ pathname, searchParams }) {
     const name = pathname.split("/").at(-1);
     if (name === "") return this.recording;

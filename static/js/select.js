@@ -1,4 +1,4 @@
-/** What pages ask of a state. Pure functions; nothing here is stored. */
+/** Selectors over a state. Pure functions; nothing here is stored. */
 
 import { ballot, count } from "./format.js";
 
@@ -7,7 +7,7 @@ const HIST_STEPS = 4;
 const SECOND_US = 1_000_000;
 /** A link whose last window is older than this is silent. */
 const SILENT_US = 1_500_000;
-/** Seconds that the figures of now are averaged over. */
+/** Seconds that the current metrics are averaged over. */
 const NOW_SECONDS = 5;
 
 /** What a message is for, by its name `m`; anything else but tx.* counts as "repair". */
@@ -25,7 +25,7 @@ export function leaderOf(state, cluster) {
   return leader?.up === "up" && reachesMajority(state, leader) ? leader.id : 0;
 }
 
-/** One word for what a node is now. */
+/** One word for a node's current state. */
 export function stateWord(state, node) {
   if (node.up !== "up") return node.up;
   if (node.id === leaderOf(state, node.cluster)) return "leader";
@@ -35,8 +35,8 @@ export function stateWord(state, node) {
 }
 
 /**
- * How many chosen slots a node has not applied. It counts those that its cluster has chosen and that it may not know
- * of yet, so that the figures on a page add up.
+ * How many chosen slots a node has not applied. This includes slots that the node may not know are chosen, so that the
+ * numbers on a page add up.
  */
 export function lagOf(state, node) {
   return Math.max(node.lag, (state.clusters[node.cluster]?.watermark ?? 0) - node.applied);
@@ -69,7 +69,7 @@ export function leaderSentence(state, cluster) {
   return `n${cluster.leader} led and ${fate}; no new leader yet`;
 }
 
-/** Whether a cluster looks for a leader. A candidacy that nothing came of stops counting. */
+/** Whether a cluster is electing a leader. An unsuccessful candidacy expires. */
 export function isElecting(state, cluster) {
   return cluster.election !== null && state.ts - cluster.election.ts < 3 * SECOND_US;
 }
@@ -78,7 +78,7 @@ const FAULT_WORDS = {
   failed: "failed", paused: "paused", down: "down", killed: "killed",
 };
 
-/** Sentences for the faults in force. */
+/** Sentences for the active faults. */
 export function activeFaults(state) {
   const nodes = Object.values(state.nodes)
     .filter((node) => node.up in FAULT_WORDS)
@@ -124,7 +124,7 @@ export function linkRates(state) {
   return rates;
 }
 
-/** The latency below which a share of the counted ones lie, in ms; null when none were counted. */
+/** A latency percentile in ms; null for an empty histogram. */
 export function percentile(hist, share) {
   const buckets = Object.entries(hist).map(([key, value]) => [Number(key), value]);
   buckets.sort((a, b) => a[0] - b[0]);
@@ -141,8 +141,8 @@ export function percentile(hist, share) {
 const committedIn = (bucket) => Math.max(0, bucket.committed + bucket.reads);
 
 /**
- * Seconds of the trace up to the last whole one: what charts draw. A quiet second was counted as zero; one
- * without a count, because no page was open, is null: a gap in the line.
+ * Chart data per second, up to the last complete one. An idle second is zero; a second without data, because no page
+ * was open, is null: a gap in the line.
  */
 export function chartSeries(state, seconds) {
   const end = Math.floor(state.ts / SECOND_US) - 1;
@@ -159,7 +159,7 @@ export function chartSeries(state, seconds) {
   return rows;
 }
 
-/** Current figures: averages over the last whole seconds; null where there is no count. */
+/** Current metrics: averages over the last whole seconds; null where there is no count. */
 export function figures(state) {
   const end = Math.floor(state.ts / SECOND_US) * SECOND_US;
   const recent = state.series.filter((b) => b.ts < end && b.ts >= end - NOW_SECONDS * SECOND_US);
@@ -198,7 +198,7 @@ export function rangeWords(state, { id, first, last }) {
   return [`accounts ${first}–${last}`, away && `${count(away)} away`, more && `${count(more)} more`].filter(Boolean).join(", ");
 }
 
-/** How long a new leader is news, in microseconds. */
+/** How long a new leader is announced, in microseconds. */
 const NEWS_US = 30_000_000;
 
 /** The leader whose silence led to an election; 0 where that is not known, or another node has led since it was heard. */
@@ -207,7 +207,7 @@ export function silentBefore(views, view) {
   return before && before.n !== view.silent ? 0 : (view.silent ?? 0);
 }
 
-/** Why a cluster has a new leader, in a few words; "" when that is no news. */
+/** Why a cluster has a new leader, in a few words; "" unless the change is recent. */
 export function leaderNews(state, cluster) {
   const views = state.paxos?.[cluster.id]?.views ?? [];
   const view = views.at(-1);
@@ -220,8 +220,8 @@ export function leaderNews(state, cluster) {
 }
 
 /**
- * How many of the transactions that were answered in a stretch of events are recorded one by one: all, or about one of
- * `of`. "none" when nothing was answered in it.
+ * The share of answered transactions in `events` that are recorded individually: all, or about 1 in `of`; "none" if
+ * none was answered.
  */
 export function sampling(events) {
   const told = new Set();

@@ -1,4 +1,4 @@
-/** The frame of every page: the state on view and its controls, faults, checks, theme, keys. */
+/** The frame of every page: the displayed state and its controls, faults, checks, theme, keys. */
 
 import { keep } from "./address.js";
 import { find, findAll, show } from "./dom.js";
@@ -53,7 +53,7 @@ const moves = new Moves(store, {
 });
 
 /** The narrator, and which events it has sentences for. */
-async function told() {
+async function loadNarrator() {
   const answer = await fetch(new URL("./sentences.json", import.meta.url));
   const sentences = await answer.json();
   useSentences(sentences);
@@ -61,7 +61,7 @@ async function told() {
   return { narrate: (...asked) => named(narrate(...asked), store.view), isNotable: notability(sentences) };
 }
 
-/** What of a run is not in this page is asked for; what its bar marks, too. */
+/** Use the run's recording for events that this page lacks, and for time bar marks. */
 async function useRecording(run) {
   store.source = null;
   moves.marks.clear();
@@ -85,7 +85,7 @@ function startLive(path, narrate) {
   live = new Live(url.href, {
     key: async (frame) => {
       if (wasSignedOut) {
-        // Forms of the session that ended are refused; those of a page that is loaded again are not.
+        // Forms from the expired session would be rejected; reload to get valid ones.
         keepTyped(true);
         location.reload();
         return;
@@ -93,7 +93,7 @@ function startLive(path, narrate) {
       const before = run === "" ? past.recall() : seen(store.head);
       store.key(frame);
       if (frame.run === run) return;
-      // After an older backup was restored, the site says that this is another history.
+      // After an older backup was restored, the site reports that the history has diverged.
       if (before && before.run !== frame.run) live.tell({ type: "seen", inc: before.inc, slots: before.slots });
       const isFirst = run === "";
       run = frame.run;
@@ -124,7 +124,7 @@ function startLive(path, narrate) {
   live.connect();
 }
 
-/** The moment that the address names, if it names one. */
+/** Go to the moment in the URL, if any. */
 function openMoment() {
   const asked = new URLSearchParams(location.search);
   const time = numberOf(asked, "t");
@@ -153,7 +153,7 @@ async function startReplay(base, narrate) {
   store.wake();
   document.body.dataset.replayReady = "";
   if (isToPlay) {
-    // A reload stands where the view is by then.
+    // A reload must not start playback again.
     keep({ play: "" });
     moves.play(true);
   }
@@ -171,7 +171,7 @@ async function copyLink(link) {
 
 async function takePicture() {
   try {
-    // Few visits need it, so few load it.
+    // Rarely needed, so loaded on demand.
     const { savePicture } = await import("bank/parts/picture.js");
     await savePicture(`paxos-bank-${page}`);
     toast("The picture is among your downloads.", "good");
@@ -188,7 +188,7 @@ function startActions() {
     close: closeDrawer,
     picture: takePicture,
   };
-  // Without a bar there is nothing to play along: the same key holds the view and lets it go.
+  // Without a time bar there is no playback: the key pauses and resumes the view.
   if (!find("#timebar")) actions.play = actions.pause;
   document.addEventListener("click", (event) => {
     const button = event.target.closest("[data-do]");
@@ -219,7 +219,7 @@ async function start() {
   document.addEventListener("htmx:afterSwap", () => startCopy());
   startActions();
   if (!livePath && !replayBase) return;
-  const [{ narrate, isNotable }] = await Promise.all([told(), startTerms()]);
+  const [{ narrate, isNotable }] = await Promise.all([loadNarrator(), startTerms()]);
   if (page in PAGES) {
     const module = await import(PAGES[page]);
     module.start({

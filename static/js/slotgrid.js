@@ -1,25 +1,25 @@
 /**
  * Slots of one cluster by replica, as a grid or, when there are too many to see single ones, as a strip of rates.
  *
- * Pure: a state in (reducer.js), rows and columns out; nothing of the document.
+ * Pure: a state in (reducer.js), rows and columns out; no DOM access.
  */
 
 import { ballot } from "./format.js";
 import { compareBallots } from "./fold/ballots.js";
 import { PACE_MAX, PACE_US } from "./fold/paxos.js";
 
-/** What a replica has of a slot, in the order in which it comes to have it. */
+/** The stages of a slot at a replica, in order. */
 export const STAGES = ["promised", "accepted", "chosen", "applied"];
 export const GLYPHS = { promised: "○", accepted: "◐", chosen: "●", applied: "■" };
-/** Above this many slots a second there is a strip; below the second number there is a grid again. */
+/** Slots per second at which the view switches to the strip, and back to the grid. */
 export const STRIP_ABOVE = 200;
 export const GRID_BELOW = 150;
 /** Rates are averages over this time, in microseconds. */
 const RATE_US = 1_000_000;
-/** A cluster without events for this time stands still. */
+/** A cluster without events for this long is idle. */
 const QUIET_US = 2_000_000;
 
-/** What is known of a cluster's consensus; empty lists for one that nothing is known of. */
+/** A cluster's Paxos state; empty lists if unknown. */
 export function groupOf(state, cluster) {
   return state.paxos?.[cluster] ?? { slots: [], views: [], messages: [], elections: [], pace: [] };
 }
@@ -30,7 +30,7 @@ export function replicasOf(state, cluster) {
 }
 
 /**
- * What a replica has of a slot: `stage` is one of STAGES or "" where nothing is known, `b` the ballot in which it
+ * A slot's state at a replica: `stage` is one of STAGES or "" where nothing is known, `b` the ballot in which it
  * accepted the slot or, before that, the one it has promised; null where that is not known.
  */
 export function cellOf(slot, node) {
@@ -46,7 +46,7 @@ export function cellOf(slot, node) {
  * The last slots, oldest first, and the one that comes next.
  * @param {object} state
  * @param {number} cluster
- * @param {number} most columns
+ * @param {number} most maximum column count
  * @returns {{nodes: object[], columns: object[]}} a column has `s`, `missing` (slots before it that were not recorded),
  *   `next` (not proposed yet), `has`, `count`, `tx`, `b`, and a cell for each node
  */
@@ -65,7 +65,7 @@ export function slotGrid(state, cluster, most) {
   return { nodes, columns };
 }
 
-/** How many slots between those of a grid were not reported one by one. */
+/** How many slots between the grid's columns were not recorded. */
 export const leftOut = (columns) => columns.reduce((sum, { missing }) => sum + missing, 0);
 
 /** Ballots of a grid by age: 0 for the newest, 1 for the one before it, and so on. @returns {Map<string, number>} */
@@ -74,7 +74,7 @@ export function ballotAges(columns) {
   return new Map([...ballots.values()].sort(compareBallots).reverse().map((b, age) => [String(b), age]));
 }
 
-/** How many slots a cluster has chosen a second, lately. */
+/** A cluster's recent rate of chosen slots per second. */
 export function slotRate(state, cluster) {
   const { pace } = groupOf(state, cluster);
   if (pace.length < 2 || state.ts - pace.at(-1).ts > QUIET_US) return 0;
@@ -89,11 +89,11 @@ export function slotRate(state, cluster) {
   return ((last - first) * 1e6) / (end - start);
 }
 
-/** Whether a strip stands in for the grid. `was`: whether it does so now. A view that stands still shows its slots. */
+/** Whether a strip stands in for the grid. `was`: whether it does so now. A paused view shows its slots. */
 export const wantsStrip = (rate, was, paused) => !paused && rate > (was ? GRID_BELOW : STRIP_ABOVE);
 
 /**
- * Slots applied a second, by replica and quarter of a second.
+ * Slots applied per second, by replica and quarter of a second.
  * @returns {{nodes: object[], times: number[], rows: (number | null)[][], most: number}} null: nothing was reported
  */
 export function paceStrip(state, cluster) {
@@ -118,7 +118,7 @@ export function paceStrip(state, cluster) {
 
 // --- words ---------------------------------------------------------------------------------------------
 
-/** What stands under a column: how many transactions, or what else is in the slot. */
+/** The label under a column: how many transactions, or what else is in the slot. */
 export function contents(column) {
   if (column.next) return "next";
   if (column.count > 0) return String(column.count);

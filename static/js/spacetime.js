@@ -1,15 +1,15 @@
 /**
  * Messages and events of a cluster as a space-time diagram: lanes of replicas, points of time on them, messages between.
  *
- * Pure: what the state has of a cluster (reducer.js) in, points and messages out; nothing of the document. Times are the
+ * Pure: a cluster's Paxos state (reducer.js) in, points and messages out; no DOM access. Times are the
  * replicas' own clocks, so between hosts a message may seem to arrive before it was sent.
  */
 
-/** What happens first of what happens at the same time on one replica. */
+/** The order of simultaneous events on one replica. */
 const RANK = { got: 0, stood: 1, accepted: 1, chosen: 2, applied: 3, leads: 4, sent: 5, lost: 5 };
-/** Idle time up to this is drawn as it is; longer idle time takes the logarithm of its length, in milliseconds. */
+/** Idle time is drawn linearly up to this many ms, and logarithmically above. */
 const PLAIN_MS = 1;
-/** Idle time of at least this has its length written into it. */
+/** Idle periods of at least this length get a label. */
 export const WAIT_MS = 1.5;
 
 /**
@@ -55,21 +55,21 @@ function messagesOfSlot(messages, { s: slot, at }) {
   const told = new Map();
   for (const message of messages) {
     const first = told.get(message.to);
-    if (tells(message, slot, at[message.to]) && (!first || message.got < first.got)) told.set(message.to, message);
+    if (isNotice(message, slot, at[message.to]) && (!first || message.got < first.got)) told.set(message.to, message);
   }
-  const tellers = new Set(told.values());
+  const notices = new Set(told.values());
   return messages.filter((message) =>
-    tellers.has(message) || (message.s === slot && (message.m === "accept" || message.m === "accepted")));
+    notices.has(message) || (message.s === slot && (message.m === "accept" || message.m === "accepted")));
 }
 
 /** Whether its receiver may have learned from a message that a slot is chosen: the message arrived first. */
-function tells(message, slot, cell) {
+function isNotice(message, slot, cell) {
   const isCommit = message.m === "commit" || message.m === "heartbeat";
   if (message.got === 0) return isCommit && message.s === slot;
   return (message.w ?? (isCommit ? message.s : 0)) >= slot && (cell?.chosen ?? 0) >= message.got;
 }
 
-/** What happened on the replicas themselves: of the slot, of the election, or while the messages were under way. */
+/** The replicas' local events for the slot, the election, or the period of the messages. */
 function localEvents({ slots, views }, { slot, ballot }, messages) {
   const found = [];
   const from = Math.min(...messages.flatMap(({ sent, got }) => [sent, got]).filter((ts) => ts > 0));
@@ -94,10 +94,10 @@ function localEvents({ slots, views }, { slot, ballot }, messages) {
 // --- what led to what ----------------------------------------------------------------------------------
 
 /**
- * Points before and after a message by cause (Lamport, Time, Clocks, 1978): earlier on the same replica, or sent before
+ * The causal past and future of a message (Lamport, Time, Clocks, 1978): earlier on the same replica, or sent before
  * it was received.
  * @returns {{past: Set<number>, future: Set<number>}} indices of points: what led to its sending, what its arrival led
- *   to, both with the end of the message itself
+ *   to, each including that end of the message
  */
 export function cone(diagram, message) {
   const { start, end } = diagram.messages[message];
@@ -137,7 +137,7 @@ function forward(diagram) {
   return after;
 }
 
-/** A message lies in a cone with both of its ends, as far as it has two. */
+/** Whether all recorded ends of a message are in a cone. */
 export function isIn(cone, { start, end }) {
   const ends = [start, end].filter((index) => index >= 0);
   return ends.length > 0 && ends.every((index) => cone.has(index));
@@ -146,7 +146,7 @@ export function isIn(cone, { start, end }) {
 // --- time ------------------------------------------------------------------------------------------------
 
 /**
- * Where times stand on an axis from 0 to 1 that is not the less clear for long waits.
+ * Maps times to an axis from 0 to 1, compressing long waits.
  * @param {number[]} times microseconds, in order
  * @returns {{at: (ts: number) => number, waits: {from: number, to: number, ms: number}[], ms: number}}
  *   `waits`: places between which nothing happened for `ms`
@@ -177,7 +177,7 @@ export function axis(times) {
 
 /**
  * The newest slot that every replica which is up has applied, so that all of its messages are there; failing that the
- * newest with messages, or of which anything is known; 0 for none.
+ * newest with messages, or else the newest known; 0 for none.
  */
 export function newestWhole(group, nodes) {
   const up = nodes.filter((node) => node.up === "up").map((node) => node.id);

@@ -1,6 +1,6 @@
 /**
- * What a page looks at. Live it follows the newest state (`head`); held it stands at a moment of the run, while the head
- * goes on beside it, and can be moved and played (timeline.js). In a recording it is always held.
+ * The state that a page shows. A live view follows the newest state (`head`). A held view is detached from the head,
+ * which keeps advancing, and can seek and play (timeline.js). In a recording it is always held.
  *
  * Listeners run at most once per animation frame, however many frames of events came in.
  */
@@ -18,13 +18,13 @@ const PAST_FRAMES_MAX = 200;
 const isVisible = (event) => event.k !== "agg";
 
 export class Store {
-  /** @param {(callback: () => void) => void} schedule runs the callback with the next picture */
+  /** @param {(callback: () => void) => void} schedule runs the callback in the next animation frame */
   constructor(schedule = (callback) => requestAnimationFrame(callback)) {
     this.schedule = schedule;
     this.head = empty();
-    /** Where a held view stands; null while it follows the head. */
+    /** The position of a held view; null while it follows the head. */
     this.timeline = null;
-    /** Where more of the run can be had than is remembered here. @type {import("./timeline.js").Source | null} */
+    /** Fetches parts of the run that are not in memory. @type {import("./timeline.js").Source | null} */
     this.source = null;
     /** Whether there is a head to go back to. */
     this.live = true;
@@ -40,7 +40,7 @@ export class Store {
     this.wake = () => this.#wake();
   }
 
-  /** The state on view. */
+  /** The displayed state. */
   get view() {
     return this.timeline ? this.timeline.state : this.head;
   }
@@ -50,12 +50,12 @@ export class Store {
     return this.timeline !== null;
   }
 
-  /** Whether the view stands still. */
+  /** Whether the view is held and not playing. */
   get paused() {
     return this.timeline !== null && !this.timeline.playing;
   }
 
-  /** The event that a held view stands at. */
+  /** The current event of a held view. */
   get at() {
     return this.timeline?.event ?? null;
   }
@@ -66,20 +66,20 @@ export class Store {
     return this.past.flatMap((entry) => entry.events).slice(-most);
   }
 
-  /** Calls `listener(view, store)` after changes; returns the function that ends it. */
+  /** Calls `listener(view, store)` after changes; returns an unsubscribe function. */
   subscribe(listener) {
     this.listeners.add(listener);
     this.#wake();
     return () => this.listeners.delete(listener);
   }
 
-  /** Calls `hearer(events)` for each batch that comes in, held or not; returns the function that ends it. */
+  /** Calls `hearer(events)` for each batch that comes in, held or not; returns an unsubscribe function. */
   hear(hearer) {
     this.hearers.add(hearer);
     return () => this.hearers.delete(hearer);
   }
 
-  /** A keyframe: everything known before is void. A held view stays. */
+  /** A keyframe replaces all earlier state. A held view stays. */
   key(frame) {
     this.head = frame.state;
     this.past = [];
@@ -127,7 +127,7 @@ export class Store {
     this.#wake();
   }
 
-  /** Look at a recording: there is nothing live to follow. */
+  /** Show a recording: there is nothing live to follow. */
   replay(timeline) {
     this.live = false;
     this.source = timeline.source;
@@ -143,7 +143,7 @@ export class Store {
     this.#wake();
   }
 
-  /** Play a held view on from where it stands, or stop it there. */
+  /** Start or stop playback of a held view. */
   play(on) {
     this.pause();
     this.timeline.playing = on;

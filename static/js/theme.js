@@ -4,7 +4,7 @@
   try {
     theme = localStorage.getItem("theme");
   } catch {
-    // Storage may be blocked; then the system's scheme holds.
+    // Storage may be blocked; then the system's scheme applies.
   }
   if (theme === "light" || theme === "dark") document.documentElement.dataset.theme = theme;
   document.documentElement.classList.add("script");

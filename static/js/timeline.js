@@ -1,6 +1,6 @@
 /**
- * A held view: where it stands in a run, and how it moves there. A stretch of events is at hand in a Player; what lies
- * outside of it is asked for. It uses neither the page nor REST.
+ * A held view's position and movement in a run. A Player holds one stretch of events; others are fetched on demand. It
+ * uses neither the DOM nor REST.
  */
 
 import { landmarkOf } from "./marks.js";
@@ -16,8 +16,8 @@ const CAUGHT_UP_US = 400_000;
  *
  * @typedef {object} Source where stretches come from
  * @property {number} start of the run, UTC microseconds
- * @property {boolean} grows the run goes on
- * @property {(time: number, end: number) => Promise<Stretch>} stretch around a time of a run that ends at `end` by now
+ * @property {boolean} grows the run is still live
+ * @property {(time: number, end: number) => Promise<Stretch>} stretch around `time`; `end` is the run's current end
  */
 
 export class Timeline {
@@ -35,7 +35,7 @@ export class Timeline {
     this.clock = stretch.player.time;
     this.playing = false;
     this.speed = 1;
-    /** A playing view waits at this time until it is set to a later one. */
+    /** Playback waits at this time until the limit is raised. */
     this.until = Infinity;
     /** Why the last stretch could not be fetched; "" when it could. */
     this.error = "";
@@ -55,7 +55,7 @@ export class Timeline {
     return this.player.event;
   }
 
-  /** Where the run begins, as far as it can be looked at. */
+  /** The earliest available time of the run. */
   get start() {
     return this.source ? this.source.start : this.stretch.from;
   }
@@ -64,7 +64,7 @@ export class Timeline {
     return this.fetching !== null;
   }
 
-  /** More events of a live run. An open stretch takes them in while it has no more than `most`. */
+  /** Add live events. An open stretch accepts them until it has `most`. */
   extend(events, end, most) {
     this.end = Math.max(this.end, end);
     if (!this.open) return;
@@ -74,17 +74,17 @@ export class Timeline {
     else this.stretch.to = this.end;
   }
 
-  /** What comes from here on does not join on to the stretch. */
+  /** Stop appending events to the stretch. */
   close() {
     this.open = false;
   }
 
-  /** Go to a time, at once if it is at hand. */
+  /** Go to a time, at once if it is loaded. */
   async seek(time) {
     const clock = Math.max(this.start, Math.min(this.end, time));
     this.clock = clock;
     if (!covers(this.stretch, clock)) await this.#fetch(clock);
-    // Asked to go elsewhere meanwhile: that seek shows what it finds.
+    // A newer seek has superseded this one.
     if (this.clock !== clock) return;
     this.player.seek(clock);
     this.changed();
@@ -96,10 +96,10 @@ export class Timeline {
     if (this.player.find(q)) this.#stand();
   }
 
-  /** One event back or on; false when there is none. */
+  /** Step one event back or forward; false when there is none. */
   async step(direction) {
     this.playing = false;
-    // From where the visitor asked to be, not from where the view still is.
+    // Step from the target of a pending seek.
     await this.fetching;
     if (this.player.step(direction)) return this.#stand();
     const edge = direction < 0 ? this.stretch.from - 1 : this.stretch.to + 1;
@@ -112,7 +112,7 @@ export class Timeline {
     return moved;
   }
 
-  /** One election, or lost mark, back or on; false when there is none. `marks` has those outside of the stretch. */
+  /** Go to the previous or next election or lost mark; false if none. `marks` has those outside of the stretch. */
   async round(direction, marks = null) {
     this.playing = false;
     await this.fetching;
@@ -123,7 +123,7 @@ export class Timeline {
     return true;
   }
 
-  /** Time goes by: `millis` of the clock on the wall. True once the end of the run is reached. */
+  /** Advance by `millis` of wall-clock time. True once the end of the run is reached. */
   tick(millis) {
     if (!this.playing || this.loading) return false;
     this.seek(Math.max(this.clock, Math.min(this.until, this.clock + Math.max(0, millis) * 1000 * this.speed)));

@@ -24,7 +24,7 @@ export function endOf(view, views) {
   return views.at(-1) === view ? "open" : FAILED;
 }
 
-/** Ballots, newest first; two or more in a row that came to nothing are one group. */
+/** Ballots, newest first; consecutive failed ones form one group. */
 export function groupsOf(views) {
   const groups = [];
   for (const view of [...views].reverse()) {

@@ -1,7 +1,7 @@
 /**
  * One transaction as a waterfall, from its trace events: lanes of nodes, bars of phases, marks, messages.
  *
- * Pure: times in, times out, in milliseconds since the first event; nothing of the document. Times are the
+ * Pure: times in, times out, in milliseconds since the first event; no DOM access. Times are the
  * nodes' own clocks, so between hosts a message may seem to arrive before it was sent.
  */
 
@@ -16,7 +16,7 @@ export const PHASES = {
   locks: "holds the locks",
 };
 
-/** What stands at a point of time. */
+/** Labels of point events. */
 export const MARKS = {
   submit: "asked", lock: "prepared", vote: "votes", decide: "decided", apply: "applied", reply: "answered",
 };
@@ -55,7 +55,7 @@ const applied = (events, node) => events.some((event) => event.k === "tx.apply" 
 /** The node at which an event was seen. */
 export const placeOf = (event) => (event.k === "msg.recv" ? event.to : event.n);
 
-/** A message stands in the table once, where it arrived; one that never did, where it left. */
+/** A message has one row: its arrival or, if it never arrived, its sending. */
 function isRow(event, _, events) {
   if (event.k !== "msg.send") return true;
   return !events.some((other) => other.k === "msg.recv" && other.mid === event.mid);
@@ -67,7 +67,7 @@ function isLate(event, events) {
   return event.k === "tx.vote" && event.yes && events.slice(0, events.indexOf(event)).some(isRefusal);
 }
 
-/** The client, then each cluster's nodes: the one that speaks for its cluster first, the others behind it. */
+/** The client, then each cluster's nodes: the leader first. */
 function lanesOf(events, clusters) {
   const lanes = [{ node: CLIENT, cluster: 0, role: CLIENT }];
   clusters.forEach((cluster, index) => {
@@ -80,7 +80,7 @@ function lanesOf(events, clusters) {
   return lanes;
 }
 
-/** The node that led: it was asked, decided, answered or voted. A later leader's work counts for more. */
+/** The node that led: it was asked, decided, answered or voted. The latest leader wins. */
 function speakerOf(events, cluster) {
   const telling = new Set(["tx.submit", "tx.vote", "tx.decide", "tx.reply"]);
   return events.findLast((event) => telling.has(event.k) && cluster.nodes.includes(event.n))?.n ?? 0;

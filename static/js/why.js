@@ -1,5 +1,5 @@
 /**
- * Chains of causes, from what is to what led there. Pure functions of the state on view and of events that are
+ * Chains of causes, from an effect back to its origin. Pure functions of the displayed state and of events that are
  * remembered; each link is an event (of the trace, or put together from the state) that the narrator has a sentence for.
  *
  * A chain is `{title, links: [{event} | {words, ts}]}`; it ends where nothing more is remembered.
@@ -12,7 +12,7 @@ import { explain } from "./words.js";
 
 /** A command counts as the cause of an event that follows within this time. */
 const BEFORE_US = 15_000_000;
-/** Reasons that a cluster without a majority can have caused, and how long before a transaction that may have ended. */
+/** Reasons that a lost majority can cause, and how far before a transaction to look for the outage. */
 const UNDECIDED = new Set(["coordinator_timeout", "participant_unavailable", "unavailable", "no_majority"]);
 const OUTAGE_US = 60_000_000;
 const GONE = { "node.fail": "failed", "node.down": "down", "node.pause": "paused" };
@@ -24,14 +24,14 @@ const ORDERS = {
 
 const last = (feed, fits) => feed.findLast(fits) ?? null;
 
-/** Why a node stands as it does: it leads, follows, stands for election, or is not there. */
+/** Why a node is leader, follower, candidate or down. */
 export function whyNode(view, id) {
   const node = view.nodes[id];
   if (!node) return null;
   if (node.up !== "up" && node.up !== "unknown") {
     return { title: `Why is n${id} ${node.up}?`, links: whyGone(view, id, view.ts) };
   }
-  if (!hasMajority(view, node.cluster)) return whyStill(view, node.cluster);
+  if (!hasMajority(view, node.cluster)) return whyNoMajority(view, node.cluster);
   const cluster = view.clusters[node.cluster];
   const leads = cluster.leader === id;
   if (leads) return { title: `Why does n${id} lead cluster ${node.cluster}?`, links: whyLeads(view, node.cluster) };
@@ -44,12 +44,12 @@ export function whyNode(view, id) {
     if (cluster.election) links.push(...whyStood(view, node.cluster, cluster.election.b));
   }
   const back = last(view.feed, (event) => event.n === id && BACK.has(event.k));
-  if (back) links.push({ event: back }, ...order(view, back));
+  if (back) links.push({ event: back }, ...commandOf(view, back));
   return { title: `Why does n${id} not lead?`, links };
 }
 
-/** Why a cluster decides nothing: which of its nodes are not there, and why. */
-function whyStill(view, cluster) {
+/** Why a cluster decides nothing: which of its nodes are down, and why. */
+function whyNoMajority(view, cluster) {
   const members = Object.values(view.nodes).filter((node) => node.cluster === cluster);
   const most = Math.floor(members.length / 2) + 1;
   const gone = members.filter(({ up }) => up !== "up" && up !== "unknown");
@@ -101,16 +101,16 @@ const viewOf = (view, cluster, b) =>
 /** Why a node was silent at a time: it was down, or a link was cut; and the command that did it. */
 function whyGone(view, id, ts) {
   const gone = last(view.feed, (event) => event.n === id && event.ts <= ts && (event.k in GONE || BACK.has(event.k)));
-  if (gone && gone.k in GONE) return [{ event: gone }, ...order(view, gone)];
+  if (gone && gone.k in GONE) return [{ event: gone }, ...commandOf(view, gone)];
   const cut = last(view.feed, (event) => event.k === "link.cut" && event.a === id && event.ts <= ts && ts - event.ts < BEFORE_US);
-  if (cut) return [{ event: cut }, ...order(view, cut)];
-  // A process that ends reports nothing: the event follows when its connection closes, a little after the election began.
+  if (cut) return [{ event: cut }, ...commandOf(view, cut)];
+  // A dead process reports nothing: the event follows when its connection closes, a little after the election began.
   const after = view.feed.find((event) => event.n === id && event.k in GONE && event.ts > ts && event.ts - ts < 2_000_000);
-  return after ? [{ event: after }, ...order(view, after)] : [];
+  return after ? [{ event: after }, ...commandOf(view, after)] : [];
 }
 
-/** What people asked for, just before. */
-function order(view, effect) {
+/** The user command that caused `effect`, if any. */
+function commandOf(view, effect) {
   const asked = last(view.feed, (event) => {
     if (event.k !== "ctl" || event.ts > effect.ts + 2_000_000 || effect.ts - event.ts > BEFORE_US) return false;
     if (effect.k === "link.cut") return event.cmd === "link";
@@ -119,7 +119,7 @@ function order(view, effect) {
   return asked ? [{ event: asked }] : [];
 }
 
-/** Why a slot holds what it holds, and how far it is. */
+/** Why a slot has its value, and which stage it has reached. */
 export function whySlot(view, cluster, number) {
   const slot = view.paxos?.[cluster]?.slots.find(({ s }) => s === number);
   const title = `Why is slot ${count(number)} of cluster ${cluster} as it is?`;
@@ -202,7 +202,7 @@ function outages(view, since, until) {
     const when = found.end === null ? "had no majority" : `had no majority until ${timeOfDay(found.end)}`;
     return [
       words(found.end ?? until, `Cluster ${cluster} ${when}`),
-      ...found.missing.flatMap((event) => [{ event }, ...order(view, event)]),
+      ...found.missing.flatMap((event) => [{ event }, ...commandOf(view, event)]),
     ];
   });
 }

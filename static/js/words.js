@@ -9,8 +9,8 @@ export const useSentences = ({ words, explained = {} }) => {
   explanations = explained;
 };
 
-/** What a code means, to go on a sentence with ("aborted: …"); a text that is no code stays as it is. */
+/** A code's description, for use after a colon ("aborted: …"); other text is unchanged. */
 export const inWords = (code) => (Object.hasOwn(table, code) ? table[code] : code);
 
-/** Why a transaction ends with a code, in a sentence without its full stop; "" where nothing more is to be said. */
+/** Why a transaction ends with a code, in a sentence without its full stop; "" if there is none. */
 export const explain = (code) => (Object.hasOwn(explanations, code) ? explanations[code] : "");

@@ -1,4 +1,4 @@
-/** A state being written: parts are copied once, before their first change. Twin of consensus/trace/copy_on_write.py. */
+/** A copy-on-write state: parts are copied once, before their first change. Twin of consensus/trace/copy_on_write.py. */
 
 export class Draft {
   constructor(state) {
@@ -6,7 +6,7 @@ export class Draft {
     this.copies = new Set();
   }
 
-  /** The map or list at `key` of one that may be written to itself, writable; undefined when there is none. */
+  /** The map or list `holder[key]`, writable, or undefined. `holder` must be writable. */
   own(holder, key) {
     const value = holder[key];
     if (value === undefined || this.copies.has(value)) return value;
@@ -26,8 +26,8 @@ export class Draft {
   }
 
   /**
-   * The map of a list of maps by time that begins at `fresh.ts`, writable. `fresh` is appended where that time is the
-   * newest. Undefined when it is older than the last `back`.
+   * The row with time `fresh.ts` in the list `name`, writable. Appends `fresh` if its time is the newest. Undefined if
+   * the time is not in the last `back` rows.
    */
   row(name, fresh, limit, back) {
     const rows = this.state[name];
@@ -41,7 +41,7 @@ export class Draft {
     return undefined;
   }
 
-  /** Append to a list, letting its oldest entries go. */
+  /** Append to a list, dropping its oldest entries. */
   push(name, value, limit) {
     const items = this.part(name);
     items.push(value);

@@ -1,4 +1,4 @@
-/** How busy accounts were, by time: a part of the fold. Twin of consensus/trace/fold_heat.py. */
+/** Folds account accesses over time. Twin of consensus/trace/fold_heat.py. */
 
 /** Width of a row, in microseconds. */
 export const ROW_US = 2_000_000;
@@ -6,10 +6,10 @@ export const ROW_US = 2_000_000;
 export const ROWS_MAX = 30;
 /** Rows that a late window may still be added to. */
 const ROWS_BACK = 3;
-/** Accounts in a row, of all nodes together. */
+/** Accounts per row, across all nodes. */
 const TOP_MAX = 60;
 
-/** Accounts were used at a node: `heat` by neighbourhood, `topk` those used most. */
+/** Add a node's accesses: `heat` by bin, `topk` for the busiest accounts. */
 export function used(draft, event) {
   const row = draft.row("heat", { ts: event.ts - (event.ts % ROW_US), uses: {}, top: {} }, ROWS_MAX, ROWS_BACK);
   if (!row) return;

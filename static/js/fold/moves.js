@@ -1,12 +1,11 @@
 /**
- * What the fold keeps of timers, of accounts that move or have moved, of the partitioner. Twin of
- * consensus/trace/fold_moves.py.
+ * Folds timers, migrations and the partitioner's progress. Twin of consensus/trace/fold_moves.py.
  */
 
 const TIMERS_MAX = 8;
 const PLANS_MAX = 10;
 const BATCHES_MAX = 40;
-/** Of one batch. */
+/** Per batch. */
 const ACCOUNTS_MAX = 64;
 /** How many moved accounts are kept: the first ones. */
 export const OWNERS_MAX = 20_000;
@@ -19,7 +18,7 @@ const STATES = {
   "mig.done": "done", "mig.abort": "aborted",
 };
 
-/** What became of a node's timer last. */
+/** Record the last change of a node's timer. */
 export function timer(draft, event) {
   const node = draft.entry("nodes", event.n);
   if (!node) return;
@@ -45,9 +44,9 @@ function claim(draft, { accounts, epochs = [] }, cluster) {
 }
 
 /**
- * Claims `[account, cluster, epoch]`. Of two claims the one with the higher epoch is right: nodes report one after the other.
- * One without an epoch, in recordings of an earlier version, is taken as it comes. Accounts that are home again are
- * held, too: word of their way out may come late.
+ * Apply claims `[account, cluster, epoch]`. The higher epoch wins, since nodes report at different times. Claims
+ * without an epoch (older recordings) apply in order. An account that is back in its first cluster stays in the map,
+ * since an event of its first move may arrive late.
  */
 function own(draft, claims) {
   const owners = draft.part("owners");
@@ -66,7 +65,7 @@ function own(draft, claims) {
 /** Whether a `mig.*` is about a plan, and not about one of its batches. */
 export const whole = (event) => !("batch" in event);
 
-/** How far a plan is. One that is over stays so. */
+/** Update a plan's progress. Done and aborted are final. */
 export function migration(draft, event) {
   if ("accounts" in event && !whole(event)) {
     batchOf(draft, event);
@@ -88,7 +87,7 @@ export function migration(draft, event) {
   plan.why = event.why ?? plan.why;
 }
 
-/** Which accounts are on their way, or were a moment ago. */
+/** Record the accounts of a migrating batch. */
 function batchOf(draft, event) {
   const batches = draft.part("moves");
   const source = event.cl ?? 0;
@@ -104,7 +103,7 @@ function batchOf(draft, event) {
   Object.assign(draft.own(batches, index), { is: BATCH[event.k], ts: event.ts });
 }
 
-/** Where the partitioner is with the plan that it works on. */
+/** Update the partitioner's progress on its current plan. */
 export function partitioner(draft, event) {
   let known = draft.state.hg;
   if (known.plan !== event.plan || event.k === "hg.snapshot") {

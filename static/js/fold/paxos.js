@@ -1,5 +1,5 @@
 /**
- * What the fold keeps of each cluster's consensus: slots, ballots, messages, pace. Twin of
+ * Folds each cluster's consensus: slots, ballots, messages, pace. Twin of
  * consensus/trace/fold_paxos.py, where the shape of `state.paxos` is described.
  */
 
@@ -8,7 +8,7 @@ import { compareBallots } from "./ballots.js";
 export const SLOTS_MAX = 48;
 const SLOT_TX_MAX = 8;
 export const VIEWS_MAX = 20;
-/** Of slots; and as many of elections, which are rare and looked at later. */
+/** Per list. Election messages have their own: they are rare and viewed later. */
 export const MESSAGES_MAX = 160;
 const MESSAGES_BACK = 80;
 export const PACE_MAX = 48;
@@ -19,7 +19,7 @@ const ELECTION = new Set(["prevote", "prepare", "promise", "newview", "nack"]);
 const OF_SLOTS = new Set(["accept", "accepted", "commit", "heartbeat"]);
 const MORE = ["w", "again", "first", "last", "granted", "body"];
 
-/** Nothing known of a cluster. */
+/** The initial state of a cluster. */
 export const fresh = () => ({ slots: [], views: [], messages: [], elections: [], pace: [] });
 
 /** The writable state of a node's cluster; undefined for an unknown node. */
@@ -31,10 +31,9 @@ function groupOf(draft, node) {
 }
 
 /**
- * The entry of an ordered list that stands at the event's place, writable, made when it is new; undefined when that
- * is long gone.
+ * Find or insert an entry in a sorted list, writable; undefined if it is too old.
  */
-function placed(draft, list, order, make, limit) {
+function findOrInsert(draft, list, order, make, limit) {
   let index = list.length;
   while (index > 0 && order(list[index - 1]) > 0) index -= 1;
   if (index > 0 && order(list[index - 1]) === 0) return draft.own(list, index - 1);
@@ -51,7 +50,7 @@ function placed(draft, list, order, make, limit) {
 
 function slotOf(draft, group, event) {
   const make = () => ({ s: event.s, b: [0, 0], ts: event.ts, has: [], count: 0, tx: [], at: {} });
-  return placed(draft, draft.own(group, "slots"), (entry) => entry.s - event.s, make, SLOTS_MAX);
+  return findOrInsert(draft, draft.own(group, "slots"), (entry) => entry.s - event.s, make, SLOTS_MAX);
 }
 
 function cellOf(draft, entry, node) {
@@ -94,7 +93,7 @@ export function applied(draft, event) {
   reached(draft, event.n, event.s, "applied", event.ts);
 }
 
-/** A transaction is in a slot. */
+/** Add a transaction to its slot. */
 export function holds(draft, event) {
   const group = "s" in event ? groupOf(draft, event.n ?? 0) : undefined;
   const entry = group && slotOf(draft, group, event);
@@ -110,7 +109,7 @@ function viewOf(draft, event) {
     b: [...event.b], n: event.b[1], ts: event.ts, q: event.q ?? 0, why: "", since_ms: 0,
     silent: 0, promised: [], led: 0, w: 0, quorum: [], again: [],
   });
-  return placed(draft, draft.own(group, "views"), (view) => compareBallots(view.b, event.b), make, VIEWS_MAX);
+  return findOrInsert(draft, draft.own(group, "views"), (view) => compareBallots(view.b, event.b), make, VIEWS_MAX);
 }
 
 /** A node stands for election, or promises. */
@@ -139,13 +138,13 @@ export function leader(draft, event) {
 
 // --- messages ---------------------------------------------------------------------------------------
 
-/** Whether a node is a program of somebody else, which has a name. */
+/** Whether a node is an external program; only those have names. */
 function isNamed({ state }, node) {
   const known = state.nodes[node];
   return known !== undefined && "names" in state.clusters[known.cluster];
 }
 
-/** A message between nodes of a cluster left, came or was lost. Of the bank's own, those about slots and elections are kept. */
+/** Record a message within a cluster. For the bank's own nodes, only slot and election messages are kept. */
 export function message(draft, event) {
   const isElection = ELECTION.has(event.m);
   if (!isElection && !("s" in event && OF_SLOTS.has(event.m)) && !isNamed(draft, event.n)) return;
@@ -177,7 +176,7 @@ function find(messages, mid) {
 
 // --- pace -------------------------------------------------------------------------------------------
 
-/** A node said how far it is. */
+/** Record a node's reported progress. */
 export function status(draft, node, ts) {
   const group = groupOf(draft, node.id);
   if (!group) return;

@@ -1,19 +1,19 @@
-/** What the fold keeps of the last transactions. Twin of consensus/trace/fold_tx.py. */
+/** Folds the last transactions. Twin of consensus/trace/fold_tx.py. */
 
 import { holds } from "./paxos.js";
 
 export const TRANSACTIONS_MAX = 100;
 /** How many of these may be ambient: they replace each other, not the transactions of visitors. */
 export const AMBIENT_MAX = 20;
-/** Ids of ambient transactions begin so (consensus/protocol/types.py, AMBIENT_PREFIX). */
+/** Id prefix of ambient transactions (consensus/protocol/types.py, AMBIENT_PREFIX). */
 const AMBIENT_HEX = "616d6269";
 /** Nodes remembered per transaction as having applied it. */
 const APPLIED_MAX = 16;
 
-/** Whether an event's `tx` is one; of `agg` that is a map of counts. */
+/** Whether an event's `tx` is an ambient id; in `agg`, `tx` is a map of counts. */
 export const isAmbient = (tx) => typeof tx === "string" && tx.startsWith(AMBIENT_HEX);
 
-/** The entry of the event's transaction, writable, made when it is new. */
+/** The entry of the event's transaction, writable, created if missing. */
 function transaction(draft, event) {
   let index = draft.state.tx.findLastIndex((entry) => entry.id === event.tx);
   if (index < 0) {
@@ -33,7 +33,7 @@ function makeRoom(draft) {
   if (places.length >= AMBIENT_MAX) draft.part("tx").splice(places[0], 1);
 }
 
-/** Who pays whom how much, from any event that says so. */
+/** Copy sender, receiver and amount if the event has them. */
 function setParties(entry, event) {
   if ("from" in event) Object.assign(entry, { from: event.from, to: event.to, amt: event.amt });
   if ("b" in event) entry.b = [...event.b];

@@ -24,7 +24,7 @@ export function start({ onTheme }) {
   for (const button of findAll("[data-picture]")) {
     button.addEventListener("click", () => charts[button.dataset.picture].save(`benchmark-${key}-${button.dataset.picture}.png`, name));
   }
-  // Rows that the site wrote for readers without scripts are a choice of them.
+  // The server-rendered rows, for browsers without scripts, are only a sample.
   find("[data-course-rows]").replaceChildren();
   repeat(async () => {
     const one = await read(`benchmarks/${key}/`);

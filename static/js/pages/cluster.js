@@ -15,17 +15,17 @@ import { startStory } from "../parts/story.js";
 import { startTransfer } from "../parts/transfer.js";
 import { figures, sampling } from "../select.js";
 
-/** Figures change at most this often, so that they can be read; what stands on the nodes, so that the eye can follow. */
+/** Minimum redraw intervals that keep the metrics and the node cards readable. */
 const FIGURES_MS = 500;
 const NODES_MS = 100;
 
-/** Events looked at for how many transactions are recorded one by one. */
+/** Events used to estimate the sampling rate. */
 const SAMPLE_EVENTS = 3_000;
 
 /** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves,
  *   onTheme: Function, onLevel: Function}} shell */
 export function start({ store, narrate, moves, onTheme, onLevel }) {
-  // In a recording nothing can be done to a link.
+  // Links cannot be changed in a recording.
   const dialog = find("#link-picker");
   const picker = dialog && new LinkPicker(dialog);
   const stage = new Stage(find("#stage"), picker && ((a, b) => picker.open(a, b)));
@@ -67,7 +67,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
   });
 }
 
-/** Keeps the legend's word on how many transactions stand in the feed one by one true. */
+/** Update the legend's note on transaction sampling. */
 function showSampling(events) {
   const found = sampling(events);
   const words = { none: "", all: "every transaction is recorded", some: `1 of ≈ ${found.of} transactions is recorded` };

@@ -15,7 +15,7 @@ function plotly(address) {
   });
 }
 
-/** The title stands in the chart, too, so that its picture has one. */
+/** The chart includes the title, so that an exported image has one. */
 function layout(title, x, y) {
   const text = colour("--text");
   const line = colour("--line");

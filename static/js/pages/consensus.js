@@ -1,4 +1,4 @@
-/** The Consensus page of one cluster: slots by replica, what is in one, its messages in space and time, its ballots. */
+/** The Consensus page of one cluster: slots by replica, slot details, a space-time diagram, ballots. */
 
 import { attribute, find, findAll, text } from "../dom.js";
 import { ballot, count, rate } from "../format.js";
@@ -11,13 +11,13 @@ import { leaderSentence } from "../select.js";
 import { groupOf, replicasOf, slotRate } from "../slotgrid.js";
 import { newestWhole } from "../spacetime.js";
 
-/** The diagram moves on to a newer slot at most so often, so that it can be read. */
+/** The diagram moves on to a newer slot at most this often, so that it can be read. */
 const FOLLOW_MS = 1_500;
-/** Messages in a diagram of everything. */
+/** Messages in the unfiltered diagram. */
 const LAST = 30;
 const LATELY = "the last moment";
 
-/** What the visitor looks at: the newest slot, the last messages, one slot, or one ballot. It stands in the address. */
+/** The selection: the newest slot, the last messages, one slot, or one ballot. It is stored in the URL. */
 class Wanted {
   constructor() {
     const asked = new URLSearchParams(location.search);
@@ -56,7 +56,7 @@ class ConsensusPage {
     this.cluster = Number(root.dataset.consensus);
     this.wanted = new Wanted();
     this.followed = { slot: 0, newer: 0, at: -FOLLOW_MS };
-    /** The chosen slot as it was last seen: a state keeps the last ones only. */
+    /** The selected slot as it was last seen: a state keeps the last ones only. */
     this.remembered = null;
     this.grid = new SlotGrid(find("[data-panel=grid]"), (slot) => this.want({ slot }));
     this.detail = new SlotDetail(find("[data-panel=slot]"), root.dataset.transaction);
@@ -115,7 +115,7 @@ class ConsensusPage {
     for (const tab of findAll("[data-tab]")) attribute(tab, "href", `${tab.dataset.tab}${search}`);
   }
 
-  /** The chosen slot, or else the one that the diagram follows. */
+  /** The selected slot, or else the one that the diagram follows. */
   #slot({ slots }, nodes) {
     const number = this.wanted.slot || this.followed.slot;
     const found = slots.find(({ s }) => s === number) ?? null;
@@ -130,14 +130,14 @@ class ConsensusPage {
     for (const button of findAll("[data-show]")) {
       attribute(button, "aria-pressed", String(!slot && !chosen && (button.dataset.show === "last") === last));
     }
-    const [what, name] = this.#looked();
+    const [what, name] = this.#selection();
     text(find("[data-spacetime=title]"), name === LATELY ? "The last messages" : `Messages of ${name}`);
-    // Live, messages leave the state before their slot leaves the eye: what was seen of it stays.
+    // The live state may drop messages while their slot is still shown; keep them.
     this.diagram.update(group, nodes, what, { name, grows: !this.store.held && what.most === undefined });
   }
 
   /** What the diagram shows, and its name. */
-  #looked() {
+  #selection() {
     const { wanted, followed } = this;
     if (wanted.slot) return [{ slot: wanted.slot }, `slot ${count(wanted.slot)}`];
     if (wanted.ballot) return [{ ballot: wanted.ballot }, `ballot ${ballot(wanted.ballot)}`];

@@ -1,4 +1,4 @@
-/** The page of a recording: nodes and events as they were at the moment on view. */
+/** The page of a recording: nodes and events as they were at the current moment. */
 
 import { attribute, find, make, text } from "../dom.js";
 import { ballot, count, moment } from "../format.js";
@@ -32,14 +32,14 @@ function showNodes(state) {
 }
 
 /** The events with sentences that the state keeps: as many as the feed of the Cluster page. */
-function showTold(view, narrate, start) {
-  const told = feedRows(view, "all", FEED_ROWS).map((event) => make("li", {},
+function showFeed(view, narrate, start) {
+  const items = feedRows(view, "all", FEED_ROWS).map((event) => make("li", {},
     make("time", { class: "muted" }, moment(event.ts, view.src, start).replace(/\.\d+$/, "")), ` ${narrate(event) ?? plain(event)}`));
-  if (told.length === 0) told.push(make("li", { class: "muted" }, "Nothing happened before this moment."));
-  find("[data-told]").replaceChildren(...told);
+  if (items.length === 0) items.push(make("li", { class: "muted" }, "Nothing happened before this moment."));
+  find("[data-told]").replaceChildren(...items);
 }
 
-/** The event that the view stands at; counts come after it. */
+/** Describe the current event, ignoring `agg` events. */
 function where(at, view, narrate) {
   const event = at ?? view.feed.at(-1);
   if (!event) return "the start";
@@ -63,7 +63,7 @@ export function start(shell) {
   const list = find("[data-steps]") && new RecordedList(shell, document.body.dataset.replay.replace(/^\/api\//, ""));
   const diagram = find("[data-panel=spacetime]");
   const messages = diagram && new RecordedMessages(diagram);
-  // Another program has messages, but no accounts.
+  // An external program has messages, but no accounts.
   const map = diagram ? null : new RecordedMap();
   const stage = new Stage(find("#stage"));
   const particles = new Particles(find("[data-particles]"), stage);
@@ -79,7 +79,7 @@ export function start(shell) {
   });
   store.subscribe((view) => {
     if (!view.run) return;
-    // Its list is made of the whole recording: the player goes first.
+    // The list reads the whole recording, so the player loads first.
     if (list && !isListed && "replayReady" in document.body.dataset) {
       isListed = true;
       list.open();
@@ -96,6 +96,6 @@ export function start(shell) {
     showNodes(view);
     map?.update(view);
     messages?.update(view);
-    showTold(view, narrate, store.timeline.start);
+    showFeed(view, narrate, store.timeline.start);
   });
 }

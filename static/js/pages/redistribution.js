@@ -1,4 +1,4 @@
-/** One redistribution: the share across clusters as it falls, and the hypergraph as its accounts move. */
+/** One redistribution: the falling cross-shard share, and the hypergraph as its accounts move. */
 
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
@@ -12,19 +12,19 @@ const EVERY_MS = 1_000;
 const HUES = 6;
 /** Room for the name of a cluster beside its accounts. */
 const LABEL_PX = 20;
-/** Length of a whole film, and its greatest number of batches. */
+/** Length of the animation, and its maximum number of batches. */
 const FILM_MS = 8_000;
 const BATCHES = 60;
 const GLIDE_MS = 220;
 const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;
 const stillness = matchMedia("(prefers-reduced-motion: reduce)");
 
-/** The hypergraph on its canvas. `shown` counts the moves that are made in the picture. */
+/** The hypergraph on its canvas. `shown` counts the moves drawn so far. */
 class Graph {
   constructor(canvas, levels, one, shown) {
     this.canvas = canvas;
     this.total = one.moves.length;
-    /** Called with the number of the plan's moves that are made in the picture. */
+    /** Called with the number of the plan's moves drawn so far. */
     this.onShown = shown;
     this.snapshot = levels.snapshot;
     this.film = film(levels.snapshot, one.moves);
@@ -37,7 +37,7 @@ class Graph {
     this.draw();
   }
 
-  /** Show the state after `moves` of the shown accounts' moves; glide there unless motion is not wanted. */
+  /** Show the state after `moves` of the shown accounts' moves; animate unless reduced motion is set. */
   show(moves) {
     const before = this.points();
     this.shown = Math.min(moves, this.film.moves.length);

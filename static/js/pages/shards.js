@@ -17,7 +17,7 @@ export function start({ store, onTheme }) {
   canvas.addEventListener("click", () => {
     if (map.cursor !== null && map.map.per_cell === 1) location.assign(`/accounts/${map.cursor + 1}/`);
   });
-  // An address may name the account that the cursor stands at.
+  // The URL may name the account for the cursor.
   map.wanted = Number(new URLSearchParams(location.search).get("account") ?? 0);
   onTheme(() => map.draw());
   const moves = new MoveList(find("[data-moves=ends]"));
@@ -33,7 +33,7 @@ export function start({ store, onTheme }) {
       `Map of ${count(shards.accounts)} accounts: ${words}. ${shards.moving.length} on their way. Arrow keys move the cursor.`);
     const picture = find("[data-map=picture]");
     if (picture) {
-      // The picture was part of the page until this first map.
+      // The first map replaces the server-rendered image.
       picture.remove();
       text(find("[data-map=cursor]"), "");
       show(canvas, true);
@@ -53,7 +53,7 @@ export function start({ store, onTheme }) {
   repeat(async () => {
     if (store.held) return;
     const shards = await read("shard-map/?cells=9000");
-    // It may have been held meanwhile.
+    // The view may have been paused meanwhile.
     if (!store.held) draw(shards, "the stronger the colour, the busier");
   }, EVERY_MS, failed);
   repeat(async () => {

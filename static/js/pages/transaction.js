@@ -1,4 +1,4 @@
-/** The page of one transaction: its steps, asked for until no more come. */
+/** The page of one transaction: its steps, polled until no more come. */
 
 import { find, show } from "../dom.js";
 import { Steps } from "../parts/steps.js";

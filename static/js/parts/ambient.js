@@ -1,4 +1,4 @@
-/** What ambient traffic does now, beside its switch. */
+/** The status of ambient traffic, beside its switch. */
 
 import { attribute, find, text } from "../dom.js";
 
@@ -9,7 +9,7 @@ export function ambientWords({ mode, rate, why }) {
   return mode === "silent" ? `silent during ${why}` : `paused: ${why}`;
 }
 
-/** @param {object} view the state on view */
+/** @param {object} view the displayed state */
 export function showAmbient(view) {
   if (!view.ambient) return;
   attribute(find("#ambient"), "data-mode", view.ambient.mode);

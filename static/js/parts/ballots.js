@@ -26,7 +26,7 @@ export class Ballots {
     });
   }
 
-  /** Draw the same ballots again at the next update, with sentences of another level. */
+  /** Redraw at the next update, after the detail level has changed. */
   retell() {
     this.views = null;
   }
@@ -37,7 +37,7 @@ export class Ballots {
     this.views = views;
     this.shown = key;
     show(this.empty, views.length === 0);
-    // A button that has the focus keeps it: the list is made anew around it.
+    // Keep the focus when the list is rebuilt.
     const focused = this.list.contains(document.activeElement) ? document.activeElement.dataset.ballot : null;
     const opened = new Set(findAll("details[open]", this.list).map((group) => group.dataset.group));
     this.list.replaceChildren(...groupsOf(views).map((group) => {
@@ -60,7 +60,7 @@ export class Ballots {
   }
 }
 
-/** A folded list of elections that came to nothing. The oldest names it, so that it stays open while it grows. */
+/** A collapsed list of failed elections. The oldest is its key, so that it stays open while it grows. */
 function grouped(views, rows, opened) {
   const key = views.at(-1).b.join(".");
   const nodes = [...new Set(views.map(({ n }) => `n${n}`))].join(", ");

@@ -1,15 +1,15 @@
 /**
- * Describes the load of the form: each change fetches the description and the grey values from the site. A file is read as
- * soon as it is chosen.
+ * Describes the form's workload: each change fetches the description and the placeholders from the site. A file is read
+ * as soon as it is chosen.
  */
 
 import { find, show, text } from "../dom.js";
 
 const PATIENCE_MS = 250;
-/** A file that takes longer to read has a word that it is read. */
+/** Show a notice if reading a file takes longer than this. */
 const READING_MS = 1000;
 
-/** The form's data; the file, which is large, only where it is new. */
+/** The form's data; the file is large, so it is sent only when new. */
 function filled(form, isNew) {
   const data = new FormData(form);
   if (!isNew) data.delete("replay");
@@ -18,7 +18,7 @@ function filled(form, isNew) {
   return data;
 }
 
-/** Let every empty field show the value that it stands for. */
+/** Show each empty field's default value. */
 function showValues(form, values) {
   for (const [name, value] of Object.entries(values)) {
     const field = form.elements[name];
@@ -27,7 +27,7 @@ function showValues(form, values) {
   }
 }
 
-/** Put in what was found in the file; the focus stays where it is. */
+/** Show the file's summary without moving the focus. */
 function showFile(part) {
   const { id } = document.activeElement;
   find("#plan-file").replaceWith(part);
@@ -54,7 +54,7 @@ function start(form) {
       const plan = find("#plan", said);
       text(find("#plan"), plan.textContent);
       const found = find("#plan-file", said);
-      // A file takes the place of the preset. Its part is replaced only where that interrupts no typing.
+      // A file takes the place of the preset. Update its section only if that does not interrupt typing.
       if (found.dataset.kind) preset.value = "";
       if (isNew || changed.closest?.("#plan-file select")) showFile(found);
       showValues(form, JSON.parse(plan.dataset.values));
@@ -69,7 +69,7 @@ function start(form) {
   form.addEventListener("input", ({ target }) => {
     clearTimeout(due);
     due = setTimeout(() => {
-      // By now the field of the file has checked its size.
+      // By now the file input has checked its size.
       if (target.validity?.valid !== false) ask(target);
     }, target === file ? 0 : PATIENCE_MS);
   });

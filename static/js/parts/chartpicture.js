@@ -1,4 +1,4 @@
-/** A chart as a picture that is understood without its page: with title, legend and units around it. */
+/** A chart as a standalone image, with title, legend and units. */
 
 const HEAD = 72;
 const FOOT = 26;
@@ -10,7 +10,7 @@ const SWATCH = 18;
  *
  * @param {(width: number, height: number) => HTMLCanvasElement} create
  * @param {HTMLCanvasElement} chart
- * @param {{title: string, note: string, x: string, lines: [string, string][]}} words what the picture says: `note` is what
+ * @param {{title: string, note: string, x: string, lines: [string, string][]}} words the captions: `note` is what
  *   was measured, `x` names the axis below, `lines` are the labels and colours of the legend
  * @param {{ground: string, text: string, muted: string, font: string, ratio: number}} look
  * @returns {HTMLCanvasElement}

@@ -50,7 +50,7 @@ class Chart {
     this.#say();
   }
 
-  /** Make the plot anew, with the colours of the present theme. */
+  /** Rebuild the plot with the current theme's colours. */
   draw() {
     if (!this.data) return;
     this.plot?.destroy();
@@ -93,7 +93,7 @@ class Chart {
     this.plot?.setSize(this.#size());
   }
 
-  /** What the picture shows, in words and as a table. */
+  /** Describe the chart in words and as a table. */
   #say() {
     const { label, unit, format, lines } = this.spec;
     const last = lines.map((line) => `${line.label} ${format(this.rows[line.key].at(-1) ?? null) }`);
@@ -119,7 +119,7 @@ export function startCharts() {
   };
 }
 
-/** Writes the figures of now into the elements named by `data-kpi`. */
+/** Writes the current metrics into the elements named by `data-kpi`. */
 export function showFigures(values) {
   const words = {
     committed: rate(values.committed), aborted: rate(values.aborted), p50: millis(values.p50),

@@ -1,4 +1,4 @@
-/** What is cut and how uneven the clusters are while a plan's moves are made, drawn with uPlot. */
+/** The cut and the cluster imbalance while a plan's moves are made, drawn with uPlot. */
 
 import { attribute, colour } from "../dom.js";
 import { count } from "../format.js";
@@ -8,7 +8,7 @@ const PLOT_HEIGHT = 200;
 const percent = (value) => (value === null || value === undefined ? "–" : `${value.toFixed(1)} %`);
 
 /**
- * Columns for the chart: moves made, what is cut as a percentage of the beginning, imbalance of load and of accounts.
+ * Columns for the chart: moves made, the cut as a percentage of its initial value, imbalance of load and of accounts.
  * Rows after `made` moves hold null, but the axis reaches to the end of the plan.
  * @param {number[][]} course rows [moves, km1, load imbalance, account imbalance]
  */
@@ -31,14 +31,14 @@ export class CourseChart {
     this.draw();
   }
 
-  /** Follow to the state after `made` of the plan's moves. */
+  /** Show the state after `made` of the plan's moves. */
   show(made) {
     this.made = made;
     this.plot.setData(columns(this.course, made));
     this.#say();
   }
 
-  /** Make the plot anew, with the colours of the present theme. */
+  /** Rebuild the plot with the current theme's colours. */
   draw() {
     this.plot?.destroy();
     const axis = {

@@ -1,14 +1,14 @@
 /**
- * Typed input comes back when the site refused a form because the session was over: this tab keeps
- * it while they sign in again, and fills it in on the page where it was typed.
+ * Restores the input of a form that was rejected because the session expired. The tab keeps it while the user signs in
+ * again, then refills the original page.
  */
 
 import { find, findAll } from "../dom.js";
 
 const KEY = "typed";
-/** Pages that stand where a form was refused. */
+/** Pages shown after a form is rejected. */
 const REFUSING = new Set(["sign-in", "error"]);
-/** Neither secrets nor what a script may not set. */
+/** Field types not saved: secrets, and fields a script cannot set. */
 const LEFT_OUT = new Set(["hidden", "password", "file", "submit", "button", "reset", "image"]);
 
 const isChoice = ({ type }) => type === "checkbox" || type === "radio";
@@ -25,13 +25,13 @@ const valueOf = (field) => {
   return field.options ? optionsOf(field).filter(({ selected }) => selected).map(({ value }) => value) : field.value;
 };
 
-/** What was changed in forms: `[action, place of the field in its form, name, value]`. */
+/** The changed fields: `[action, index in the form, name, value]`. */
 export function typed(forms) {
   return forms.flatMap((form) => [...form.elements].flatMap((field, place) =>
     (!field.name || LEFT_OUT.has(field.type) || !isChanged(field) ? [] : [[form.getAttribute("action"), place, field.name, valueOf(field)]])));
 }
 
-/** Put it back; fields that are no longer there are left out. @returns {number} how many there were */
+/** Restore saved fields, skipping missing ones. @returns {number} how many were restored */
 export function fill(forms, rows) {
   let filled = 0;
   for (const [action, place, name, value] of rows) {
@@ -47,7 +47,7 @@ export function fill(forms, rows) {
 }
 
 /** Storage may be blocked; input is then lost as on any other site. */
-function stored(change) {
+function withStorage(change) {
   try {
     return change(globalThis.sessionStorage);
   } catch (error) {
@@ -59,26 +59,26 @@ function stored(change) {
 const address = () => location.pathname + location.search;
 const forms = () => findAll("main form");
 
-/** Keep what the page's forms hold. `refused`: it was not sent, so the next visit of the page fills it in. */
+/** Save the page's form input. `refused`: it was not sent, so the next visit of the page fills it in. */
 export function keepTyped(refused) {
   const rows = typed(forms());
-  stored((storage) => storage.setItem(KEY, JSON.stringify({ address: address(), rows, refused })));
+  withStorage((storage) => storage.setItem(KEY, JSON.stringify({ address: address(), rows, refused })));
 }
 
-const forget = () => stored((storage) => storage.removeItem(KEY));
+const forget = () => withStorage((storage) => storage.removeItem(KEY));
 
 /**
  * @param {() => boolean} isSignedOut
  * @param {(words: string, tone: string) => void} say
  */
 export function startDrafts(isSignedOut, say) {
-  const kept = JSON.parse(stored((storage) => storage.getItem(KEY)) ?? "null");
+  const kept = JSON.parse(withStorage((storage) => storage.getItem(KEY)) ?? "null");
   if (REFUSING.has(document.body.dataset.page)) {
-    if (kept) stored((storage) => storage.setItem(KEY, JSON.stringify({ ...kept, refused: true })));
+    if (kept) withStorage((storage) => storage.setItem(KEY, JSON.stringify({ ...kept, refused: true })));
     return;
   }
   if (kept) {
-    // Signing in comes back to the page; anywhere else it has no place.
+    // Sign-in returns to the same page; on any other page, discard the draft.
     forget();
     if (kept.refused && kept.address === address() && fill(forms(), kept.rows) > 0) {
       say("What you typed is here again. It was not sent.", "info");

@@ -1,7 +1,6 @@
 /**
- * Opens a node's panel when its card is chosen. The address names it, so a link opens it, too. The panel lies at the
- * bottom of the window, as that of links does, and the page moves as far as it takes to have the node's cluster in view
- * above it.
+ * Opens a node's panel when its card is selected or the URL fragment names it. Like the link picker, the panel docks at
+ * the bottom of the window; the page scrolls to keep the node's cluster visible above it.
  */
 
 import { attribute, find, findAll } from "../dom.js";
@@ -31,26 +30,26 @@ export function startDrawers() {
     if (card && !event.ctrlKey && !event.metaKey && !event.shiftKey) {
       event.preventDefault();
       if (location.hash === card.hash) closeDrawer();
-      else name(card.hash);
+      else setHash(card.hash);
     } else if (event.target.closest("[data-do=close-drawer]")) {
       event.preventDefault();
       closeDrawer();
     }
   });
-  // A notice of a fault makes the frame higher, an open list of figures the panel.
+  // A fault notice makes the frame taller; expanded metrics make the panel taller.
   const observer = new ResizeObserver(() => settle(links?.open || isInView()));
   for (const element of [find(".shell-top"), links, ...findAll("[data-drawer]")]) if (element) observer.observe(element);
   mark(false);
 }
 
-/** Have the address name something without the jump there that browsers make. */
-function name(hash) {
+/** Set the URL fragment without scrolling. */
+function setHash(hash) {
   const { scrollX, scrollY } = window;
   location.hash = hash;
   scrollTo(scrollX, scrollY);
 }
 
-/** Whether the card of the open node is in the window: a visitor who went on to read elsewhere stays there. */
+/** Whether the open node's card is visible. A visitor who scrolled away is not pulled back. */
 function isInView() {
   const open = opened();
   const card = open && find(`[data-node="${open.dataset.drawer}"]`)?.getBoundingClientRect();
@@ -59,7 +58,7 @@ function isInView() {
 
 function reveal(node) {
   const card = find(`[data-node="${node}"]`);
-  // Where the window is too low for the cluster, the node itself counts.
+  // If the cluster does not fit the window, show at least the node.
   card?.closest("[data-cluster]").scrollIntoView({ block: "nearest" });
   card?.scrollIntoView({ block: "nearest" });
 }
@@ -68,7 +67,7 @@ function reveal(node) {
 export function closeDrawer() {
   const open = opened();
   if (!open) return;
-  name("");
+  setHash("");
   history.replaceState(null, "", location.pathname + location.search);
   find(`[data-node="${open.dataset.drawer}"]`)?.focus({ preventScroll: true });
 }

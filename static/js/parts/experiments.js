@@ -2,7 +2,7 @@
 
 import { find, make, show, text } from "../dom.js";
 
-/** @param {object} view the state on view @param {boolean} live false in a recording, whose experiments are over */
+/** @param {object} view the displayed state @param {boolean} live false in a recording, whose experiments are over */
 export function showExperiments(view, live) {
   const running = view.experiments ?? [];
   const list = find("[data-experiments]");
@@ -10,7 +10,7 @@ export function showExperiments(view, live) {
   const now = live ? "On this bank now" : "Ran at this moment";
   text(find("[data-experiments-title]"), running.length ? now : "Finished");
   show(find("[data-experiments-rest]"), live && running.length > 0);
-  // One that ends leaves its name there until the next page: nothing moves up under a click.
+  // A finished experiment stays listed until the next page, so that the layout does not shift.
   if (!running.length) return;
   show(find("#experiments"), true);
   const key = running.map(({ path, title }) => `${path} ${title}`).join("|");
@@ -19,7 +19,7 @@ export function showExperiments(view, live) {
   list.replaceChildren(...running.map((one) => make("li", {}, make("a", { href: addressOf(one, live) }, one.title))));
 }
 
-/** Where an experiment is looked at: a scenario on the live bank beside the nodes. */
+/** An experiment's URL. A live scenario opens beside the nodes. */
 function addressOf({ what, path }, live) {
   const [, id] = /(\d+)\/$/.exec(path) ?? [];
   return live && what === "scenario" && id ? `${find("a.brand").pathname}?scenario=${id}#story` : path;

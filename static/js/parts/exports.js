@@ -1,11 +1,11 @@
-/** The form that exports a recording: its stretch follows the moment on view; short ones can be copied. */
+/** The form that exports a recording around the current moment. Short exports can be copied. */
 
 import { find, make, show, text } from "../dom.js";
 import { count } from "../format.js";
 
 const SECOND_US = 1_000_000;
 
-/** The times that a choice of the form stands for, around a moment: `[from, to]`, or null for all. */
+/** The selected time range around a moment: `[from, to]`, or null for all. */
 export function spanOf(choice, clock) {
   if (choice === "") return null;
   const [before, after] = choice.split(" ").map(Number);
@@ -26,7 +26,7 @@ export function startExports(store) {
     }
   }
 
-  async function made() {
+  async function fetchExport() {
     fill();
     text(said, "Making it");
     const answer = await fetch(`${form.action}?${new URLSearchParams(new FormData(form))}`);
@@ -37,7 +37,7 @@ export function startExports(store) {
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     try {
-      const answer = await made();
+      const answer = await fetchExport();
       const name = /filename="([^"]+)"/.exec(answer.headers.get("content-disposition"))[1];
       const link = make("a", { href: URL.createObjectURL(await answer.blob()), download: name });
       link.click();
@@ -51,7 +51,7 @@ export function startExports(store) {
   show(copy, true);
   copy.addEventListener("click", async () => {
     try {
-      const body = await (await made()).text();
+      const body = await (await fetchExport()).text();
       await navigator.clipboard.writeText(body);
       text(said, `Copied, ${count(body.split("\n").length - 1)} lines.`);
     } catch (error) {

@@ -31,8 +31,8 @@ export function toneOf(event) {
 }
 
 /**
- * Feed events and finished transactions of a state as events, newest first, at most `limit`. Ambient ones stand
- * among the transfers only, so that everything else is not lost between them.
+ * Feed events and finished transactions of a state as events, newest first, at most `limit`. Ambient transactions
+ * appear only under the transfers filter, so that they do not drown out the rest.
  */
 export function feedRows(view, wanted, limit = ROWS_MAX) {
   const system = wanted === "tx" ? [] : view.feed;
@@ -43,13 +43,13 @@ export function feedRows(view, wanted, limit = ROWS_MAX) {
   return rows.slice(0, limit);
 }
 
-/** Ids of transactions that the bank keeps in full begin so (consensus/protocol/types.py, KEPT_PREFIX). */
+/** Id prefix of transactions that the bank keeps in full (consensus/protocol/types.py, KEPT_PREFIX). */
 const KEPT_HEX = "6b656570";
 
-/** Whether a transaction has a page here: one of a recording may be of another bank. */
+/** Whether a transaction has a page here: a recorded one may belong to another bank. */
 const hasPage = (tx) => typeof tx === "string" && tx.startsWith(KEPT_HEX) && "live" in document.body.dataset;
 
-/** What the button of an event asks; "" where there is nothing to ask. */
+/** The query for an event's Why button; "" if it has none. */
 export function whyOf(event) {
   if (event.k === "tx.reply") return event.outcome === "committed" ? "" : `tx ${event.tx}`;
   if (event.k === "paxos.leader") return `node ${event.leader}`;
@@ -76,7 +76,7 @@ export class Feed {
     if (this.view) this.update(this.view, true);
   }
 
-  /** Draw the same events with sentences of another level. */
+  /** Redraw after the detail level has changed. */
   retell() {
     if (this.view) this.update(this.view, true);
   }

@@ -1,10 +1,10 @@
-/** File fields with `data-bytes-max`: what is too large is said before it is sent, and does not leave the page. */
+/** File fields with `data-bytes-max`: an oversized file is rejected before upload. */
 
 import { findAll } from "../dom.js";
 
 const MIB = 2 ** 20;
 
-/** What is wrong with a file for a field that takes `most` bytes; "" for nothing. */
+/** The error for a file above `most` bytes; otherwise "". */
 export function complaint(file, most) {
   if (!file || file.size <= most) return "";
   const size = file.size / MIB;

@@ -1,11 +1,11 @@
-/** What the frame of each page says of the state on view: badge, held strip, faults, checks. */
+/** The status in each page's frame: badge, pause strip, faults, checks. */
 
 import { attribute, find, icon, iconAddress, make, show, text } from "../dom.js";
 import { age, ago, count } from "../format.js";
 import { activeFaults, hasMajority } from "../select.js";
 
 const MODES = { live: "LIVE", replay: "REPLAY", sim: "SIM" };
-/** Checks as chips show them: a word, and what holds. Others go by their own name. */
+/** Label and tooltip of each check's chip. Other checks use their name. */
 const CHECKS = {
   "Σ balances constant": ["money", "All balances, and what is on its way between clusters, add up to what the bank began with."],
   "replicas agree": ["copies", "No copy is wrong: after the same number of changes the nodes of a cluster have the same balances. A node that was away has older balances until it has caught up."],
@@ -22,7 +22,7 @@ const AWAY = new Set(["failed", "down", "killed", "paused"]);
 /** The check that has its own banner; each line of its detail is a sentence. */
 const DISKS = "disks have room";
 
-/** Keep `--frame`, how much of the page the frame covers while it stays in view, true. */
+/** Keep `--frame` equal to the height of the sticky frame. */
 export function startFrame() {
   const frame = find(".shell-top");
   new ResizeObserver(() => {
@@ -51,7 +51,7 @@ export function showBadge(store, live) {
   show(find("#signed-out"), status === "signed-out");
 }
 
-/** Live: seconds since the last frame. Of a recording: how long ago its moment was; a simulated run has no date. */
+/** Live: seconds since the last frame. In a recording: how long ago its moment was; a simulated run has no date. */
 function ageOf(store, live) {
   if (live) {
     const seconds = live.ageSeconds();
@@ -69,7 +69,7 @@ export function showHeld(store, narrate) {
   text(find("[data-live=pause-text]"), store.held ? "Resume" : "Pause");
   attribute(find("[data-live=pause-icon]"), "href", iconAddress(store.held ? "play" : "paused"));
   if (!timeline) return;
-  text(find("[data-live=what]"), what(store));
+  text(find("[data-live=what]"), heldLabel(store));
   text(find("[data-live=new]"), `+${count(store.fresh)} new`);
   show(find("#held [data-do=live]"), live);
   const { at, view } = store;
@@ -77,7 +77,7 @@ export function showHeld(store, narrate) {
   text(find("[data-live=where]"), timeline.error || (timeline.loading ? "Looking it up" : told));
 }
 
-function what({ timeline, live, paused, view }) {
+function heldLabel({ timeline, live, paused, view }) {
   if (!live) return view.src === "sim" ? "Simulated run" : "Recording";
   if (paused) return "View paused, bank running";
   return `Playing what was, ${age((timeline.end - timeline.clock) / 1e6)} behind`;
@@ -108,7 +108,7 @@ export function showFaults(view, live) {
 export function showDisks(view) {
   const check = view.checks[DISKS];
   const list = find("[data-disks]");
-  // Until it is checked, what the site has drawn stays.
+  // Keep the server-rendered banner until the first check.
   if (!check || list.dataset.shown === check.detail) return;
   list.dataset.shown = check.detail;
   show(find("#disks"), !check.ok);

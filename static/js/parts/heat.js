@@ -19,7 +19,7 @@ export function share(heat, most) {
   return heat > 0 && most > 0 ? Math.log1p(heat) / Math.log1p(most) : 0;
 }
 
-/** A cluster's colour for a share of heat: from near the ground to the full hue. */
+/** A cluster's colour for a share of heat: from near the background to the full hue. */
 export function tinted([red, green, blue], ground, heat) {
   const weight = 0.22 + 0.78 * heat;
   return [red, green, blue].map((value, i) => Math.round(ground[i] + (value - ground[i]) * weight));
@@ -28,7 +28,7 @@ export function tinted([red, green, blue], ground, heat) {
 /** "rgb(1, 2, 3)" → [1, 2, 3] */
 export const channels = (colour) => colour.match(/[\d.]+/g).slice(0, 3).map(Number);
 
-/** Columns and rows of a map of `count` cells that is about ten to six. */
+/** Columns and rows of a map of `count` cells at an aspect ratio of about 10:6. */
 export function shape(count) {
   const columns = Math.max(1, Math.ceil(Math.sqrt((count * 10) / 6)));
   return { columns, rows: Math.ceil(count / columns) };

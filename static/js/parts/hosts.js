@@ -1,8 +1,8 @@
-/** The notices of hosts that are gone. The server has written one for each host of a bank over several. */
+/** Notices for hosts that are down. The server renders one per host of a multi-host bank. */
 
 import { findAll, show } from "../dom.js";
 
-/** @returns a function that shows the notice of each host none of whose nodes answers */
+/** @returns a function that shows the notice of each host whose nodes are all down */
 export function startHosts(root = document) {
   const notices = findAll("[data-host]", root).map((element) => ({ element, nodes: element.dataset.host.split(" ") }));
   return (view) => {

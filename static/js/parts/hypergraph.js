@@ -1,5 +1,5 @@
 /**
- * A picture of the hypergraph: accounts in a disc per cluster, busiest in the middle, ties between them; and how
+ * A picture of the hypergraph: accounts in a disc per cluster, busiest in the middle, nets between them; and how
  * it changes as moves are made. Pure functions; the page draws what they return.
  */
 
@@ -9,8 +9,8 @@ const GOLDEN = Math.PI * (3 - Math.sqrt(5));
  * @param {{vertices: number[][], nets: number[][]}} snapshot rows [account, cluster, load], [weight, …places]
  * @param {number[][]} moves rows [account, from, to]
  * @returns {{places: Map<number, number>, homes: number[], moves: {place: number, from: number, to: number, at: number}[]}}
- *   moves among the shown accounts, in order, `at` of which all of the plan's; `homes` is the cluster of each place
- *   before the first.
+ *   moves among the shown accounts, in order; `at` is a move's position in the whole plan; `homes` is the initial
+ *   cluster of each vertex (`place`).
  */
 export function film(snapshot, moves) {
   const places = new Map(snapshot.vertices.map(([account], place) => [account, place]));
@@ -23,7 +23,7 @@ export function film(snapshot, moves) {
   };
 }
 
-/** Clusters of every place after the first `count` moves. */
+/** The cluster of each vertex after the first `count` moves. */
 export function homesAfter({ homes, moves }, count) {
   const now = [...homes];
   for (const { place, to } of moves.slice(0, count)) now[place] = to;
@@ -42,8 +42,8 @@ export function cut(nets, homes) {
 }
 
 /**
- * Where each place stands, in a square from -1 to 1: clusters on a circle, accounts of one on a spiral in the order
- * of their places, so that nobody jumps but who moves or stands behind them.
+ * Vertex positions from -1 to 1: clusters on a circle, each cluster's accounts on a spiral in index order, so that a
+ * move shifts only the moved account and later ones.
  * @returns {[number, number][]}
  */
 export function positions(homes, clusters) {

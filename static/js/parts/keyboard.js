@@ -1,10 +1,10 @@
-/** Keys of every page; the list stands in templates/partials/key_rows.html. */
+/** Keyboard shortcuts, listed in templates/partials/key_rows.html. */
 
 import { find } from "../dom.js";
 
 /** How long `g` waits for the letter of a page. */
 const GO_MS = 1_500;
-/** How long after a digit a point or a comma belongs to it. */
+/** How long after a digit a point or a comma counts as part of a number. */
 const NUMBER_MS = 2_000;
 
 const isTyping = (target) =>
@@ -29,7 +29,7 @@ export function startKeyboard(actions) {
   document.addEventListener("keydown", (event) => {
     if (event.key === "Escape") actions.close();
     if (event.ctrlKey || event.metaKey || event.altKey || isTyping(event.target)) return;
-    // A click beside a field, and then a number: its point is no shortcut.
+    // If a number is typed outside a field, its decimal point is not a shortcut.
     if (/^\d$/.test(event.key)) numberUntil = event.timeStamp + NUMBER_MS;
     if (event.timeStamp < numberUntil && ",.".includes(event.key)) return;
     if (event.timeStamp < goUntil && event.key in pages) {

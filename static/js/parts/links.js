@@ -23,7 +23,7 @@ export class LinkPicker {
     }
   }
 
-  /** Ask what to do with the link between two nodes; those of before if none are named. */
+  /** Open the dialog for the link between two nodes; by default, the previous pair. */
   open(a = null, b = null) {
     const { source, target } = this.form.elements;
     if (a !== null) source.value = a;

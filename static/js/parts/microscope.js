@@ -14,19 +14,19 @@ const ROW_Y = 44;
 const PER_ROW = 4;
 const LEADER_R = 24;
 const REPLICA_R = 15;
-/** Where reduced motion is asked for, playing goes from step to step instead. */
+/** With reduced motion, playback jumps between steps at this interval. */
 const DWELL_S = 1.2;
 const SCALE = 1_000;
-/** Between a node and a message that is about to leave. */
+/** Gap between a node and a message that is about to leave. */
 const GAP = 8;
-/** Share of the width up to which the word of a message stands right of it. */
+/** Share of the width up to which a message's label is on its right. */
 const ROOM = 0.65;
 
 export class Microscope {
   /**
    * @param {HTMLElement} root
    * @param {(at: number, row: number) => void} moved called with the moment that is shown, and its last step
-   * @param {(playing: boolean) => void} played called when it begins and when it stops
+   * @param {(playing: boolean) => void} played called when playback starts or stops
    */
   constructor(root, moved, played) {
     this.root = root;
@@ -50,7 +50,7 @@ export class Microscope {
     });
   }
 
-  /** Show another state of knowledge; what is shown stays at its moment. */
+  /** Show an updated chart, keeping the current moment. */
   update(chart) {
     const at = this.chart ? momentOf(this.paced, this.play) : -Infinity;
     this.chart = chart;
@@ -61,7 +61,7 @@ export class Microscope {
     show(this.root, chart.rows.length > 1);
   }
 
-  /** Another transaction follows, or none. */
+  /** Clear the current transaction. */
   leave() {
     this.pause();
     this.chart = null;
@@ -95,7 +95,7 @@ export class Microscope {
     this.played(this.playing);
   }
 
-  /** It plays round and round until it is paused. */
+  /** Playback loops until paused. */
   #frame(now) {
     if (!this.playing || !this.root.isConnected) return;
     const passed_s = this.before ? Math.min(0.1, (now - this.before) / 1_000) * Number(this.speed.value) : 0;
@@ -105,7 +105,7 @@ export class Microscope {
     this.#next();
   }
 
-  /** One frame is due at a time, also after a pause and a play between two of them. */
+  /** Keep only one frame pending, even after a quick pause and play. */
   #next() {
     cancelAnimationFrame(this.due);
     this.due = requestAnimationFrame((now) => this.#frame(now));
@@ -206,7 +206,7 @@ export class Microscope {
   }
 }
 
-/** Where a message is after a part of its way, which leads from the border of one node to that of the other. */
+/** The point at fraction `part` of the path between the borders of two nodes. */
 function pointBetween(a, b, part) {
   const far = Math.hypot(b.x - a.x, b.y - a.y);
   const from = a.r + GAP;

@@ -1,16 +1,16 @@
-/** Accounts on the move, at both ends: what leaves each cluster and what arrives there. */
+/** Migrating accounts, listed at their source and target clusters. */
 
 import { attribute, find, make, show } from "../dom.js";
 import { count } from "../format.js";
 
-/** What has arrived stands there for a while. */
+/** How long a finished move stays listed. */
 const STAYS_US = 6_000_000;
 const SHOWN = 24;
 const WORDS = { moving: "on its way", moved: "arrived", back: "went back" };
 
 /**
  * By cluster, accounts that leave it or arrive there now or did a moment ago, newest first.
- * @param {object} view the state on view
+ * @param {object} view the displayed state
  * @returns {{id: number, leaving: object[], arriving: object[]}[]}
  */
 export function ends(view) {
@@ -35,7 +35,7 @@ function list(rows, other, redistributions) {
   return make("ul", { class: "move-list" }, ...items);
 }
 
-/** `data-redistributions` of the root: where plans have their pages; without it nothing leads there. */
+/** `data-redistributions` of the root: the base URL of plan pages; without it there are no links. */
 export class MoveList {
   constructor(root) {
     this.root = root;

@@ -1,32 +1,32 @@
 /**
- * Messages as dots on a canvas over the stage, at real rates: from exact counts per link and window
- * (`agg.links`) a share is drawn, so that a link shows about 1 + 3·log10(rate) dots, at most DOTS_MAX in all.
+ * Messages as dots on a canvas over the stage, at real rates: the exact counts per link and window (`agg.links`) are
+ * sampled, so that a link shows about 1 + 3·log10(rate) dots, at most DOTS_MAX in all.
  */
 
 import { colour, find, findAll, text } from "../dom.js";
 import { CLASSES, classOf } from "../select.js";
 
 export const DOTS_MAX = 300;
-/** Seconds a dot needs for its link. */
+/** Seconds a dot takes to cross its link. */
 const TRAVEL_S = 1.1;
-/** Seconds after its window that a class sets off: an answer follows its question, as on the wire. */
+/** Start delay per class in seconds, so that a reply follows its request. */
 const SETS_OFF_S = { accept: 0, accepted: TRAVEL_S, repair: 2 * TRAVEL_S, election: 0, twopc: 0, heartbeat: 0 };
 /** Dots keep to the right of the line by this many pixels, so that both directions show. */
 const SIDE = 4.5;
-/** However slowly a film runs, dots still move. */
+/** However slow the playback, dots still move. */
 const PACE_MIN = 0.02;
-/** A view that moves on by more than this went to another moment; counts older than that are of links silent since. */
+/** A larger time step counts as a seek; a link with older counts is idle. */
 const JUMP_US = 5_000_000;
 /** Weight of the newest window in the running rate of a link. */
 const NEWEST = 0.1;
 
-/** How much of a class is drawn at a rate per second: the share of its messages that become dots. */
+/** The share of messages that become dots, given their rate per second. */
 export function shareDrawn(rate) {
   if (rate <= 1) return 1;
   return Math.min(1, (1 + 3 * Math.log10(rate)) / (rate * TRAVEL_S));
 }
 
-/** Whether a node at either end of a link is away, so that no message gets through. */
+/** Whether a node at either end of a link is not up, so that no message gets through. */
 const isOff = ({ nodes }, key) => key.split(">").some((id) => nodes?.[id] && nodes[id].up !== "up");
 
 /** Decides which messages become dots. Holds running rates; does not draw. */
@@ -38,14 +38,14 @@ export class Sampler {
 
   /**
    * Dots for the windows that are new in `view`: [{a, b, cls, delay}] with seconds, and how many messages they stand for.
-   * `isElsewhere`: the view went to another moment, and dots under way belong to the one before.
+   * `isElsewhere`: the view has jumped in time, so dots in flight are stale.
    */
   take(view) {
     const dots = [];
     let messages = 0;
     const isBack = view.ts < this.ts;
     const isElsewhere = isBack || view.ts - this.ts > JUMP_US;
-    // What is known of windows lies ahead of a view that went back in time.
+    // After a backward seek, the known windows are in the future.
     if (isBack) this.links.clear();
     this.ts = view.ts;
     for (const [key, link] of Object.entries(view.links)) {
@@ -88,7 +88,7 @@ export class Particles {
     this.sampler = new Sampler();
     this.dots = [];
     this.held = false;
-    /** Seconds of the picture: those on the wall, fewer while a film runs slowly. */
+    /** Animation time in seconds: real time, or slower in slow playback. */
     this.clock = 0;
     this.pace = 1;
     this.still = matchMedia("(prefers-reduced-motion: reduce)");
@@ -111,7 +111,7 @@ export class Particles {
     }));
   }
 
-  /** New counts: let their dots go, spread over the window. A held view lets nothing move; `speed` is that of a film. */
+  /** Start dots for new counts, spread over the window. `held` freezes them; `speed` is the playback speed. */
   update(view, held, speed = 1) {
     this.held = held;
     this.pace = Math.max(PACE_MIN, Math.min(1, speed));
@@ -161,7 +161,7 @@ export class Particles {
 
   #draw() {
     const now = performance.now() / 1000;
-    // A held view, or a page that was hidden, takes no time off the dots under way.
+    // Dots do not advance while the view is held or the page is hidden.
     if (!this.held) this.clock += Math.min(0.25, now - this.last) * this.pace;
     this.last = now;
     this.dots = this.dots.filter((dot) => this.clock - dot.born < TRAVEL_S);
@@ -215,7 +215,7 @@ export class Particles {
   }
 }
 
-/** Keeps the legend's scale true. */
+/** Update the legend's scale. */
 export function showScale(particles) {
   const scale = particles.messagesPerDot();
   text(find("[data-legend=scale]"), scale === 1 ? "1 dot = 1 message" : `1 dot ≈ ${scale} messages`);

@@ -1,20 +1,20 @@
-/** Says that the site works on a click, when the answer takes a while: a page that loads or a form that was sent. */
+/** Shows a busy notice when a page load or a form submission is slow. */
 
 import { find, text } from "../dom.js";
 
 const AFTER_MS = 500;
-/** A click that the browser gives up leaves no event. */
+/** The notice times out, since a cancelled navigation fires no event. */
 const AT_MOST_MS = 60_000;
 const WORDS = "The site is working on it…";
 /** Requests of these events come from a visitor; the others are a page's own updates. */
 const BY_HAND = new Set(["click", "submit", "change"]);
 
 let timer = 0;
-/** The button that sent a form; it takes no second click while the answer is under way. */
+/** The button that sent a form; disabled until the response arrives. */
 let pressed = null;
 
 function press(button) {
-  // Not before the browser has read the form: a disabled button does not count as pressed.
+  // Wait until the browser has read the form: a disabled button does not count as pressed.
   setTimeout(() => {
     pressed = button;
     button.disabled = true;
@@ -43,7 +43,7 @@ function end() {
   text(find("[data-pending]"), "");
 }
 
-/** Whether a click leads to another page of the site. Addresses below /api/ are downloads: the page stays. */
+/** Whether a click leads to another page of the site. URLs below /api/ are downloads: the page stays. */
 function leaves(event) {
   const link = event.target.closest?.("a[href]");
   if (!link || link.target || event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return false;
@@ -53,7 +53,7 @@ function leaves(event) {
 }
 
 export function startPending() {
-  // On the window, where a script that handles the event has already prevented its default.
+  // Listen on the window, so that other handlers can prevent the default first.
   addEventListener("click", (event) => {
     if (!event.defaultPrevented && leaves(event)) begin();
   });
@@ -66,6 +66,6 @@ export function startPending() {
   const isByHand = ({ detail }) => BY_HAND.has(detail.requestConfig?.triggeringEvent?.type);
   document.addEventListener("htmx:beforeRequest", (event) => isByHand(event) && begin());
   document.addEventListener("htmx:afterRequest", (event) => isByHand(event) && end());
-  // A page that comes back from the browser's memory is as it was left.
+  // A page restored from the back/forward cache would still look busy.
   addEventListener("pageshow", end);
 }

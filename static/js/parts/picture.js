@@ -9,11 +9,11 @@ const SVG = "http://www.w3.org/2000/svg";
 /** Browsers draw no larger canvas; a longer page is cut. */
 const SIDE_MAX = 16_000;
 const MARGIN = 16;
-/** What is not part of the view: controls that do nothing on paper. */
+/** Elements left out of the image. */
 const LEFT_OUT = "script, [hidden], .unseen, dialog";
 const KEPT_ATTRIBUTES = ["type", "placeholder", "colspan", "rowspan", "start", "open", "max", "checked"];
 const LEFT_ATTRIBUTES = /^(class|style|href|id|tabindex|role|aria-.*|data-.*|xmlns.*|on.*)$/;
-/** Styles that are copied; what is not here does not show in these pages. */
+/** Styles that are copied; others have no effect on these pages. */
 const STYLES = [
   "display", "position", "inset", "z-index", "float", "box-sizing", "width", "height", "min-width", "min-height", "max-width",
   "max-height", "margin", "padding", "border-top", "border-right", "border-bottom", "border-left", "border-radius",
@@ -28,14 +28,14 @@ const STYLES = [
 ];
 
 const NAMES = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;" };
-// What XML has no place for goes; everything else is escaped.
+// Remove characters that XML forbids, and escape markup.
 const escaped = (words) => words.replace(/[^\t\n\r\u{20}-\u{D7FF}\u{E000}-\u{FFFD}\u{10000}-\u{10FFFF}]/gu, "").replace(/[&<>"]/g, (sign) => NAMES[sign]);
 
 /**
- * An element as XML that looks the same anywhere. Text, not nodes: the pages' policy lets no script set a style attribute,
- * and in an image it does not hold.
+ * An element as self-contained XML. It is built as text because the page's CSP forbids setting style attributes; the
+ * CSP does not apply inside an image.
  */
-function written(element, icons) {
+function toXml(element, icons) {
   if (element.matches(LEFT_OUT)) return "";
   if (element instanceof SVGUseElement) return iconOf(element, icons);
   const style = `style="${escaped(styleOf(element))}"`;
@@ -44,13 +44,13 @@ function written(element, icons) {
   if (localName === "select") return `<span ${style}>${escaped(element.selectedOptions[0]?.label ?? "")}</span>`;
   const children = [...element.childNodes].map((child) => {
     if (child.nodeType === Node.TEXT_NODE) return escaped(child.data);
-    return child.nodeType === Node.ELEMENT_NODE ? written(child, icons) : "";
+    return child.nodeType === Node.ELEMENT_NODE ? toXml(child, icons) : "";
   });
   const inside = [pseudo(element, "::before"), ...children, pseudo(element, "::after")].join("");
   return `<${localName} ${attributesOf(element)} ${style}>${inside}</${localName}>`;
 }
 
-/** What style sheets put before or after an element's content. */
+/** An element's ::before or ::after content. */
 function pseudo(element, which) {
   const style = getComputedStyle(element, which);
   if (style.content === "none" || style.content === "normal") return "";
@@ -68,7 +68,7 @@ function attributesOf(element) {
 
 const styleOf = (element) => styles(getComputedStyle(element));
 
-/** No bars to scroll with: what lies outside of a box is not in the picture. */
+/** Serialize styles, clipping overflow instead of showing scrollbars. */
 function styles(style) {
   const value = (name) => style.getPropertyValue(name);
   return STYLES.map((name) => `${name}:${name === "overflow" ? value(name).replace(/auto|scroll/g, "hidden") : value(name)}`).join(";");
@@ -76,7 +76,7 @@ function styles(style) {
 
 const imageOf = (canvas) => (canvas.width && canvas.height ? canvas.toDataURL() : "data:,");
 
-/** The drawing that a `use` stands for: an image may not fetch the sprite. */
+/** Inline the symbol of a `use`: an image cannot fetch the sprite. */
 function iconOf(use, icons) {
   const symbol = icons.get(use.getAttribute("href")?.split("#")[1]);
   if (!symbol) return "";
@@ -89,7 +89,7 @@ async function sprite() {
   return new Map([...parsed.querySelectorAll("symbol")].map((symbol) => [symbol.id, symbol]));
 }
 
-/** The page's fonts, as an image may not fetch them either: the same letters, the same line breaks. */
+/** Inline the page's fonts, which an image cannot fetch, to keep glyphs and line breaks. */
 async function fonts() {
   const rules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules].map((rule) => [rule, sheet.href]));
   const faces = rules.filter(([rule]) => rule instanceof CSSFontFaceRule);
@@ -110,11 +110,11 @@ async function drawing(element) {
   const frame = `padding:${MARGIN}px;width:${width}px;box-sizing:border-box`;
   const faces = (await fonts()).join("");
   const text = `<svg xmlns="${SVG}" width="${width}" height="${height}"><style>${faces}</style><foreignObject width="100%" height="100%">`
-    + `<div xmlns="http://www.w3.org/1999/xhtml" style="${frame}">${written(element, await sprite())}</div></foreignObject></svg>`;
+    + `<div xmlns="http://www.w3.org/1999/xhtml" style="${frame}">${toXml(element, await sprite())}</div></foreignObject></svg>`;
   return { text, width, height };
 }
 
-function loaded(source) {
+function loadImage(source) {
   return new Promise((resolve, reject) => {
     const image = new Image();
     image.onload = () => resolve(image);
@@ -123,11 +123,11 @@ function loaded(source) {
   });
 }
 
-/** A canvas with the picture of an element on the page's ground. */
+/** A canvas with the picture of an element on the page's background. */
 export async function pictured(element, ratio = Math.min(window.devicePixelRatio || 1, 2)) {
   const { text, width, height } = await drawing(element);
-  // The policy of the pages takes images from data addresses, not from blobs.
-  const image = await loaded(`data:image/svg+xml;charset=utf-8,${encodeURIComponent(text)}`);
+  // The CSP allows images from data URLs, but not from blobs.
+  const image = await loadImage(`data:image/svg+xml;charset=utf-8,${encodeURIComponent(text)}`);
   const scale = Math.min(ratio, SIDE_MAX / height, SIDE_MAX / width);
   const canvas = make("canvas", { width: Math.round(width * scale), height: Math.round(height * scale) });
   const context = canvas.getContext("2d");
@@ -137,7 +137,7 @@ export async function pictured(element, ratio = Math.min(window.devicePixelRatio
   return canvas;
 }
 
-/** Let the visitor keep a picture of the view: what the page marks as such, or all of its content. */
+/** Download an image of the `data-picture` element, or else of the main content. */
 export async function savePicture(name) {
   const marked = findAll("[data-picture]").filter((element) => element.checkVisibility());
   const canvas = await pictured(marked.length === 1 ? marked[0] : find("main"));

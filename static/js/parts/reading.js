@@ -1,4 +1,4 @@
-/** Forms with `data-reads`: after a second they say that the site is still at the file. */
+/** Forms with `data-reads`: after a second they say that the site is still reading the file. */
 
 import { find, findAll, show } from "../dom.js";
 
@@ -10,7 +10,7 @@ for (const form of findAll("form[data-reads]")) {
   form.addEventListener("submit", () => {
     due = setTimeout(() => show(words, true), PATIENCE_MS);
   });
-  // After Back the page stands as it was left.
+  // Back restores the page as it was left.
   window.addEventListener("pageshow", () => {
     clearTimeout(due);
     show(words, false);

@@ -1,4 +1,4 @@
-/** The transactions of a recording: a list with a filter, and the one that is chosen, as the address names it. */
+/** The transactions of a recording: a list with a filter, and the one selected in the URL. */
 
 import { addressWith, asked, keep } from "../address.js";
 import { attribute, find, findAll, icon, make, show, text } from "../dom.js";
@@ -11,7 +11,7 @@ const ROWS = 50;
 const FILTERS = ["outcome", "account", "ambient"];
 const TAGS = { committed: ["tag-good", "check"], aborted: ["tag-bad", "failed"], unknown: ["tag-warn", "warn"] };
 
-/** What is asked of REST for what the address asks for. */
+/** The REST query for the URL's filters. */
 export function queryOf({ outcome, account, ambient }, before = null) {
   const query = new URLSearchParams({ limit: ROWS });
   if (outcome) query.set("outcome", outcome);
@@ -28,7 +28,7 @@ export function titleOf({ id, from, to, amt, parties, outcome }) {
 }
 
 export class RecordedList {
-  /** @param {object} shell as pages get it @param {string} base address of the recording, below /api/ */
+  /** @param {object} shell as pages get it @param {string} base URL of the recording, below /api/ */
   constructor(shell, base) {
     this.shell = shell;
     this.base = base;
@@ -44,14 +44,14 @@ export class RecordedList {
     this.#listen();
   }
 
-  /** Show what the address asks for. */
+  /** Show the list and the transaction that the URL selects. */
   async open() {
     const { ambient } = this.form.elements;
     for (const name of ["outcome", "account"]) this.form.elements[name].value = asked(name);
     if (ambient) ambient.checked = asked("ambient") !== "0";
     await Promise.all([this.#list(), this.choose(asked("tx"))]);
     this.panel.dataset.recordedReady = "";
-    // What the address leads to was not there yet, or not at its place.
+    // At page load, the fragment's target was missing or elsewhere.
     document.getElementById(location.hash.slice(1))?.scrollIntoView();
   }
 
@@ -85,7 +85,7 @@ export class RecordedList {
     });
   }
 
-  /** The steps of a transaction, and the eye of the reader there. */
+  /** Show a transaction's steps and move the focus there. */
   async #go(tx) {
     await this.choose(tx);
     find("[data-steps-title]", this.panel).focus({ preventScroll: true });
@@ -115,7 +115,7 @@ export class RecordedList {
     this.steps.update(found.steps, found.clusters);
   }
 
-  /** The list anew, by what the address asks for. */
+  /** Reload the list with the URL's filters. */
   async #list() {
     this.next = null;
     await this.#fetch((rows) => this.body.replaceChildren(...rows));
@@ -125,7 +125,7 @@ export class RecordedList {
     await this.#fetch((rows) => this.body.append(...rows));
   }
 
-  /** The next rows; an answer that was overtaken by another question is not shown. */
+  /** Fetch the next rows; ignore the response if a newer request has started. */
   async #fetch(place) {
     this.turn += 1;
     const { turn } = this;
@@ -177,7 +177,7 @@ export class RecordedList {
   }
 }
 
-/** A link to the account's transactions in this recording, not to its page: the recording may be of another bank. */
+/** A link to the account's transactions in this recording, not to its page: the recording may be from another bank. */
 const accountFilter = (account) => make("a", {
   href: addressWith({ account }), "data-account": account, title: `Only transactions of account ${account}`,
 }, String(account));

@@ -1,4 +1,4 @@
-/** The shard map of a recording at the moment on view, its clusters, who is away from home, and how busy accounts were. */
+/** The shard map of a recording at the current moment, with its clusters, moved accounts and activity. */
 
 import { historyAt, hottestAt, RECENT_S } from "../busy.js";
 import { attribute, find, make, show, text } from "../dom.js";

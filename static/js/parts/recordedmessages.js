@@ -1,4 +1,4 @@
-/** The last messages of nodes that are another program, up to the moment on view. */
+/** The last messages of external nodes, up to the current moment. */
 
 import { lastMessages } from "../spacetime.js";
 import { SpaceTime } from "./spacetime.js";
@@ -15,7 +15,7 @@ export class RecordedMessages {
     const [cluster] = Object.values(view.clusters);
     const group = view.paxos[cluster.id];
     const ends = new Set(lastMessages(group, LAST).flatMap(({ n, to }) => [n, to]));
-    // Clients and services are never reported as up: they have a lane while they have a message in it.
+    // Clients and services are never reported as up: they get a lane only if they have a message.
     const lanes = cluster.nodes.filter((id) => ends.has(id) || view.nodes[id].up !== "unknown");
     const nodes = lanes.map((id) => ({ id, name: cluster.names[id] }));
     this.diagram.update(group, nodes, { most: LAST }, { name: "the last moment", grows: false });

@@ -7,11 +7,11 @@ import { channels, cividis, shape, share, tinted } from "./heat.js";
 const HUES = 6;
 const lineOf = (size, least) => Math.max(least, Math.min(LINE_MOST * devicePixelRatio, size / 4));
 const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;
-/** How light a cell without a recorded heat is. */
+/** Heat assumed for a cell without data. */
 const UNKNOWN_HEAT = 0.75;
-/** An account on its way is drawn at least so large, in device pixels. */
+/** Minimum size of a migrating account, in device pixels. */
 const MOVING_LEAST = 5;
-/** Where cells are large, lines are not as thick as there is room for, and hatching has several. In CSS pixels. */
+/** Maximum line width and hatch spacing for large cells, in CSS pixels. */
 const LINE_MOST = 3;
 const HATCH_EVERY = 10;
 
@@ -21,7 +21,7 @@ export class ShardMap {
     this.canvas = canvas;
     this.said = said;
     this.cursor = null;
-    /** Number of the account at which the cursor stands from the first map on; 0 for none. */
+    /** The account at which the cursor starts; 0 for none. */
     this.wanted = 0;
     canvas.addEventListener("pointermove", (event) => this.#point(event));
     canvas.addEventListener("keydown", (event) => this.#key(event));
@@ -68,7 +68,7 @@ export class ShardMap {
     return [(cell % this.grid.columns) * scale, Math.floor(cell / this.grid.columns) * scale];
   }
 
-  /** An account on its way is crossed out in the colour of where it goes. */
+  /** Hatch a migrating account in its target cluster's colour. */
   #hatch(context, scale, { account, to }) {
     const size = Math.max(scale, MOVING_LEAST);
     const [left, top] = this.#corner(Math.floor((account - 1) / this.map.per_cell), scale);
@@ -127,7 +127,7 @@ export class ShardMap {
   }
 }
 
-/** How often a cell's accounts were used, or those around them where no more is known. */
+/** Describe the accesses to a cell's accounts, or to their bin if only that is known. */
 function heatInWords({ heat, near, recent_s: seconds }, cell) {
   if (!heat) return "";
   const around = near ? ` to the ${count(near)} accounts around it` : "";

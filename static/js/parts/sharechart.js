@@ -1,4 +1,4 @@
-/** The share across clusters and the throughput, second by second, each with what was predicted. Drawn with uPlot. */
+/** The cross-shard share and the throughput, second by second, each with its prediction. Drawn with uPlot. */
 
 import { attribute, colour, find, text } from "../dom.js";
 import { count } from "../format.js";
@@ -9,8 +9,8 @@ const percent = (value) => (value === null || value === undefined ? "–" : `${v
 const rate = (value) => (value === null || value === undefined ? "–" : `${count(Math.round(value))} /s`);
 
 /**
- * Columns for the chart: seconds since the moves began, or until now while there are none, share measured, before and
- * predicted, throughput measured and predicted. What is predicted holds from the beginning of the moves on.
+ * Columns for the chart: seconds since the moves began (relative to now until they do); share (measured, before,
+ * predicted); throughput (measured, predicted). Predictions start with the moves.
  * @param {object} one the document of a redistribution
  */
 export function columns(one) {
@@ -57,7 +57,7 @@ export class ShareChart {
     attribute(this.root, "aria-label", `Share across clusters and throughput. ${said}`);
   }
 
-  /** Make the plot anew, with the colours of the present theme. */
+  /** Rebuild the plot with the current theme's colours. */
   draw() {
     if (!this.data) return;
     this.plot?.destroy();

@@ -1,11 +1,11 @@
-/** What is in one slot: its transactions, and when each replica accepted, chose and applied it. */
+/** Details of one slot: its transactions, and when each replica accepted, chose and applied it. */
 
 import { attribute, find, make, show, text } from "../dom.js";
 import { ballot, count, millis, timeOfDay } from "../format.js";
 import { cellOf, contentsInWords, GLYPHS } from "../slotgrid.js";
 
 export class SlotDetail {
-  /** @param {HTMLElement} root @param {string} transaction address of a transaction's page, with `ID` in place of its id */
+  /** @param {HTMLElement} root @param {string} transaction URL of a transaction's page, with `ID` in place of its id */
   constructor(root, transaction) {
     this.root = root;
     this.transaction = transaction;
@@ -13,8 +13,9 @@ export class SlotDetail {
   }
 
   /**
-   * @param {object | null} slot entry of the state, or null where nothing is known of it
-   * @param {{isGone: boolean, newer: number}} about `isGone`: remembered only here; `newer`: slots that are chosen after it
+   * @param {object | null} slot entry of the state, or null if unknown
+   * @param {{isGone: boolean, newer: number}} about `isGone`: no longer in the state; `newer`: slots that are chosen
+   *   after it
    */
   update(number, slot, nodes, { isGone, newer }) {
     const cells = slot ? nodes.map((node) => cellOf(slot, node)) : [];

@@ -1,4 +1,4 @@
-/** Replicas by slots on a canvas, with a cursor and a table beside it; a strip of rates where slots are too many. */
+/** Replicas by slots on a canvas, with a cursor and a table beside it; a strip of rates if there are too many slots. */
 
 import { attribute, colour, find, make, show, text } from "../dom.js";
 import { ballot, count, rate } from "../format.js";
@@ -13,11 +13,11 @@ const ROW = 40;
 const HEAD = 24;
 const FOOT = 22;
 const NUMBER_FONT = 11;
-/** How strongly a cell takes its cluster's colour, and the stripes of one whose ballot is not the newest. */
+/** Tint strength of a cell, and of the stripes that mark an older ballot. */
 const FILL = 0.06;
 const STRIPE = 0.12;
 const STRIPES_PX = 7;
-/** The table and the label change at most so often, so that they can be read. */
+/** The table and the label change at most this often, so that they can be read. */
 const WORDS_MS = 500;
 
 export class SlotGrid {
@@ -39,14 +39,14 @@ export class SlotGrid {
     this.canvas.addEventListener("click", (event) => this.#click(event));
     this.canvas.addEventListener("keydown", (event) => this.#key(event));
     this.table.addEventListener("toggle", () => this.#tabulate());
-    new ResizeObserver(() => this.#again()).observe(this.canvas);
+    new ResizeObserver(() => this.#redraw()).observe(this.canvas);
   }
 
   recolour() {
     const names = ["--text", "--muted", "--surface", "--sunken", "--line", "--line-strong", "--accent", "--hue"];
     this.colours = Object.fromEntries(names.map((name) => [name, colour(name, this.canvas.parentElement)]));
     this.font = getComputedStyle(document.body).fontFamily;
-    this.#again();
+    this.#redraw();
   }
 
   /** Show a state; `paused`: the view stands still, so single slots can be told apart at any rate. */
@@ -56,7 +56,7 @@ export class SlotGrid {
     const perSecond = slotRate(state, cluster);
     this.isStrip = wantsStrip(perSecond, this.isStrip, paused);
     this.perSecond = perSecond;
-    this.#again();
+    this.#redraw();
     const now = performance.now();
     if (now - this.wordsAt < WORDS_MS && !paused) return;
     this.wordsAt = now;
@@ -64,14 +64,14 @@ export class SlotGrid {
     this.#tabulate();
   }
 
-  /** Put the cursor on a slot, on its leader's row unless it is on one already; 0 takes it away. */
+  /** Put the cursor on a slot, keeping its row (initially the first); 0 removes it. */
   point(slot) {
     this.cursor = slot ? { s: slot, row: this.cursor?.row ?? 0 } : null;
-    this.#again();
+    this.#redraw();
     this.#say();
   }
 
-  #again() {
+  #redraw() {
     if (!this.state || this.canvas.clientWidth === 0) return;
     const most = Math.max(2, Math.floor((this.canvas.clientWidth - LABEL) / COLUMN));
     this.model = slotGrid(this.state, this.cluster, most);
@@ -138,7 +138,7 @@ export class SlotGrid {
     column.cells.forEach((cell, row) => this.#cell(pen, cell, x, HEAD + row * ROW, this.model.nodes[row], column));
     const foot = HEAD + this.model.nodes.length * ROW + FOOT / 2;
     this.#write(pen, contents(column), x + COLUMN / 2, foot, { ink: "--muted" });
-    if (column.missing > 0) this.#tear(pen, x);
+    if (column.missing > 0) this.#gap(pen, x);
   }
 
   #cell(pen, cell, x, y, node, column) {
@@ -152,7 +152,7 @@ export class SlotGrid {
       pen.fillRect(x + 1, y + 1, COLUMN - 2, ROW - 2);
     } else if (isHeld && age > 0) {
       this.#stripes(pen, x, y, `rgb(${tinted(channels(own), ground, STRIPE)})`, age % 2 === 1);
-      // Its number stands on plain ground.
+      // A plain background for the ballot number.
       pen.fillStyle = `rgb(${ground})`;
       pen.fillRect(x + 2, y + ROW - 18, COLUMN - 4, 15);
     }
@@ -171,7 +171,7 @@ export class SlotGrid {
     pen.globalAlpha = 1;
   }
 
-  /** An older ballot; of two that follow one another the stripes lean to different sides. */
+  /** Stripe a cell of an older ballot; consecutive ballots slant in opposite directions. */
   #stripes(pen, x, y, ink, isRising) {
     pen.save();
     pen.beginPath();
@@ -188,8 +188,8 @@ export class SlotGrid {
     pen.restore();
   }
 
-  /** Between two columns are slots that were not recorded. */
-  #tear(pen, x) {
+  /** Mark unrecorded slots between two columns. */
+  #gap(pen, x) {
     pen.strokeStyle = this.colours["--line-strong"];
     pen.lineWidth = 2;
     pen.setLineDash([2, 3]);
@@ -245,7 +245,7 @@ export class SlotGrid {
     if (!this.model || this.isStrip) return;
     const { columns, nodes } = this.model;
     const last = columns.length - 1;
-    // The column that comes next holds nothing to look at; keys begin at the newest slot.
+    // The "next" column is empty, so the cursor starts at the newest slot.
     const index = this.#place() < 0 ? Math.max(0, last - 1) : this.#place();
     const isNew = this.#place() < 0;
     const row = this.cursor?.row ?? 0;
@@ -265,7 +265,7 @@ export class SlotGrid {
 
   #go(index, row) {
     this.cursor = { s: this.model.columns[index].s, row };
-    this.#again();
+    this.#redraw();
     this.#say();
     this.select(this.cursor.s);
   }

@@ -1,10 +1,10 @@
-/** Draws a space-time diagram; pointing at a message, or moving to it by keys, lights what led to it and what it led to. */
+/** Draws a space-time diagram. Hovering over a message or selecting it by key highlights its causes and effects. */
 
 import { attribute, find, make, svg, text } from "../dom.js";
 import { ballot, millis } from "../format.js";
 import { axis, cone, isIn, spaceTime } from "../spacetime.js";
 
-/** Colours for messages of other programs: of the tokens data-hue. */
+/** Number of `data-hue` colours for messages of external programs. */
 const HUES = 6;
 const ANSWER = /_ok$/;
 const BODY_CHARS = 160;
@@ -16,7 +16,7 @@ const RIGHT_PX = 24;
 const TOP_PX = 30;
 const LANE_PX = 62;
 const WIDTH_LEAST = 480;
-/** Room that the length of a wait needs. */
+/** Width needed for a wait's duration label. */
 const WAIT_PX = 48;
 const GLYPHS = { accepted: "◐", chosen: "●", applied: "■", stood: "▲", leads: "★" };
 const NAMES = {
@@ -39,7 +39,7 @@ export class SpaceTime {
     this.lit = -1;
     this.names = new Map();
     this.label = LABEL_PX;
-    /** Colour of each kind of message that is not the bank's own; an answer has that of its request. */
+    /** Colour of each kind of message that is not the bank's own; a reply uses its request's colour. */
     this.hues = new Map();
     this.frame.addEventListener("keydown", (event) => this.#key(event));
     this.frame.addEventListener("pointerover", (event) => this.#hover(event));
@@ -50,10 +50,11 @@ export class SpaceTime {
   }
 
   /**
-   * @param {object} group what the state has of a cluster
+   * @param {object} group a cluster's Paxos state
    * @param {{id: number, name?: string}[]} nodes its replicas
    * @param {{slot?: number, ballot?: number[], most?: number}} wanted
-   * @param {{name: string, grows: boolean}} about `name` of what is shown; `grows`: of the same, fewer messages are no news
+   * @param {{name: string, grows: boolean}} about `name` of what is shown; `grows`: ignore updates to it with fewer
+   *   messages
    */
   update(group, nodes, wanted, { name, grows }) {
     // States are never changed in place: the same group has the same messages.
@@ -101,7 +102,7 @@ export class SpaceTime {
     this.#light(this.lit);
   }
 
-  /** Stretches in which nothing happened are drawn shorter than they were, and say how long they were. */
+  /** Idle periods are compressed and labelled with their duration. */
   #waits(room, height) {
     return this.scale.waits.flatMap(({ from, to, ms }) => {
       const [left, right] = [this.label + 8 + from * room, this.label + 8 + to * room];
@@ -122,7 +123,7 @@ export class SpaceTime {
     const group = svg("g", { ...this.#look(message.m, "st-message"), "data-message": index });
     const [y1, y2] = [this.y(message.n), this.y(message.to)];
     const start = message.sent || message.got;
-    // Of a lost message, or one that only one end reported, there is half a line.
+    // Draw half a line if a message was lost or only one end reported it.
     const isWhole = message.sent > 0 && message.got > 0;
     const [x1, x2] = [this.x(start), isWhole ? this.x(message.got) : this.x(start)];
     const from = message.sent ? y1 : (y1 + y2) / 2;
@@ -188,7 +189,7 @@ export class SpaceTime {
     event.stopPropagation();
   }
 
-  /** Light the causal cone of a message; -1: of none. */
+  /** Highlight the causal cone of a message; -1 clears it. */
   #light(index) {
     if (!this.picture || !this.diagram) return;
     const message = this.diagram.messages[index];

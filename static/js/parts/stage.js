@@ -93,7 +93,7 @@ export class Stage {
     const wanted = actionsFor(node);
     const isUsed = acts.some((form) => !form.hidden && !wanted.includes(form.dataset.act) && form.contains(document.activeElement));
     for (const form of acts) show(form, wanted.includes(form.dataset.act));
-    // The button that was pressed goes; the keyboard stays with the node.
+    // The pressed button is now hidden; keep the focus in the node's panel.
     if (isUsed) element.focus({ preventScroll: true });
   }
 
@@ -155,7 +155,7 @@ export class Stage {
     this.lines.set(`${a}>${b}`, { group, line, label, a, b });
   }
 
-  /** A wide stroke without colour takes the pointer; the keyboard gets there with Tab. */
+  /** A wide invisible stroke is the click target; Tab reaches the link, too. */
   #pickable(group, hit, a, b) {
     attribute(hit, "class", "link-hit");
     group.prepend(hit);

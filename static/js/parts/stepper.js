@@ -1,11 +1,11 @@
-/** The steps of a plan that is being made, from the partitioner's events, which arrive more often than the page asks. */
+/** The steps of a plan in progress, from the partitioner's events, which arrive more often than the page polls. */
 
 import { attribute, find, findAll, show, text } from "../dom.js";
 import { count } from "../format.js";
 
 const STEP_OF = { snapshot: 1, level: 1, moves: 2, quality: 3 };
 
-/** What the partitioner does now, in words. @param {object} hg of the state on view */
+/** What the partitioner does now, in words. @param {object} hg of the displayed state */
 export function said(hg) {
   const which = hg.trial ? "Trial on a part of the traffic" : "Plan for all of the traffic";
   switch (hg.is) {
@@ -16,7 +16,7 @@ export function said(hg) {
   }
 }
 
-/** Index of the step. A level that moves vertices after the coarsest one refines. */
+/** Index of the step. Moves below the coarsest level count as refinement. */
 export function stepOf(hg, coarsest) {
   const step = STEP_OF[hg.is] ?? 0;
   return step === 2 && hg.level < coarsest ? 3 : step;
@@ -28,7 +28,7 @@ export class Stepper {
     this.coarsest = 0;
   }
 
-  /** @param {object} view the state on view */
+  /** @param {object} view the displayed state */
   update(view) {
     const { hg } = view;
     if (hg?.plan !== this.plan || find("#state")?.dataset.status !== "planning") return;

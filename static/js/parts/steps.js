@@ -1,4 +1,4 @@
-/** How one transaction came about: its waterfall beside its slow motion, both at one moment, and the time bar's. */
+/** One transaction's waterfall and slow-motion view, in sync with each other and the time bar. */
 
 import { find, show, text } from "../dom.js";
 import { waterfall } from "../waterfall.js";
@@ -21,7 +21,7 @@ export class Steps {
     this.picture.onstep = (at) => this.microscope.stand(at);
     this.moment = find("[data-steps-moment]", root);
     this.moment.addEventListener("click", () => moves.goto(this.began, null));
-    // While the view is held the waterfall's cursor stands where the time bar does.
+    // While the view is held the waterfall's cursor follows the time bar.
     this.clock = null;
     store.subscribe(() => {
       show(this.moment, store.source !== null && store.source.start <= this.began && this.began !== Infinity);
@@ -31,7 +31,7 @@ export class Steps {
     });
   }
 
-  /** Show what is known of a transaction; returns what waterfall() made of it. */
+  /** Show a transaction's known steps; returns the result of waterfall(). */
   update(steps, clusters) {
     this.chart = waterfall(steps, clusters);
     this.picture.update(this.chart);
@@ -43,7 +43,7 @@ export class Steps {
     return this.chart;
   }
 
-  /** Say why there is nothing to see; "" where there is something. */
+  /** Show a note instead of the steps; "" shows the steps. */
   say(words) {
     const note = find("[data-steps-note]", this.root);
     text(note, words);
@@ -51,12 +51,12 @@ export class Steps {
     show(find("[data-steps-body]", this.root), words === "");
   }
 
-  /** Draw the same steps with sentences of another level. */
+  /** Redraw after the detail level has changed. */
   retell() {
     if (this.chart) this.picture.update(this.chart);
   }
 
-  /** Another transaction is about to be shown, or none. */
+  /** Clear the current transaction. */
   clear() {
     this.microscope.leave();
     this.picture.leave();

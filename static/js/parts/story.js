@@ -1,27 +1,27 @@
-/** A scenario beside the nodes: live its panel from the site, in a recording its captions. */
+/** A scenario beside the nodes: its panel when live, its captions in a recording. */
 
 import { find, findAll, show, text } from "../dom.js";
 import { age } from "../format.js";
 import { onward, playableUntil, stepAt, stepsOf } from "../recordedstory.js";
 
-/** Marks of a recording that are asked for. */
+/** Maximum number of marks to fetch. */
 const MARKS_MAX = 500;
 const GAP_PX = 12;
 
-/** The address of the scenario that has the live bank; "" without one. @param {object} view the state on view */
+/** The URL of the scenario running on the live bank; "" without one. @param {object} view the displayed state */
 export function runningStory(view) {
   return (view.experiments ?? []).find(({ what }) => what === "scenario")?.path ?? "";
 }
 
-/** The top of the panel goes below the frame, unless the visitor has left the panel. */
+/** Scroll the panel's top out from under the frame, unless the visitor has scrolled past it. */
 function keepInView(panel) {
   const frame = find(".shell-top").getBoundingClientRect().bottom;
   const { top, bottom } = panel.getBoundingClientRect();
   if (top < frame && bottom > frame) scrollBy(0, top - frame - GAP_PX);
 }
 
-/** Who comes by a link to the panel sees its heading, also once the frame has grown by a bar; until they scroll. */
-function arrive(root) {
+/** After a link to the panel, keep its heading visible as the frame grows, until the visitor scrolls. */
+function followAnchor(root) {
   if (location.hash !== `#${root.id}`) return;
   const frame = new ResizeObserver(() => {
     const panel = find("#scenario-panel", root);
@@ -99,7 +99,7 @@ class RecordedStory {
     this.moves.play(true);
   }
 
-  /** Let the film stand at the end of a step until there was time to read it. */
+  /** Hold playback at the end of a step long enough to read it. */
   #holdFor(timeline) {
     const index = stepAt(this.steps, timeline.clock);
     const now = performance.now();
@@ -147,7 +147,7 @@ export function startStory(shell) {
   const live = find("[data-story]");
   const recorded = find("[data-story-recorded]");
   if (live) {
-    arrive(live);
+    followAnchor(live);
     followSteps(live);
     followLive(live, shell.store);
   }

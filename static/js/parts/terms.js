@@ -12,7 +12,7 @@ let tip = null;
 /** Where terms are looked for. */
 const SAYS = ".page-head p, .panel-head p, .scenarios > p, .cluster-slot .label, .legend > span, main dt, main th";
 
-/** Fetch the glossary, mark its terms, and answer hover and focus everywhere. */
+/** Fetch the glossary, mark its terms, and handle hover and focus everywhere. */
 export async function startTerms() {
   const answer = await fetch(new URL("../glossary.json", import.meta.url));
   glossary = await answer.json();
@@ -30,7 +30,7 @@ export async function startTerms() {
 }
 
 /**
- * Make terms of what a piece of the page says; the first of each under `within` can be focused, too.
+ * Mark the glossary terms in `root`. Each term's first occurrence in `within` is focusable.
  * @param {Element} root
  */
 export function markTerms(root, within = root) {
@@ -57,10 +57,10 @@ function termOf(text, term, within) {
 
 function show(term) {
   if (!term) return;
-  // Most terms are of the glossary; some say themselves what they mean.
+  // Most terms are in the glossary; some carry their own definition.
   const means = term.dataset.tip ?? glossary.terms[term.dataset.term];
   tip.replaceChildren(make("strong", {}, term.dataset.term), ` ${means}`);
-  // Inside an open dialog only what belongs to it is seen.
+  // An open dialog would cover a tooltip outside it.
   (term.closest("dialog") ?? document.body).append(tip);
   tip.hidden = false;
   term.setAttribute("aria-describedby", tip.id);

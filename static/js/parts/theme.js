@@ -17,7 +17,7 @@ function set(theme) {
   }
 }
 
-/** Calls `changed` whenever colours are others, by the switch or by the system. */
+/** Calls `changed` whenever the switch or the system changes the colours. */
 export function startTheme(changed) {
   const button = find("[data-do=theme]");
   const label = () => {

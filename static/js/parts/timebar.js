@@ -1,4 +1,4 @@
-/** The time bar: marks, a slider over the run, pause and play, steps, speed. One for live pages and for recordings. */
+/** The time bar: marks, a slider over the run, pause and play, steps, speed. Used for live pages and recordings. */
 
 import { attribute, findAll, iconAddress, make, show, text } from "../dom.js";
 import { count, moment, pace, timeOfDay } from "../format.js";
@@ -7,9 +7,9 @@ import { speedOf } from "../player.js";
 
 /** How much of a live run the bar shows, at most, in microseconds. */
 export const RANGE_US = 600_000_000;
-/** Share of the bar that is left before a moment outside of that. */
+/** Margin before a moment older than that range, as a share of the bar. */
 const LEAD = 0.1;
-/** Marks for each class that find room on the bar, and how often they are placed anew while it slides. */
+/** Marks per class that fit on the bar, and their redraw interval while it slides. */
 const PLACES = 120;
 const MARKS_EVERY_MS = 1_000;
 /** Marks stand still for this time after the pointer moved over them, so that they can be clicked. */
@@ -62,7 +62,7 @@ export class TimeBar {
     attribute(speed, "aria-valuetext", words);
   }
 
-  /** From when to when the bar goes, for a view. */
+  /** The bar's time range. */
   range() {
     const { timeline, live, source, head } = this.store;
     if (!live) return [timeline.start, timeline.end];

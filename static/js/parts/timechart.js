@@ -1,4 +1,4 @@
-/** Figures over the seconds of a run, drawn with uPlot: a cursor by pointer or arrow keys, and a picture to keep. */
+/** A run's metrics over time, drawn with uPlot, with a pointer or keyboard cursor and image export. */
 
 import { attribute, colour, make } from "../dom.js";
 import { count } from "../format.js";
@@ -11,7 +11,8 @@ export class TimeChart {
   /**
    * @param {HTMLElement} root focusable, `role=img`
    * @param {{label: string, title: string, format: (value: number) => string, lines: [string, string, number][]}} spec title:
-   *   of a picture, with the unit; lines: label, name of its colour, column of the rows; column 0 is the second
+   *   for the image, with the unit; lines: label, name of its colour, column of the rows; column 0 is the time in
+   *   seconds
    */
   constructor(root, spec) {
     this.root = root;
@@ -24,7 +25,7 @@ export class TimeChart {
     this.draw();
   }
 
-  /** Take other rows in; those of before are their beginning, or gone. */
+  /** Show new rows, which extend or replace the old ones. */
   show(rows) {
     const before = this.rows.length;
     this.rows = rows;
@@ -33,7 +34,7 @@ export class TimeChart {
     this.#say();
   }
 
-  /** Make the plot anew, with the colours of the present theme. */
+  /** Rebuild the plot with the current theme's colours. */
   draw() {
     this.plot?.destroy();
     const { lines, format } = this.spec;
@@ -62,7 +63,7 @@ export class TimeChart {
     this.#say();
   }
 
-  /** Let the visitor keep the chart as a picture; `note` says in it what was measured. */
+  /** Download the chart as an image; `note` describes what was measured. */
   save(name, note) {
     const { title, lines } = this.spec;
     const words = { title, note, x: "seconds since measuring began", lines: lines.map(([label, hue]) => [label, colour(hue)]) };
@@ -118,7 +119,7 @@ export class TimeChart {
   }
 }
 
-/** Rows that are not in the table yet go in; a table of other rows begins anew. */
+/** Append new rows, first clearing the table if its rows do not match. */
 export function fillTable(body, rows, formats) {
   if (body.rows.length > rows.length || (body.rows.length && body.rows[0].dataset.at !== String(rows[0][0]))) body.replaceChildren();
   for (const row of rows.slice(body.rows.length)) {

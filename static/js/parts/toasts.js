@@ -1,4 +1,4 @@
-/** Short messages at the edge. They go after some seconds, errors excepted. */
+/** Toasts. All but errors disappear after a few seconds. */
 
 import { find, icon, make } from "../dom.js";
 
@@ -14,7 +14,7 @@ export function toast(words, tone = "info") {
 
 const isTrouble = (element) => /toast-(bad|error)/.test(element.className);
 
-/** Watches over all toasts, also those the server sends. */
+/** Manages all toasts, including server-rendered ones. */
 export function startToasts() {
   const box = find("#toasts");
   const settle = () => {

@@ -1,4 +1,4 @@
-/** Says during typing which clusters a transfer touches and which path it takes. */
+/** Previews which clusters a transfer touches and which path it takes. */
 
 import { find, text } from "../dom.js";
 import { activeFaults, clusterOf, leaderOf } from "../select.js";
@@ -21,7 +21,7 @@ export function startTransfer() {
     view = next;
     const wasFaulty = isFaulty;
     isFaulty = activeFaults(view).length > 0;
-    // What was refused for want of a node may be sent now.
+    // A transfer refused because a node was unavailable can be retried now.
     if (wasFaulty && !isFaulty) text(find("[data-refused]"), "The faults are healed: send it again.");
     update();
   };

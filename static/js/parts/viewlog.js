@@ -1,4 +1,4 @@
-/** NEW-VIEWs that stand in the cluster's log (PrintView), read when the list is opened; a live bank only. */
+/** NEW-VIEWs in the cluster's log (PrintView), read when the list is opened; a live bank only. */
 
 import { find, make, text } from "../dom.js";
 import { ballot, count } from "../format.js";
@@ -14,7 +14,7 @@ export class ViewLog {
     root.addEventListener("toggle", () => this.#ask());
   }
 
-  /** `ballot`: the newest one known; the log is asked for again when it is another. */
+  /** `ballot`: the newest one known; the log is fetched again when it changes. */
   update(ballot) {
     this.wanted = String(ballot);
     this.#ask();

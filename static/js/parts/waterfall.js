@@ -8,14 +8,14 @@ const LABEL_PX = 112;
 const RIGHT_PX = 14;
 const TOP_PX = 26;
 const ROW_PX = 30;
-/** Where a node's role is written, behind a name of one digit and of more. */
+/** Offset of a node's role label, after a one-digit id and after a longer one. */
 const ROLE_PX = 34;
 const ROLE_WIDE_PX = 42;
 const BAR_PX = 14;
 const TICK_PX = 90;
 const TICKS_MAX = 8;
 export const GLYPHS = { submit: "?", lock: "P", vote: "V", decide: "D", apply: "■", reply: "!" };
-/** What the legend says of them. */
+/** Legend texts for the glyphs. */
 const SIGNS = {
   submit: "asked", lock: "prepared: the account is locked, and the change can be taken back", vote: "votes yes",
   decide: "decided", apply: "applied to the balances", reply: "answered",
@@ -23,7 +23,7 @@ const SIGNS = {
 
 const LATE = "It was asked at the same time as the cluster that has refused, and its log had the question already: this vote changes nothing";
 
-/** Scroll the table, and nothing around it, so that a line of it is seen. */
+/** Scroll only the table, so that `line` is visible. */
 function keepInView(table, line) {
   const head = find("thead", table).offsetHeight;
   if (line.offsetTop - head < table.scrollTop) table.scrollTop = line.offsetTop - head;
@@ -48,7 +48,7 @@ export class Waterfall {
     new ResizeObserver(() => this.#draw()).observe(this.frame);
   }
 
-  /** Show another state of knowledge; `chart` is what waterfall() gave. */
+  /** Show an updated result of waterfall(). */
   update(chart) {
     this.chart = chart;
     this.#draw();
@@ -56,7 +56,7 @@ export class Waterfall {
     this.#legend();
   }
 
-  /** Show nothing: another transaction follows, or none. */
+  /** Clear the current transaction. */
   leave() {
     this.chart = null;
     this.index = -1;
@@ -200,12 +200,12 @@ export class Waterfall {
     if (this.chart) this.#go(Math.max(0, this.chart.rows.findLastIndex(({ event }) => event.ts <= time)));
   }
 
-  /** Steps that pass by are shown, but not read out. */
+  /** While `quiet`, screen readers do not announce steps. */
   hush(quiet) {
     attribute(find("[data-waterfall-step]", this.root), "aria-live", quiet ? "off" : "polite");
   }
 
-  /** Stand at a moment of slow motion, `row` being the last step before it, -1 for none. */
+  /** Move the cursor to a slow-motion moment; `row` is the last step before it, or -1. */
   stand(at, row) {
     this.#place(Math.min(this.chart.span, Math.max(0, at)));
     if (row === this.index) return;

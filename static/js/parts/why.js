@@ -6,13 +6,13 @@ import { read } from "../rest.js";
 import { lockWords, whyNode, whySlot, whyTransaction } from "../why.js";
 import { markTerms } from "./terms.js";
 
-/** Events looked through for the steps of a transaction. */
+/** Events searched for the steps of a transaction. */
 const LOOK_BACK = 20_000;
-/** States of nodes that answer nothing; a failed one still says what it holds. */
+/** States in which a node does not respond; a failed node still reports its locks. */
 const SILENT = new Set(["down", "paused"]);
 
 export class Why {
-  /** @param {import("../store.js").Store} store @param {Function} narrate @param {string} page address that shows a moment */
+  /** @param {import("../store.js").Store} store @param {Function} narrate @param {string} page URL that shows a moment */
   constructor(store, narrate, page) {
     this.store = store;
     this.narrate = narrate;
@@ -42,7 +42,7 @@ export class Why {
     this.dialog.showModal();
   }
 
-  /** The same answer with sentences of another level, not of the bank's present state. */
+  /** Redraw the same chain at a new detail level, without reading the state again. */
   retell() {
     if (this.dialog.open) this.#tell();
   }
@@ -89,7 +89,7 @@ export class Why {
   }
 }
 
-/** A button that asks. */
+/** A button that opens the dialog. */
 export const whyButton = (what, label) => make("button", {
   class: "why-button", type: "button", "data-why": what, "aria-label": label,
 }, "Why?");
