@@ -110,7 +110,8 @@ class Injector:
 
     def _crash_all(self, node: SimNode, fault: Fault) -> bool:
         members = self.world.config.topology.cluster_by_node[node.id].members
-        return any(self._crash(self.world.nodes[member], fault) for member in members)
+        crashed = [self._crash(self.world.nodes[member], fault) for member in members]
+        return any(crashed)
 
     def _pause(self, node: SimNode, fault: Fault) -> bool:
         if not node.up:

@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
+import msgspec
 import pytest
 
+from consensus.simulation.config import Config, topology_of
 from consensus.simulation.multi_cluster import cross_config
 from consensus.simulation.run import play, run_seed
+from consensus.simulation.schedule import Fault
+from consensus.simulation.world import World
 from tests.core.replica import test_doubts
 from tests.core.twophase import test_participant
 from tests.mutations import two_phase
@@ -44,6 +48,23 @@ def test_invariants_of_the_whole_bank_hold(first: int) -> None:
         seen["elections"] += sum(checker.elections for checker in world.checkers.values())
         seen["lost conflicts"] += sum(client.conflicts for client in world.clients.values())
     assert len(seen) == 6 and all(seen.values()), seen
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", range(1, 21))
+def test_invariants_hold_with_leases_while_accounts_move(seed: int) -> None:
+    """Random runs with several clusters have leases off."""
+    config = cross_config(seed)
+    topology = msgspec.structs.replace(config.topology, lease=True)
+    habits = msgspec.structs.replace(config.habits, reads=0.6)
+    leased = msgspec.structs.replace(config, topology=topology, habits=habits, move_every_us=10_000)
+    assert play(leased, STEPS)[1] is None
+
+
+def test_crash_all_hits_every_node_of_one_cluster() -> None:
+    world = World(Config(1, topology_of(3, 12, 100, clusters=2)))
+    world.injector.inject(Fault(0, "crash_all", node=5, for_us=1_000))
+    assert [node.id for node in world.nodes.values() if not node.up] == [4, 5, 6]
 
 
 def test_a_run_with_clusters_repeats() -> None:
