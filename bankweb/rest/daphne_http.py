@@ -90,8 +90,9 @@ class Room:
 
     def _unread(self) -> int:
         """Bytes that the system has buffered for the client, up to megabytes; 0 if that is unknown."""
+        tcp = getattr(self._transport, "transport", self._transport)  # TLS wraps the TCP transport
         try:
-            buffered = fcntl.ioctl(self._transport.getHandle().fileno(), termios.TIOCOUTQ, bytes(4))
+            buffered = fcntl.ioctl(tcp.getHandle().fileno(), termios.TIOCOUTQ, bytes(4))
         except OSError:
             return 0
         return int.from_bytes(buffered, sys.byteorder)

@@ -56,7 +56,8 @@ async def test_a_restarted_node_does_not_inherit_its_role(site: Site, workers: d
     await until(lambda: node_row(1)["role"] == "leader")
     await workers[1].close()
     workers[1] = FakeWorker(site.application, 1, leader=2)
-    workers[1].status |= {"role": "learner", "note": "catching up to slot 9"}
+    status = workers[1].status | {"role": "learner", "note": "catching up to slot 9"}
+    workers[1].answers["status"] = lambda: status
     await workers[1].connect()
     await until(lambda: node_row(1)["state"] == "up")
     assert node_row(1)["role"] == ""
