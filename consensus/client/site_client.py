@@ -149,7 +149,7 @@ class SiteClient(BankClient):
         outcome, reason, detail = REFUSED, "no_answer", str(answer)
         if isinstance(answer, Answer):
             reason, detail = _reason(answer), _detail(answer)
-            outcome = REFUSED if answer.status in (401, 409, 503) else ABORTED
+            outcome = ABORTED if answer.status in (400, 422) else REFUSED
             is_sent = is_sent or answer.status in FAILURES
         if is_sent or was_sent:
             outcome = UNKNOWN

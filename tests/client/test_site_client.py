@@ -95,6 +95,8 @@ async def test_an_earlier_transaction_is_found_by_its_id(site: FakeSite) -> None
                "reason": "no_majority", "code": "refused"}, RefusedError,
          r"^cluster 1 has no majority \(n1 of n1–n3\); nothing was done, call again once a majority"),
         (400, {"detail": "legs: too odd", "code": "invalid"}, AbortedError, "^aborted: legs: too odd$"),
+        (403, {"detail": "needs an operator", "code": "forbidden"}, RefusedError, "needs an operator"),
+        (429, {"detail": "slow down"}, RefusedError, "slow down"),
         (401, {"detail": "no"}, SecretError, "refuses the token"),
         (500, {"detail": "the site's log has the reason", "code": "internal"}, OutcomeUnknownError,
          "may have committed"),
