@@ -25,6 +25,8 @@ class Spill:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._changes: SimpleQueue[_Change] = SimpleQueue()
+        self._unwritten: list[_Change] = []
+        """Taken from the queue, oldest first. After a failed write they stay here for the next one."""
         self._thread: ThreadPoolExecutor | None = None
 
     def load(self) -> dict[str, bytes]:
@@ -66,21 +68,16 @@ class Spill:
 
     def _write(self) -> None:
         """Write all waiting changes in one transaction; an earlier call may have done it already."""
-        changes: list[_Change] = []
+        changes = self._unwritten
         try:
             while True:
                 changes.append(self._changes.get_nowait())
         except Empty:
             if not changes:
                 return
-        try:
-            with closing(self._open()) as connection, connection:
-                for name, body in changes:
-                    connection.execute("DELETE FROM item WHERE name = ?", (name,))
-                    if body is not None:
-                        connection.execute("INSERT INTO item VALUES (?, ?)", (name, body))
-        except sqlite3.Error:
-            # The changes wait for the next call. Every caller whose write fails gets the error.
-            for change in changes:
-                self._changes.put(change)
-            raise
+        with closing(self._open()) as connection, connection:
+            for name, body in changes:
+                connection.execute("DELETE FROM item WHERE name = ?", (name,))
+                if body is not None:
+                    connection.execute("INSERT INTO item VALUES (?, ?)", (name, body))
+        changes.clear()

@@ -1,0 +1,26 @@
+"""The file for results that the site's database could not take."""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from bankweb.ledger.spill import Spill
+
+
+async def test_a_failed_write_does_not_overtake_a_later_change(tmp_path: Path) -> None:
+    spill = Spill(tmp_path / "spill.sqlite3")
+
+    def fail_while_a_change_arrives() -> None:
+        del spill._open
+        spill._changes.put(("transfer", b"committed"))
+        raise sqlite3.OperationalError("disk is full")
+
+    spill._open = fail_while_a_change_arrives
+    with pytest.raises(sqlite3.Error):
+        await spill.change("transfer", b"unknown")
+    await spill.change("other", None)
+    spill.close()
+    assert spill.load() == {"transfer": b"committed"}
