@@ -140,9 +140,7 @@ def _configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target
     try:
         topology = topology_file.load(Path(args.config))
     except topology_file.TopologyError as error:
-        raise ConfigError(f"{args.config}: {error}") from error
-    except OSError as error:
-        raise ConfigError(f"{args.config} cannot be read: {error.strerror}") from error
+        raise ConfigError(str(error)) from error
     if args.node not in topology.nodes:
         known = ", ".join(map(str, topology.nodes))
         raise ConfigError(f"--node {args.node}: {args.config} has the nodes {known}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections import deque
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -22,7 +23,7 @@ from consensus.protocol.messages.client import Level
 LOG_LINES: Final = 10
 BOUND_MS_MAX: Final = 60_000
 LATENCIES_MAX: Final = 10_000
-"""``performance`` covers at most this many of the shell's transfers; later ones are not recorded."""
+"""``performance`` covers the shell's latest transfers, up to this many."""
 
 
 class Command(NamedTuple):
@@ -75,7 +76,7 @@ class Shell:
         self._console = console
         self._sets: list[TestSet] = []
         self._next_set = 0
-        self._latencies_ms: list[float] = []
+        self._latencies_ms: deque[float] = deque(maxlen=LATENCIES_MAX)
         self._handlers: dict[str, Callable[[list[str]], Awaitable[None]]] = {
             name: getattr(self, f"_{name}") for name in COMMANDS
         }
@@ -118,7 +119,7 @@ class Shell:
             _integer(text, name) for text, name in zip(arguments, ("S", "R", "AMT"), strict=True)
         )
         result = await self._backend.transfer(sender, receiver, amount)
-        if len(self._latencies_ms) < LATENCIES_MAX and result.outcome in ("committed", "aborted"):
+        if result.outcome in ("committed", "aborted"):
             self._latencies_ms.append(result.latency_ms)
         self._console.print(_transfer_text(result))
 

@@ -95,7 +95,8 @@ class MigrationState:
         batch = self.batches[number]
         assert batch.phase == Phase.MIGRATING
         for account in batch.accounts:
-            assert self.migrating.pop(account) == number
+            held_by = self.migrating.pop(account)
+            assert held_by == number
         self.batches[number] = msgspec.structs.replace(batch, phase=phase, money=money)
         self.touched.add(("batches", number))
         answer = self.parts.get(batch.part)
