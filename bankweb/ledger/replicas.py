@@ -134,7 +134,7 @@ def _why(row: dict[str, Any], newest: dict[str, Any]) -> str:
     if row["state"] == "failed":
         missed = f"it has missed {_changes(behind)} of this account" if behind > 0 else "no change was missed"
         return (
-            f"It was failed and is cut off from the others; {missed}. Its process still runs and answers"
+            f"The fault Fail has cut it off from the others; {missed}. Its process still runs and answers"
             " this site, so its balance is known. It catches up once it recovers."
         )
     if behind > 0:

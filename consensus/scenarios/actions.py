@@ -184,8 +184,8 @@ class Actions:
         before, after = f"{found.before_pct:.1f} %", f"{found.predicted_pct:.1f} %"
         moved = f"{len(found.moves)} accounts moved"
         return (
-            f"{moved}; {before} of the latest transfers, from which the plan was made, crossed clusters,"
-            f" and {after} of the next should"
+            f"{moved}; {before} of the latest transfers, from which the plan was made, crossed clusters;"
+            f" the plan predicts {after} from now on"
         )
 
     # --- inspection ----------------------------------------------------------------------

@@ -2,7 +2,7 @@ title: Kill the leader
 about: The node that leads cluster 1 dies. Why does the bank go on?
 next: missed-transfer
 steps:
-  - caption: Account 31 pays 4 to account 32, as long as the first leader is there.
+  - caption: Account 31 pays 4 to account 32 while the first leader is still alive.
     transfer: {from: 31, to: 32, amount: 4}
     why: The leader has the transfer on disk, and so has at least one other node.
   - caption: The process of the leader, {leader of 1}, is killed. It cannot notify the other nodes.

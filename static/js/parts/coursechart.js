@@ -2,7 +2,7 @@
 
 import { attribute, colour } from "../dom.js";
 import { count } from "../format.js";
-import { showRow } from "./legend.js";
+import { legendHooks } from "./legend.js";
 
 const PLOT_HEIGHT = 200;
 const percent = (value) => (value === null || value === undefined ? "–" : `${value.toFixed(1)} %`);
@@ -52,7 +52,7 @@ export class CourseChart {
       ...this.#size(),
       padding: [8, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
-      hooks: { setCursor: [(plot) => showRow(plot, this.course.findLastIndex(([made]) => made <= this.made))] },
+      hooks: legendHooks(() => this.course.findLastIndex(([made]) => made <= this.made)),
       scales: { x: { time: false }, y: { range: [0, 105] } },
       axes: [
         { ...axis, size: 30, space: 70, values: (_, ticks) => ticks.map(count) },

@@ -2,7 +2,7 @@
 
 import { attribute, colour, find, text } from "../dom.js";
 import { count } from "../format.js";
-import { showRow } from "./legend.js";
+import { legendHooks } from "./legend.js";
 
 const PLOT_HEIGHT = 250;
 const percent = (value) => (value === null || value === undefined ? "–" : `${value.toFixed(1)} %`);
@@ -74,7 +74,7 @@ export class ShareChart {
       ...this.#size(),
       padding: [8, 8, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
-      hooks: { setCursor: [(plot) => showRow(plot, this.data[1].findLastIndex((share) => share !== null))] },
+      hooks: legendHooks(() => this.data[1].findLastIndex((share) => share !== null)),
       scales: { x: { time: false }, y: { range: upwards(10) }, tps: { range: upwards(10) } },
       axes: [
         { ...axis, size: 30, values: (_, ticks) => ticks.map((tick) => `${tick} s`) },
