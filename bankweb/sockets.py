@@ -29,7 +29,7 @@ class BusySocket(AsyncWebsocketConsumer):
     """A consumer whose messages do not use the database.
 
     Channels closes old database connections before each message, in another thread. With nine nodes that
-    report twenty times a second, that is a fifth of the site's CPU time.
+    report to an open page, that is a fifth of the site's CPU time.
     """
 
     async def dispatch(self, message: dict[str, Any]) -> None:

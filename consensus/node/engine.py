@@ -2,7 +2,7 @@
 
 All messages that arrive in one turn of the loop become one input of :meth:`Replica.step`. The engine executes
 the outputs at once: records go to the journal, messages go to peers (or to the gate, until the journal is
-synced), replies go to clients. Every message takes this path, so it does nothing else and never blocks.
+synced), replies go to clients. Every message takes this path, so it does nothing else.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Defects seen in systems of this kind, by their number in docs/protocol.md: one small scenario each.
+"""Defects seen in systems of this kind, by their number in docs/testing.md: one small scenario each.
 
 Those of one cluster. 37 (a node that lost its disk) is in tests/core/paxos/test_learner.py. The checker of
 the cluster looks at every step besides what is asserted here.

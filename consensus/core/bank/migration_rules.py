@@ -69,7 +69,7 @@ MoveResult = BatchStarted | BatchEnded | BatchProgress
 
 
 class MigrationRules:
-    """Applies the entries 13–20 to the state of cluster ``own``."""
+    """Applies the entries 13–21 to the state of cluster ``own``."""
 
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state

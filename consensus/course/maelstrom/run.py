@@ -58,7 +58,7 @@ class Plan(msgspec.Struct, frozen=True):
         availability: the share of requests that must succeed.
         partition_s: the mean duration of a partition; 0 for none.
         logs: the folder for the standard error of the nodes.
-        recorded: whether to keep the messages for :attr:`Result.recording`.
+        recorded: whether to keep the messages for a recording.
     """
 
     workload: str
