@@ -39,11 +39,13 @@ def test_a_scenario_on_the_live_bank_runs_beside_the_nodes_and_is_played_again(
 ) -> None:
     page = visit().live()
     page.get_by_role("link", name="A node misses a transfer", exact=True).click()
+    expect(page.get_by_text("The bank is reset first")).to_be_visible()
     page.get_by_role("button", name="Start on the live bank").click()
     story = page.locator("#story")
     follow = story.get_by_role("button", name=re.compile("Next step|See what happens"))
     expect(follow).to_be_visible(timeout=60_000)
     expect(page.locator(".node").first).to_be_in_viewport()
+    expect(story.locator(".scenario-next .scenario-caption")).to_be_in_viewport()
     follow.click()
     expect(story).to_contain_text("n1, n2 and n3 each hold 10 for account 82")
     follow.click()

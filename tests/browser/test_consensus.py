@@ -245,6 +245,7 @@ def test_too_many_slots_are_a_strip_until_the_view_stands_still(visit: Visit, ax
     expect(grid).to_be_visible()
     page.get_by_text("The grid as a table").click()
     expect(page.locator("[data-grid=rows]")).to_contain_text("accepted (1,1)")
+    expect(page.get_by_text("slots between these are not drawn")).to_be_visible()
     page.get_by_role("button", name="Play", exact=True).click()
     expect(busy).to_be_visible()
     expect(page.get_by_role("img", name=re.compile("as a strip; hold the view"))).to_be_visible()

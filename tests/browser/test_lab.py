@@ -30,7 +30,9 @@ def test_a_simulated_run_is_judged_and_played_in_the_same_viewer(visit: Visit, a
     assert grave(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
     page.set_viewport_size({"width": 1280, "height": 800})
-    page.get_by_role("link", name="Play it").click()
+    play = page.get_by_role("link", name="Play it")
+    assert play.get_attribute("href").endswith("&play=1")
+    play.click()
     page.locator("body[data-replay-ready]").wait_for()
     expect(page.locator(".node")).to_have_count(9)
 

@@ -44,6 +44,7 @@ def test_the_help_page_leads_on(visit: Visit) -> None:
 
 def test_the_first_page_leads_to_answers_and_to_accounts(visit: Visit) -> None:
     page = visit().live()
+    expect(page.locator(".story-cards a").first).to_be_in_viewport(ratio=1)
     for answer in ("leader", "balance", "abort", "move"):
         page.locator(f".stories-questions a[href$='#why-{answer}']").click()
         expect(page.locator(f"#why-{answer}")).to_be_in_viewport()

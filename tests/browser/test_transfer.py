@@ -67,6 +67,8 @@ def test_enter_sends_and_the_list_grows_by_itself_and_can_be_filtered(visit: Vis
 
 def test_everything_works_without_script(visit: Visit) -> None:
     page = visit(java_script_enabled=False).page
+    page.goto("/shards/")
+    expect(page.locator("[data-map=picture] path").first).to_be_visible()
     page.goto("/")
     fill(page, "601", "602")
     page.get_by_role("button", name="Send transfer").click()

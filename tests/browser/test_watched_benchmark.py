@@ -38,6 +38,7 @@ def test_benchmarks_are_run_watched_and_compared(visit: Visit, axe: str) -> None
     expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(r"Benchmark \d+"))
     expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=WAIT_MS)
     expect(page.locator("#bench-state")).to_contain_text("replicas agree")
+    expect(page.locator("#bench-state .finding")).to_be_visible()
     assert grave(page, axe) == []
     chart = page.get_by_role("img", name=re.compile("^Operations per second"))
     chart.focus()

@@ -290,6 +290,8 @@ async def test_a_queued_scenario_says_what_it_waits_for_and_how_long(site: Site)
     page = (await site.get(second, token=None)).text
     assert f'Its turn comes after <a href="{first}">Kill the leader</a>' in page
     assert "5 minutes without a click" in page
+    assert '<meta http-equiv="refresh"' in page.partition("<noscript>")[2], "it goes on without a script"
+    assert "unless you choose the live one" in (await site.get("/lab/", token=None)).text
     for path in (second, first):
         await site.form(f"{path}cancel/")
 
@@ -342,3 +344,10 @@ async def test_a_run_that_never_started_can_be_run_again(site: Site) -> None:
         key = int(again.headers["location"].split("/")[-2])
         assert key != row.pk
         assert (await ended(site, key))["parameters"] == parameters
+
+
+def test_a_scenario_says_what_it_does_before_its_first_step() -> None:
+    from bankweb.lab.models import Verdict
+    from bankweb.lab.scenario_panel import _now
+
+    assert _now(Verdict(status="running", progress={"prepares": "A bank starts."})) == "A bank starts."

@@ -28,6 +28,7 @@ async def test_a_recording_is_listed_and_played(site: Site, tmp_path: Path, sett
     assert nameless == "Run of a bank", "the list summarizes its contents again"
     listed = await site.get("/recordings/")
     assert f'href="/recordings/{told["id"]}/">1 fault, 1 election</a>' in listed.text
+    assert '<th scope="col">Actions</th>' in listed.text
     page = await site.get(f"/recordings/{told['id']}/?t={told['end']}")
     assert page.status == 200
     assert f'data-replay="/api/recordings/{told["id"]}/"' in page.text

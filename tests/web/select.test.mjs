@@ -187,6 +187,7 @@ test("the preview names clusters and path", () => {
 });
 
 test("the feed has newest first, and can be told what to show", () => {
+  assert.deepEqual(feedRows({ feed: [{ ts: 2, q: 1 }, { ts: 1, q: 2 }] }, "system").map((row) => row.q), [1, 2], "by time");
   const rows = feedRows(failover, "all");
   assert.deepEqual(rows.map((row) => row.q), rows.map((row) => row.q).toSorted((a, b) => b - a));
   assert.ok(feedRows(failover, "tx").every((row) => row.k === "tx.reply"));
