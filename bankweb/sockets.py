@@ -89,7 +89,8 @@ class Outflow:
         self.free = asyncio.Event()
         self.free.set()
         self._transport = transport
-        self._is_plain = hasattr(transport, "writeSomeData")  # not under TLS
+        # Ask the class: a TLS transport forwards unknown attributes to the TCP transport below it.
+        self._is_plain = hasattr(type(transport), "writeSomeData")
 
     async def write(self, frame: bytes) -> None:
         """Send a whole frame once there is room. It is discarded if the connection has closed."""
