@@ -106,7 +106,7 @@ async def home_in_words(account: AccountId) -> str:
         times = "once" if moves == 1 else f"{moves:,} times"
         home, before, now = await crossed(account)
         first = (
-            f"Account {account} has moved {times}, by a scenario or a command; their plans are not stored here."
+            f"Account {account} has moved {times}, by a scenario or a command; those plans are not stored."
             f" It began in cluster {home}."
         )
         saved = _savings_text(before, now)
