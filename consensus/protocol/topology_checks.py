@@ -142,7 +142,7 @@ def _check_settings(settings: Timings | Limits, keys: dict[str, Key], prefix: st
 
 
 def _check_timings(timings: Timings) -> None:
-    """Each timeout must exceed the timeouts nested in it (docs/protocol.md, "Timing")."""
+    """Each timeout must exceed the timeouts nested in it."""
     if timings.election_min_ms <= 3 * timings.heartbeat_ms:
         raise TopologyError(
             f"timings.election_min_ms: must exceed 3 heartbeats ({3 * timings.heartbeat_ms:g}), "

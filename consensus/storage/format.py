@@ -11,7 +11,7 @@ A segment is a header and records, in a file that was filled with zeros when it 
 All integers are little-endian. Both checks are seeded with the CRC of the segment's header, so that bytes of
 another segment, even of one with the same number, are never read as a record.
 
-Recovery must distinguish a torn tail (the last write did not finish) from damage (docs/protocol.md, "Disk").
+Recovery must distinguish a torn tail (the last write did not finish) from damage.
 It relies on two facts: the disk writes each sector of 512 bytes completely or not at all, in any order; and
 one write is in progress at a time. So a sector that the last write has not reached is zero from the write's
 start.

@@ -1,4 +1,4 @@
-"""Programs written for the first release find what they use: see "What stays" in docs/architecture.md."""
+"""Programs written for the first release find what they use: see "Compatibility" in docs/architecture.md."""
 
 from __future__ import annotations
 
