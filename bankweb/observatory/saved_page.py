@@ -14,13 +14,14 @@ from pathlib import Path, PurePosixPath
 from posixpath import normpath
 from typing import Any, Final
 
+import msgspec
 from django.contrib.staticfiles import finders
 from django.http import HttpRequest
 from django.template.loader import render_to_string
 
 from bankweb.rest.problems import Problem
 from consensus.trace import fold
-from consensus.trace.events import TraceError
+from consensus.trace.events import TraceError, TraceEvent
 from consensus.trace.export import FORMS
 from consensus.trace.reader import Recording
 
@@ -104,15 +105,35 @@ def _packed(context: dict[str, Any], path: Path, first: int, last: int) -> str:
         state = recording.state_at_time(first - 1)
     except TraceError:
         state = fold.begin(recording.header)  # nothing is known before the start
-    events: list[bytes] = []
+    events: list[TraceEvent] = []
     for _, line in recording.raw_between(first, last):
-        events.append(line)
+        events.append(msgspec.json.decode(line))
         if len(events) > EVENTS_MAX:
             raise Problem(
                 "conflict", f"This part has more than {EVENTS_MAX:,} events. Choose a shorter one.", "from"
             )
     about = {**context["recording"], "start": first, "end": last}
     files = {name: json.loads(_text(f"js/{name}")) for name in FILES}
-    head = json.dumps({"recording": about, "state": state, "files": files})
-    whole = b'%b,"events":[%b]}' % (head[:-1].encode(), b",".join(events))
-    return b64encode(gzip.compress(whole, mtime=0)).decode()
+    whole = msgspec.json.encode({"recording": about, "state": state, "files": files, **in_columns(events)})
+    return b64encode(gzip.compress(whole, compresslevel=6, mtime=0)).decode()
+
+
+def in_columns(events: list[TraceEvent]) -> dict[str, Any]:
+    """The events in a form that compresses better; ``static/js/columns.js`` restores them.
+
+    Events with the same kind and fields share a table, which has a list of values per field. ``order`` names
+    the table of each event. ``q`` and ``ts`` are stored as differences from the previous event.
+    """
+    numbers: dict[tuple[str, ...], int] = {}
+    tables: list[dict[str, list[Any]]] = []
+    order: list[int] = []
+    q = ts = 0
+    for event in events:
+        number = numbers.setdefault((event["k"], *event), len(tables))
+        if number == len(tables):
+            tables.append({name: [] for name in event})
+        order.append(number)
+        for name, value in {**event, "q": event["q"] - q, "ts": event["ts"] - ts}.items():
+            tables[number][name].append(value)
+        q, ts = event["q"], event["ts"]
+    return {"tables": tables, "order": order}

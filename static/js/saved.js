@@ -1,5 +1,6 @@
 /** Stands in for the site in a page saved as a file, answering the other modules' REST requests. */
 
+import { fromColumns } from "./columns.js";
 import { find } from "./dom.js";
 import { Player } from "./player.js";
 
@@ -11,11 +12,11 @@ async function unpacked() {
 }
 
 class SavedSite {
-  constructor({ recording, state, events, files }) {
+  constructor({ recording, state, files, ...columns }) {
     this.recording = recording;
-    this.events = events;
+    this.events = fromColumns(columns);
     this.files = files;
-    this.player = new Player(state, events);
+    this.player = new Player(state, this.events);
   }
 
   /** The body for a URL; undefined where there is none. */

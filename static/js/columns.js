@@ -1,0 +1,15 @@
+/** Restores the events of a saved page; `in_columns` in bankweb/observatory/saved_page.py has the format. */
+
+export function fromColumns({ tables, order }) {
+  const columns = tables.map((table) => Object.entries(table));
+  const rows = tables.map(() => 0);
+  let previous = { q: 0, ts: 0 };
+  return order.map((table) => {
+    const event = Object.fromEntries(columns[table].map(([name, values]) => [name, values[rows[table]]]));
+    rows[table] += 1;
+    event.q += previous.q;
+    event.ts += previous.ts;
+    previous = event;
+    return event;
+  });
+}
