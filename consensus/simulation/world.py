@@ -98,8 +98,11 @@ class World(Hosts):
         self.push(self.now_us + self.config.audit_every_us, self._audit, number + 1)
 
     def _move(self, part: int) -> None:
-        """Migrate a few accounts from one cluster to another, unless the fault phase has ended."""
-        if self.injector.ended:
+        """Migrate a few accounts from one cluster to another.
+
+        If the faults prevented every migration, attempts continue after them until the clients finish.
+        """
+        if self.injector.ended and (self.whole.moved or all(each.draining for each in self.clients.values())):
             return
         draws, clusters = self._mover, self.config.topology.clusters
         source, destination = draws.pick(clusters), draws.pick(clusters)
