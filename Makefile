@@ -70,9 +70,10 @@ controls: $(DEV) $(NODE) ## Use every control of every page in a real browser
 	@scripts/setup.sh chromium
 	@scripts/test.sh controls
 
-deep: $(DEV) ## Slow tests: every crash point, rare mutations, banks in Java and Go, stored runs without their rule
+deep: $(DEV) ## Slow tests: every crash point, rare mutations, banks in Java and Go, several hosts, nginx and PostgreSQL
 	@scripts/setup.sh jdk
 	@scripts/setup.sh go
+	@scripts/setup.sh servers
 	@scripts/test.sh deep
 
 sim: $(DEV) ## The simulation under 100 seeds, of one cluster and of several

@@ -21,9 +21,8 @@ django.setup()
 # The imports below need settings and apps, so Django is set up first.
 from bankweb import lazy_imports
 
-with lazy_imports.without(
-    "requests", "pygments"
-):  # DRF needs them only for tests and for its HTML pages, which the site does not serve
+# DRF needs these only for tests, for its HTML pages and for field types that the site does not use.
+with lazy_imports.without("requests", "pygments", "django.contrib.postgres"):
     import rest_framework.compat  # noqa: F401
 
 from channels.generic.websocket import AsyncWebsocketConsumer

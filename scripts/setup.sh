@@ -103,17 +103,18 @@ install_chromium() { # the one the browser tests drive: Debian's, without its wi
     fail "$program is missing and could not be installed here; the browser tests need it: apt-get install chromium-headless-shell, as root"
 }
 
-install_compiler() { # PROGRAM PACKAGE
+install_program() { # PROGRAM PACKAGE
   command -v "$1" >/dev/null 2>&1 && return
   apt_install "$2" && command -v "$1" >/dev/null 2>&1 ||
-    fail "$1 is missing and could not be installed here; tests of the judge compile banks with it: apt-get install $2, as root"
+    fail "$1 is missing and could not be installed here; make deep needs it: apt-get install $2, as root"
 }
 
 case "${1:-}" in
   venv) install_venv "${2:-}" ;;
   node) install_node ;;
   chromium) install_chromium ;;
-  jdk) install_compiler javac default-jdk-headless ;;
-  go) install_compiler go golang-go ;;
-  *) fail "usage: setup.sh venv [REQUIREMENTS] | node | chromium | jdk | go" ;;
+  jdk) install_program javac default-jdk-headless ;;
+  go) install_program go golang-go ;;
+  servers) install_program nginx nginx-light && install_program pg_ctlcluster postgresql && install_program ip iproute2 ;;
+  *) fail "usage: setup.sh venv [REQUIREMENTS] | node | chromium | jdk | go | servers" ;;
 esac
