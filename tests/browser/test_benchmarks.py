@@ -27,6 +27,7 @@ TYPED = {
     "Load generators": ("generators", 2),
     "Rate per second": ("rate", 600.0),
     "Across clusters, %": ("cross_shard", 10.0),
+    "Changes that read first, %": ("read_modify_write", 20.0),
     "Zipf exponent": ("skewness", 1.1),
     "Greatest amount": ("amount", 5),
     "Warm-up, seconds": ("warmup", 0.0),

@@ -52,11 +52,18 @@ def test_a_file_is_divided_and_its_parts_are_saved(
     assert grave(page, axe) == []
 
     page.get_by_label("Parts", exact=True).fill("2")
+    page.get_by_label("A part may be heavier").fill("5")
+    page.get_by_label("Seed").fill("5")
     page.get_by_role("button", name="Divide", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text("ladder.hgr in 2 parts")
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#partition-state .tag")).to_have_text(re.compile("cancelled|done"), timeout=WAIT_MS)
     page.get_by_role("row", name="ladder.hgr").last.get_by_role("link").click()
+    page.locator(".page-head").get_by_role("link", name="redistribution").click()
+    page.goto("/partitions/")
+    page.get_by_role("row", name="ladder.hgr").last.get_by_role("link").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("ladder.hgr in 3 parts")
+    page.goto("/partitions/")
     page.locator(".page-head").get_by_role("link", name="redistribution").click()
 
     page.get_by_label("Account", exact=True).fill("7")

@@ -53,6 +53,7 @@ def test_learn_and_move(browser: Browser, bank: str, axe: str, everything: bool)
     _plan_and_move(page)
     if not everything:
         done = page.url
+        _plan_again_without_a_gain(page)
         _stop_the_load(page)
         page.goto(done)
     _see_what_it_brought(page)
@@ -126,6 +127,25 @@ def _see_what_it_brought(page: Page) -> None:
         "aria-label", re.compile(r"^After [1-9]\d* moves \d{1,2}\.\d % of what was cut")
     )
     page.get_by_role("button", name="Play the moves").click()
+
+
+def _plan_again_without_a_gain(page: Page) -> None:
+    """Partners share a cluster now. The pages say so, and lead to an example and to the last moves."""
+    heading = page.get_by_role("heading", level=1)
+    page.goto("/redistributions/")
+    page.locator("#why a[href$='#why']").first.click()
+    expect(page.locator("#why h2")).to_have_text(re.compile(r"Why account \d+ moved"))
+    page.goto("/redistributions/")
+    page.locator("#traffic").get_by_role("link", name="Learn and move").click(timeout=WAIT_MS)
+    expect(heading).to_have_text("Learn and move")
+    page.goto("/redistributions/")
+    page.get_by_role("button", name="Make a plan").click()
+    expect(page.locator("#state")).to_contain_text("would not pay", timeout=WAIT_MS)
+    refused = page.url
+    page.get_by_role("button", name="Plan again", exact=True).click()
+    expect(page).not_to_have_url(refused)
+    page.get_by_role("link", name="See a plan that works").click(timeout=WAIT_MS)
+    expect(heading).to_have_text("Learn and move")
 
 
 def _stop_the_load(page: Page) -> None:

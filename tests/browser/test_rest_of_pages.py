@@ -6,11 +6,12 @@ import re
 from collections.abc import Callable
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import act, ask
 from tests.browser.test_transfer import fill
+from tests.waiting import until_blocking
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
@@ -101,13 +102,55 @@ def test_a_scenario_on_the_live_bank_is_looked_back_at_repeated_and_followed(vis
     rest.click(timeout=60_000)
     expect(state).to_have_text("all went as expected", timeout=60_000)
     story.get_by_text("All steps so far").click()
-    story.get_by_role("link", name=re.compile(r"^at [\d.]+ s$")).first.click()
+    story.get_by_role("link", name="after the scenario began").first.click()
     page.locator("body[data-replay-ready]").wait_for()
     page.go_back()
+    done = page.url
+    _follow_a_transfer_of_a_scenario(page, 21)
+    page.goto(done)
     for name in ("Run it again", re.compile("^Next: ")):
         story.get_by_role("button", name=name).click()
         story.get_by_role("button", name="Cancel").click(timeout=60_000)
         expect(state).to_have_text("cancelled", timeout=60_000)
+
+
+def _follow_a_transfer_of_a_scenario(page: Page, account: int) -> None:
+    """The site has not stored it, so the account's page finds it in the recording."""
+    address = f"/accounts/{account}/"
+    until_blocking(lambda: "#steps" in page.request.get(f"{address}?part=recorded").text(), "it is recorded")
+    page.goto(address)
+    page.get_by_role("link", name="The list below").click()
+    expect(page.locator("#its-title")).to_be_in_viewport()
+    page.locator("main a[href$='#steps']").first.click()
+    expect(page.locator("#steps")).to_be_visible()
+    page.goto(address)
+    page.get_by_role("link", name="All that it has").click()
+    page.locator("body[data-replay-ready]").wait_for()
+    page.locator(".node[data-node='1']").click()
+    drawer = page.locator("#node-1")
+    drawer.get_by_text("All figures of n1").click()
+    expect(drawer.locator(".node-values")).to_be_visible()
+    drawer.get_by_role("link", name="Close").click()
+    expect(drawer).to_be_hidden()
+    page.locator(".node[data-node='1']").click()
+    drawer.get_by_role("button", name="Why is n1 as it is?").click()
+    expect(page.get_by_role("dialog").get_by_role("heading", level=2)).to_contain_text("n1")
+
+
+def test_a_scenario_on_its_own_bank_leads_to_its_steps_and_its_command(visit: Visit) -> None:
+    page = visit().live("/lab/scenarios/first-transfer/")
+    page.get_by_role("button", name="Start on a bank of its own").click()
+    panel = page.locator("#scenario-panel")
+    panel.get_by_role("button", name="Run the rest by itself").click(timeout=60_000)
+    expect(panel.locator(".tag").first).to_have_text("all went as expected", timeout=60_000)
+    page.get_by_text("The same from a shell").click()
+    expect(page.locator(".snippet").first).to_contain_text("first-transfer")
+    moment = panel.get_by_role("link", name="after the scenario began").first
+    panel.get_by_text("All steps so far").click()
+    expect(moment).to_be_hidden()
+    panel.get_by_text("All steps so far").click()
+    moment.click()
+    page.locator("body[data-replay-ready]").wait_for()
 
 
 def test_reset_asks_first_and_then_begins_anew(visit: Visit) -> None:
