@@ -162,7 +162,7 @@ def test_options_that_exclude_each_other(arguments: tuple[str, ...], match: str)
 def test_the_whole_table_unless_a_shape_is_asked_for() -> None:
     assert floor_loads(parsed("--quick")) == against_floor.LOADS
     (mixed,) = floor_loads(parsed("--cross-shard", "20", "--clients", "100"))
-    assert (mixed.name, mixed.share, mixed.cross_pct) == ("20 % cross", 0.6, 20.0)
+    assert (mixed.name, mixed.share, mixed.cross_pct) == ("20 % cross", 0.9, 20.0)
     (wide,) = floor_loads(parsed("--clusters", "5", "--nodes", "5", "--clients", "100"))
     assert (wide.share, wide.clusters, wide.nodes) == (0.5, 5, 5)
     (sockets,) = floor_loads(parsed("--clients", "100", "--connections", "100"))

@@ -16,7 +16,7 @@ from consensus.cli import laptop_bench
 from consensus.cli.harness import Report
 from consensus.cli.live_reader import Counts
 
-WORK = "import sys, time\nwhile time.process_time() < 0.1: pass\nprint(flush=True)\nsys.stdin.read()"
+WORK = "import sys, time\nwhile time.process_time() < 0.12: pass\nprint(flush=True)\nsys.stdin.read()"
 
 
 def test_processor_time_counts_what_runs_and_what_has_ended() -> None:

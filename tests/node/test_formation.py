@@ -72,6 +72,7 @@ async def test_a_node_that_missed_the_command_votes_because_of_its_record(bank: 
         await bank.call(node, "allow_formation", process=process)
     await bank.stop(3)
     await bank.call(1, "form")
+    await until(lambda: incarnations(bank) == [1, 1])
     await bank.stop(1)
     bank.start(3)
     await until(lambda: incarnations(bank) == [1, 1])  # node 2 has told node 3

@@ -121,6 +121,7 @@ async def test_an_audit_cut_is_made_by_the_leader_and_reported_everywhere(bank: 
     await transfers(bank, (3, 9, 25))
     assert (await bank.call(leader, "audit", number=5)) == {
         "incarnation": 1,
+        "clusters": 1,
         "last": 0,
         "report": None,
     }

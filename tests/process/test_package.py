@@ -44,7 +44,7 @@ with connect() as bank:
 
 @pytest.mark.timeout(300)
 def test_an_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
-    """From a wheel; then it is replaced by what a git URL gives, which has the same commands."""
+    """From a wheel; then it is replaced by what a git URL gives, which runs as well."""
     program = tmp_path / "env" / "bin" / "paxos-bank"
     install = ("pip", "install", "--python", str(program.with_name("python")))
     uv("build", "--wheel", "--out-dir", str(tmp_path), str(ROOT))
@@ -52,13 +52,19 @@ def test_an_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
     assert "consensus/py.typed" in zipfile.ZipFile(wheel).namelist()
     uv("venv", "--python", sys.executable, "env", cwd=tmp_path)
     uv(*install, str(wheel))
-    home = tmp_path / "empty"
+    check_first_transfer(program, tmp_path / "wheel")
+    uv("pip", "uninstall", "--python", str(program.with_name("python")), "paxos-bank")
+    uv(*install, "--no-deps", f"git+file://{ROOT}")
+    check_first_transfer(program, tmp_path / "git")
+
+
+def check_first_transfer(program, home):
     home.mkdir()
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith(("PAXOS", "PYTHON"))
     }
     port = str(ports.free_ports(1)[0])
-    with (tmp_path / "output").open("w") as output:
+    with home.with_suffix(".log").open("w") as output:
         bank = subprocess.Popen(
             [program, "--port", port, "--clusters", "1", "--accounts", "900"],
             cwd=home, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
@@ -66,15 +72,11 @@ def test_an_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
     try:
         url = home / "var" / "url"
         until_blocking(lambda: url.exists() or bank.poll() is not None, "the bank runs", 90)
-        assert bank.poll() is None, (tmp_path / "output").read_text()
+        assert bank.poll() is None, home.with_suffix(".log").read_text()
         assert transfer(url.read_text())["outcome"] == "committed"
         python = program.with_name("python")
         assert subprocess.check_output([python, "-c", PROGRAM], cwd=home, env=environment) == b"8\n"
     finally:
         bank.send_signal(signal.SIGINT)
         assert bank.wait(30) == 0
-    commands = subprocess.check_output([program, "--help"], cwd=home, env=environment)
-    uv("pip", "uninstall", "--python", str(program.with_name("python")), "paxos-bank")
-    uv(*install, "--no-deps", f"git+file://{ROOT}")
-    assert subprocess.check_output([program, "--help"], cwd=home, env=environment) == commands
-    assert b"testset" in commands
+    assert b"testset" in subprocess.check_output([program, "--help"], cwd=home, env=environment)

@@ -411,7 +411,7 @@ class FakeWorker:
                 await self._answer(command)
 
     async def _answer(self, command: Command) -> None:
-        if command.name == "status":
+        if command.name == "status" and "status" not in self.answers:
             await self.send(CommandReply(command.id, True, self.status))
         elif command.name in self.answers:
             body = self.answers[command.name]

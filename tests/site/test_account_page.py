@@ -74,7 +74,7 @@ async def test_a_node_that_differs_says_why_and_what_it_lacks(site: Site, holdin
     await holding[3].close()
     page = (await site.get("/accounts/1/")).text
     told = replicas(page)
-    assert "cut off from the others; it has missed one change" in told[2] and "-2 at" in told[2]
+    assert "cut it off from the others; it has missed one change" in told[2] and "-2 at" in told[2]
     assert f'href="/transactions/{missed}/"' in page.split('data-replica="2"')[1].split("</tr>")[0]
     assert "It does not answer" in told[3]
     assert "Cluster 1 has no majority: 1 of its 3 nodes is up, 2 are needed" in page
