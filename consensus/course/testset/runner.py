@@ -199,6 +199,8 @@ class _Run:
             await self._fleet.call(node, "fail")
             self._live.discard(node)
         else:
+            if self._unresolved:
+                await self._resolve()  # else a transfer that still waits for this node's cluster could commit
             await self._fleet.call(node, "recover")
             self._live.add(node)
             await self._resolve()
@@ -334,8 +336,9 @@ class _Run:
         """Resolve unknown transfers whose clusters have a majority; the others stay unknown."""
         able = self._clusters_with_majority()
         pending = [(row, result) for row, result in self._unresolved if result.clusters[0] in able]
+        deadline_s = max(self._deadline_s, DEADLINE_S)
         answers = await asyncio.gather(
-            *(self._client.resolve(result.id, deadline_s=self._deadline_s) for _, result in pending)
+            *(self._client.resolve(result.id, deadline_s=deadline_s) for _, result in pending)
         )
         for (row, result), answer in zip(pending, answers, strict=True):
             if answer.final:

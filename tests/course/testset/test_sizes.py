@@ -33,3 +33,13 @@ async def test_the_set_of_a_size(name: str) -> None:
             report = await runner.run(test_set)
             oracle = Oracle(clusters, size, accounts)
             assert differences(report, test_set, oracle) == [], f"set {test_set.number}"
+
+
+@pytest.mark.process
+async def test_a_recovery_does_not_commit_a_transfer_that_had_no_majority() -> None:
+    """The deadline passes while the coordinator still waits for the other cluster's vote."""
+    (test_set,) = parse(b'Set Number,Transactions,Live Nodes\n1,"(1, 11, 1)","[n1]"\n,R(n2),\n')
+    topology = topology_of(2, 1, 20, 10)
+    async with private_bank(topology, report=lambda _: None) as bank:
+        report = await SetRunner(topology, bank.secret, deadline_s=0.1).run(test_set)
+    assert report.balances == {"1": {"1": 10}, "11": {"2": 10}}
