@@ -186,8 +186,16 @@ def test_the_same_load_goes_to_another_system_and_to_the_bank_on_show(visit: Vis
     page.goto("/")
     taken.get_by_role("link").click()
     expect(page).to_have_url(here)
-    page.get_by_role("button", name="Cancel").click()
-    expect(taken).to_be_hidden()
+    form(page, Seconds=60, Clients=4)
+    page.get_by_label("Bank", exact=True).select_option("shown")
+    queued = run(page)
+    page.get_by_text("waits for the live bank").get_by_role("link").click()
+    expect(page).to_have_url(here)
+    for address in (queued, here):
+        page.goto(address)
+        page.get_by_role("button", name="Cancel").click()
+        expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=OVER_MS)
+    expect(taken.get_by_text("On this bank now")).to_be_hidden()
 
 
 def choose(page: Page, name: str, text: str) -> None:

@@ -139,13 +139,17 @@ def _plan_again_without_a_gain(page: Page) -> None:
     page.locator("#traffic").get_by_role("link", name="Learn and move").click(timeout=WAIT_MS)
     expect(heading).to_have_text("Learn and move")
     page.goto("/redistributions/")
+    page.get_by_label("Accounts moved, at most").fill("1")
     page.get_by_role("button", name="Make a plan").click()
     expect(page.locator("#state")).to_contain_text("would not pay", timeout=WAIT_MS)
     refused = page.url
+    page.goto(refused)  # the page reloads itself when the plan is over, which would swallow a click
+    page.get_by_role("link", name="See a plan that works").click()
+    expect(heading).to_have_text("Learn and move")
+    page.goto(refused)
     page.get_by_role("button", name="Plan again", exact=True).click()
     expect(page).not_to_have_url(refused)
-    page.get_by_role("link", name="See a plan that works").click(timeout=WAIT_MS)
-    expect(heading).to_have_text("Learn and move")
+    expect(page.locator("#state .tag").first).to_have_text(re.compile("planned|refused"), timeout=WAIT_MS)
 
 
 def _stop_the_load(page: Page) -> None:
@@ -196,7 +200,8 @@ def _ask_why_and_read_the_charts(page: Page) -> None:
     account = partner.inner_text()
     partner.click()
     expect(page).to_have_url(re.compile(rf"/accounts/{account}/$"))
-    page.goto(f"{address}?account={moved}#why")
+    page.goto(f"/accounts/{moved}/")
+    page.get_by_role("link", name="Why, in figures").click()
     why.get_by_role("link", name="the moment on the map").click()
     expect(page.locator("#held")).to_contain_text("View paused, bank running")
     expect(page.locator("#map-cursor")).to_contain_text(f"Account {moved}: ")

@@ -137,6 +137,23 @@ def _follow_a_transfer_of_a_scenario(page: Page, account: int) -> None:
     expect(page.get_by_role("dialog").get_by_role("heading", level=2)).to_contain_text("n1")
 
 
+def test_a_queued_scenario_leads_to_the_one_before_it_and_can_stop_it(visit: Visit) -> None:
+    page = visit().live("/lab/scenarios/kill-the-leader/")
+    story = page.locator("#story")
+    rest = story.get_by_role("button", name="Run the rest by itself")
+    page.get_by_role("button", name="Start on the live bank").click()
+    rest.wait_for(timeout=60_000)
+    page.goto("/lab/scenarios/first-transfer/")
+    page.get_by_role("button", name="Start on the live bank").click()
+    story.get_by_role("link", name="Kill the leader").click()
+    expect(page.locator("#scenario-title")).to_have_text("Kill the leader")
+    page.go_back()
+    story.get_by_role("button", name="Stop it now").click()
+    rest.wait_for(timeout=60_000)
+    story.get_by_role("button", name="Cancel").click()
+    expect(story.locator(".tag").first).to_have_text("cancelled", timeout=60_000)
+
+
 def test_a_scenario_on_its_own_bank_leads_to_its_steps_and_its_command(visit: Visit) -> None:
     page = visit().live("/lab/scenarios/first-transfer/")
     page.get_by_role("button", name="Start on a bank of its own").click()

@@ -16,10 +16,11 @@ register = template.Library()
 
 @register.simple_tag(takes_context=True)
 def shown_scenario(context: dict[str, Any]) -> dict[str, Any] | None:
-    """The scenario that runs on the live bank, else the first in the queue; None without any."""
+    """Of the unfinished scenarios on the live bank, the one in ``?scenario=``, else the first, or None."""
     service = lab()
     rows = [service.running] if service.running is not None else []
-    row = next((row for row in [*rows, *service.waiting] if on_show(row)), None)
+    unfinished = [row for row in [*rows, *service.waiting] if on_show(row)]
+    row = min(unfinished, key=lambda row: row.pk != asked_scenario(context), default=None)
     return None if row is None else scenario_panel(row, visitor(context["request"]))
 
 

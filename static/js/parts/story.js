@@ -45,12 +45,12 @@ function followSteps(root) {
   });
 }
 
-/** A scenario that another visitor began shows here, too. */
+/** A scenario that another visitor began shows here, too, unless this page has a queued one. */
 function followLive(root, store) {
   let shown = "";
   store.subscribe((view) => {
     const path = runningStory(view);
-    if (!path || path === shown) return;
+    if (!path || path === shown || find(".story-ahead", root)) return;
     shown = path;
     const own = find("#scenario-panel", root)?.getAttribute("hx-get") ?? "";
     if (!own.startsWith(path)) window.htmx.ajax("GET", `${path}panel/`, { target: root, swap: "innerHTML" });
