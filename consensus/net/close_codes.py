@@ -12,5 +12,5 @@ UNKNOWN_VERSION: Final = 4401
 DISAGREES: Final = 4402
 """A setting that all members of a cluster must share differs between the two nodes."""
 REPLACED: Final = 4403
-"""Another process has this node's id now, with a higher life."""
+"""The node was replaced: another process with a higher life (generation number) has its id now."""
 OVERLOADED: Final = 4408

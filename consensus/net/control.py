@@ -1,7 +1,8 @@
 """The connection that a node opens to the site, for commands and telemetry.
 
-In the protocol, the site is an operator, except that the node dials: the node sends the hello, then executes
-commands. Nodes do not depend on the site; they work while it is down.
+The site is the Django process. It has the role of an operator, but unlike other operators it does not connect
+to the node: the node connects to the site, sends a ``Hello``, and then executes the site's commands. Nodes do
+not depend on the site; they work while it is down.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from consensus.protocol.messages.control import (
 from consensus.protocol.types import NodeId
 
 BACK_OFF_S: Final = (0.1, 0.5)
+"""The minimum and the maximum time between two attempts to connect."""
 WORKER_PATH: Final = "/ws/worker/"
 """The path of a site's control socket."""
 
@@ -35,14 +37,14 @@ class ControlOwner(Protocol):
     incarnation: int
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
-        """Commands arrived on ``wire``."""
+        """Called when commands have arrived on ``wire``."""
 
     def operator_lost(self, wire: Wire) -> None:
-        """The connection ``wire`` has ended."""
+        """Called when the connection ``wire`` has closed."""
 
 
 def parse_url(url: str, certificates: str = "") -> Target:
-    """Parse ``ws://host:port/path`` (or ``wss``). ``certificates``: the certificate folder, if any.
+    """Parse ``ws://host:port/path`` (or ``wss``). ``certificates`` is the TLS folder, if any.
 
     Raises:
         ValueError: the URL is invalid; the text says why.
@@ -50,8 +52,8 @@ def parse_url(url: str, certificates: str = "") -> Target:
     """
     try:
         parts = urlsplit(url)
-        standard = {"ws": 80, "wss": 443}[parts.scheme]
-        port = parts.port or standard
+        default_port = {"ws": 80, "wss": 443}[parts.scheme]
+        port = parts.port or default_port
     except (KeyError, ValueError) as error:
         raise ValueError(f"--control {url!r}: must look like ws://host:port/ws/worker/") from error
     if not parts.hostname:
@@ -61,7 +63,7 @@ def parse_url(url: str, certificates: str = "") -> Target:
 
 
 def site_target(url: str, certificates: str = "") -> Target:
-    """The control socket of the site at ``url`` (``https://host:port``)."""
+    """The address of the control socket of the site at ``url`` (``https://host:port``)."""
     socket_url = f"ws{url.removeprefix('http').rstrip('/')}{WORKER_PATH}"
     return parse_url(socket_url, certificates)._replace(name=f"the site {url}")
 
@@ -76,7 +78,7 @@ class Control:
         self._place = place
         self._owner = owner
         self._connection = Reconnecting(
-            target, secret, self._up, self._frame, owner.operator_lost, BACK_OFF_S
+            target, secret, self._on_up, self._on_frame, owner.operator_lost, BACK_OFF_S
         )
 
     def start(self) -> None:
@@ -86,7 +88,7 @@ class Control:
         await self._connection.stop()
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Stamp further frames with ``incarnation``."""
+        """Stamp later frames with ``incarnation``, the number that increases with each reset of the bank."""
         if self._connection.wire is not None:
             self._connection.wire.incarnation = incarnation
 
@@ -94,7 +96,7 @@ class Control:
         if self._connection.wire is not None:
             self._connection.wire.check_alive()
 
-    def _up(self, wire: Wire) -> None:
+    def _on_up(self, wire: Wire) -> None:
         wire.allowed = frozenset((Command, Welcome))
         wire.incarnation = self._owner.incarnation
         name, incarnation = f"node-{self._me}", wire.incarnation
@@ -104,8 +106,10 @@ class Control:
         wire.send(codec.encode(hello))
         wire.flush()  # a hello must be alone in its frame
 
-    def _frame(self, incarnation: int, messages: list[Any]) -> None:
+    def _on_frame(self, incarnation: int, messages: list[Any]) -> None:
         self._connection.accepted()
         wire = self._connection.wire
         if wire is not None:
-            self._owner.operator_frame(wire, [one for one in messages if isinstance(one, Command)])
+            self._owner.operator_frame(
+                wire, [message for message in messages if isinstance(message, Command)]
+            )

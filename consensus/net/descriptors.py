@@ -1,4 +1,4 @@
-"""The file descriptor limit: each connection and each open file takes one."""
+"""The limit on file descriptors. Each connection and each open file needs one descriptor."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ def raise_limit() -> int:
         The new limit.
     """
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for wanted in (hard, _MACOS_MAX):
-        if wanted != resource.RLIM_INFINITY and wanted > limit():
+    for new_limit in (hard, _MACOS_MAX):
+        if new_limit != resource.RLIM_INFINITY and new_limit > limit():
             try:
-                resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+                resource.setrlimit(resource.RLIMIT_NOFILE, (new_limit, hard))
             except (OSError, ValueError):
                 continue  # the kernel's maximum is lower: try the next value, or keep the present limit
     return limit()

@@ -18,7 +18,7 @@ from consensus.protocol import codec
 from consensus.protocol.messages.control import Role
 
 ROLE_HEADER: Final = "Paxos-Bank-Role"
-"""Handshake header with the role, so that a node at its client limit can still accept other roles."""
+"""The handshake header that carries the role, so that a node at its client limit can accept other roles."""
 _quiet = logging.getLogger("consensus.net.wire.protocol")
 _quiet.setLevel(logging.WARNING)
 
@@ -41,9 +41,11 @@ async def dial(
 ) -> Wire:
     """Connect to a node or the site, and perform the websocket handshake.
 
-    ``role`` is the role that the hello will name: a node with too many clients still accepts the other roles.
+    ``role`` must match the role in the ``Hello`` message that the caller sends next. It is also sent in the
+    handshake, because a node with too many clients still accepts peers and operators.
 
-    ``on_lost`` is not called before this function has returned. Bound the time with ``asyncio.timeout``.
+    ``on_lost`` is not called before this function has returned. There is no timeout; wrap the call in
+    ``asyncio.timeout``.
 
     Raises:
         OSError: the address refuses connections, or the connection broke.
@@ -61,11 +63,11 @@ async def dial(
     loop = asyncio.get_running_loop()
     opened: asyncio.Future[None] = loop.create_future()
 
-    broken = ""
+    lost_reason = ""
     handed_over = False
 
     def lost(reason: str) -> None:
-        nonlocal broken
+        nonlocal lost_reason
         if handed_over:
             on_lost(reason)
         elif not opened.done():
@@ -74,14 +76,14 @@ async def dial(
                 reason += " without an answer; if it uses TLS, this host needs the same topology file"
             opened.set_exception(ConnectionError(reason) if failure is None else _dial_error(failure))
         else:
-            broken = reason
+            lost_reason = reason
 
-    def is_open() -> None:
+    def on_open() -> None:
         if not opened.done():
             opened.set_result(None)
 
     wire = Wire(protocol, on_frame, lost, queue_bytes_max=queue_bytes_max)
-    wire.on_open = is_open
+    wire.on_open = on_open
     sock = await sockets.connect(host, port)
     try:
         await loop.create_connection(lambda: wire, sock=sock, ssl=tls, server_hostname=host if tls else None)
@@ -93,8 +95,8 @@ async def dial(
         opened.cancel()
         wire.abort("given up")
         raise
-    if broken:
-        raise ConnectionError(broken)
+    if lost_reason:
+        raise ConnectionError(lost_reason)
     handed_over = True
     return wire
 

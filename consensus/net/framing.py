@@ -18,16 +18,15 @@ except ImportError:  # a platform without the C extension
 BINARY: Final = 0x82
 """First byte of a whole binary frame: FIN, no extension bits, opcode 2."""
 PONG: Final = 0x8A
-"""First byte of an unsolicited pong, which "serves as a unidirectional heartbeat" (5.5.3)."""
+"""First byte of an unsolicited pong, which "serves as a unidirectional heartbeat" (RFC 6455, 5.5.3)."""
 CONTROL_BYTES_MAX: Final = 125
 """Maximum payload of a control frame."""
 _MASKED: Final = 0x80
-_KEYS_POOL: Final = 1_024
+_KEYS_PER_BATCH: Final = 1_024
 
 
 FrameBounds = tuple[int, int, int]
-"""The first byte of a frame, and the start and end of its payload. The mask key, if any, precedes the
-start."""
+"""A frame's first byte, and the start and end offsets of its payload. A mask key precedes the payload."""
 INCOMPLETE: Final[FrameBounds] = (-2, 0, 0)
 """The buffer does not contain the whole frame yet."""
 INVALID: Final[FrameBounds] = (-1, 0, 0)
@@ -81,9 +80,9 @@ class Masker:
         self._keys = b""
 
     def frame(self, payload: bytes, first: int = BINARY) -> bytes:
-        """A masked frame with the first byte ``first``."""
+        """Build a masked frame. ``first`` is its first byte: :data:`BINARY` or :data:`PONG`."""
         if not self._keys:
-            self._keys = os.urandom(4 * _KEYS_POOL)
+            self._keys = os.urandom(4 * _KEYS_PER_BATCH)
         key, self._keys = self._keys[-4:], self._keys[:-4]
         header = bytearray(binary_header(len(payload)))
         header[0] = first

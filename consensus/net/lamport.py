@@ -12,7 +12,7 @@ class LamportClock:
         self.now = 0
 
     def tick(self) -> int:
-        """The time of a new event, one above the last."""
+        """Advance the clock by one, and return the time for a new event."""
         self.now += 1
         return self.now
 

@@ -1,7 +1,11 @@
 """The connections for sending to other nodes: Paxos within the cluster, two-phase commit between clusters.
 
 Each node dials every other node and sends only on these connections. It receives on the connections that the
-others dialled (server.py). A message to a node that is not connected is dropped; the protocols retransmit.
+other nodes dialled (server.py). A message to a node that is not connected is dropped; the protocols
+retransmit.
+
+An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
+increases when its machine is replaced. A ``Place`` holds a node's life and address.
 """
 
 from __future__ import annotations
@@ -22,9 +26,11 @@ from consensus.protocol.topology import Node
 from consensus.protocol.types import NodeId
 
 BACK_OFF_S: Final = (0.02, 0.25)
+"""The minimum and the maximum time between two attempts to connect to a peer."""
 DIALS_PER_S: Final = 100
-"""Maximum rate of attempts to all unreachable peers together. With hundreds of peers, the back-off is
-longer."""
+"""Maximum rate of attempts to connect, summed over all unreachable peers. With many peers, the maximum
+back-off is raised to stay within this rate.
+"""
 
 
 class PeersOwner(Protocol):
@@ -34,19 +40,19 @@ class PeersOwner(Protocol):
     clock: LamportClock
 
     def wire_dirty(self, wire: Wire) -> None:
-        """``wire`` has messages to flush at the end of this turn of the loop."""
+        """Called when ``wire`` has messages to flush at the end of this event-loop iteration."""
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
-        """``node`` is in ``incarnation``."""
+        """Called when ``node`` has reported its current incarnation."""
 
     def learn_places(self, places: Iterable[Place]) -> None:
-        """Members were replaced, and are at these addresses now."""
+        """Called with the new addresses of members that were replaced."""
 
     def was_replaced(self, reason: str) -> None:
-        """Another node refuses this process, because a replacement has its id now."""
+        """Called when another node refuses this process because a replacement has its node id now."""
 
     def peer_connected(self, node: NodeId, name: str, wire: Wire) -> None:
-        """Messages to ``node`` leave on ``wire`` from now on; ``name`` identifies this connection."""
+        """Called when ``wire`` has become the connection to ``node``. ``name`` identifies the connection."""
 
 
 class Peers:
@@ -103,7 +109,7 @@ class Peers:
 
     @property
     def wires(self) -> dict[NodeId, Wire]:
-        """The open connections. Always the same dict."""
+        """The open connections. The dict is updated in place, so callers may keep a reference to it."""
         return self._wires
 
     def send(self, to: NodeId, message: bytes) -> None:
@@ -113,13 +119,13 @@ class Peers:
             wire.send(message)
 
     def send_urgent(self, to: NodeId, message: bytes) -> None:
-        """As :meth:`send`, but ahead of the messages that wait because ``to`` reads too slowly."""
+        """Send an encoded message ahead of those that are queued because ``to`` reads too slowly."""
         wire = self._wires.get(to)
         if wire is not None:
             wire.send_urgent(message)
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Stamp further frames with ``incarnation``, and drop the unsent messages of the old one."""
+        """Stamp later frames with ``incarnation``, and drop the unsent messages of the old incarnation."""
         for wire in self._wires.values():
             wire.discard()
             wire.incarnation = incarnation

@@ -1,4 +1,4 @@
-"""A persistent connection: dialled in the background, and dialled again with back-off when it breaks."""
+"""A persistent connection, which is opened in the background and reopened with back-off when it breaks."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Target(NamedTuple):
     """The address of the other end."""
 
     name: str
-    """For logs: ``node 3``, ``the site``."""
+    """The name in log messages, such as ``node 3`` or ``the site``."""
     host: str
     port: int
     path: str = "/"
@@ -38,19 +38,19 @@ class Reconnecting:
     Args:
         target: the address to dial.
         secret: sent with every handshake.
-        on_up: called when the handshake is done; it must send the hello at once.
+        on_up: called when the handshake is done; it must send the ``Hello`` message immediately.
         on_frame: called with each frame (incarnation, messages).
         on_down: called when the connection has ended; the next attempt follows.
         back_off_s: minimum and maximum time from the start of one attempt to the start of the next.
         queue_bytes_max: limit of the bytes that wait to be sent.
-        role: the role that the hello will name.
-        dial_timeout_s: timeout of one attempt; None for :data:`DIAL_TIMEOUT_S`.
+        role: the role in the ``Hello`` that ``on_up`` sends.
+        dial_timeout_s: timeout of one attempt; the default is :data:`DIAL_TIMEOUT_S`.
         on_failure: called when an attempt to connect has failed, after :attr:`failure` was set.
         log_level: level at which failures and recoveries are logged.
 
     Attributes:
-        wire: the connection, None while there is none.
-        failure: why the last attempt failed or the last connection ended; empty before that.
+        wire: the connection, or None while disconnected.
+        failure: why the last attempt failed or the last connection ended; empty until the first failure.
     """
 
     def __init__(
@@ -89,13 +89,13 @@ class Reconnecting:
         """Whether the other end refused the last handshake or hello."""
 
     def start(self) -> None:
-        """Start dialling; the first attempt is made at once. A second call does nothing."""
+        """Start dialling; the first attempt is made immediately. A second call does nothing."""
         if self._task is None:
             loop = asyncio.get_running_loop()
             self._task = loop.create_task(self._run(), name=f"dial {self._target.name}")
 
     async def stop(self, wait_s: float = 0.0) -> None:
-        """Stop dialling and close the connection; wait up to ``wait_s`` until it has ended."""
+        """Stop dialling and close the connection; wait up to ``wait_s`` for it to close."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
@@ -109,7 +109,7 @@ class Reconnecting:
                         await self._down.wait()
 
     def move(self, host: str, port: int) -> None:
-        """Dial another address from now on. A connection to the present one is closed."""
+        """Dial another address from now on. An open connection to the old address is closed."""
         if (host, port) != (self._target.host, self._target.port):
             _log.log(self._log_level, "%s is at %s:%d now", self._target.name, host, port)
             self._target = self._target._replace(host=host, port=port)
@@ -117,29 +117,29 @@ class Reconnecting:
                 self.wire.close(NORMAL, "the node has another address now")
 
     def accepted(self) -> None:
-        """The other end accepted the hello: the back-off starts at its minimum again."""
+        """Record that the other end accepted the hello, which resets the back-off to its minimum."""
         self._accepted = True
         if self._logged_failure:
             _log.log(self._log_level, "connected to %s", self._target.name)
             self._logged_failure = ""
 
     async def _run(self) -> None:
-        least, most = self._back_off_s
-        wait = least
+        min_wait, max_wait = self._back_off_s
+        wait = min_wait
         loop = asyncio.get_running_loop()
         while True:
             started = loop.time()
             await self._connect_once()
             if self._accepted:
                 self._accepted = False
-                wait = least
+                wait = min_wait
             if self.failure != self._logged_failure:
                 self._logged_failure = self.failure
                 _log.log(self._log_level, "no connection to %s: %s", self._target.name, self.failure)
             # The attempt's duration counts towards the back-off, so a timeout is retried immediately.
             pause = max(wait, REFUSED_WAIT_S) if self._refused else wait
             await asyncio.sleep(started + pause * random.uniform(0.5, 1.0) - loop.time())
-            wait = min(wait * 2, most)
+            wait = min(wait * 2, max_wait)
 
     async def _connect_once(self) -> None:
         """Make one attempt; if it succeeds, return when the connection has ended. Sets :attr:`failure`."""

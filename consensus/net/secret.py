@@ -21,20 +21,20 @@ def shared_secret(topology: Path) -> str:
     Raises:
         SecretMissingError: there is none, or it cannot be read.
     """
-    given = os.environ.get(SECRET_VARIABLE, "")
-    if given:
-        return given
+    from_environment = os.environ.get(SECRET_VARIABLE, "")
+    if from_environment:
+        return from_environment
     path = topology.absolute().parent / SECRET_FILE
     try:
-        found = path.read_text(encoding="utf-8").strip()
+        secret = path.read_text(encoding="utf-8").strip()
     except FileNotFoundError:
-        found = ""
+        secret = ""
     except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not a text"
+        reason = error.strerror if isinstance(error, OSError) else "it is not a text file"
         raise SecretMissingError(f"{path} cannot be read: {reason}") from error
-    if not found:
+    if not secret:
         raise SecretMissingError(
             f"the environment variable {SECRET_VARIABLE} (the cluster secret) is not set, "
             f"and there is no {path}"
         )
-    return found
+    return secret

@@ -1,8 +1,11 @@
 """The node's listening port, for peers, clients and operators.
 
-The HTTP handshake must have the cluster secret and no ``Origin`` header: browsers send one, and web pages
-must not reach a node. The first frame is a hello that names the role. From then on, the node accepts only
-messages of that role.
+The HTTP handshake must carry the cluster secret and no ``Origin`` header. Browsers always send that header,
+and web pages must not reach a node. The first frame is a ``Hello`` message, which states the sender's role.
+From then on, the node accepts only messages of that role.
+
+An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
+increases when its machine is replaced. A ``Place`` holds a node's life and address.
 """
 
 from __future__ import annotations
@@ -45,7 +48,8 @@ from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import NodeId
 
 CONNECTIONS_MAX: Final = 10_000
-"""Maximum number of client connections, if there are enough file descriptors: each takes about 10 KB."""
+"""Maximum number of client connections, if there are enough file descriptors. Each connection uses about
+10 KB of memory."""
 OWN_DESCRIPTORS: Final = 192
 """Descriptors reserved for the journal, checkpoints, logs, and connections that are being accepted."""
 PEER_DESCRIPTORS: Final = 8
@@ -56,6 +60,7 @@ HELLO_TIMEOUT_S: Final = 5.0
 TLS_TIMEOUT_S: Final = 4.0
 """Timeout of a TLS handshake. Shorter than the hello timeout, so TLS has succeeded or failed by then."""
 _MALFORMED: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
+"""Close codes that count as malformed frames. In RFC 6455, 1002 is a protocol error, 1007 invalid data."""
 _FROM_OTHER_CLUSTER: Final = frozenset((*get_args(TxnMessage), *get_args(MigrationMessage)))
 _FROM_MEMBER: Final = frozenset(get_args(PaxosMessage)) | _FROM_OTHER_CLUSTER
 _ALLOWED: Final = {
@@ -63,7 +68,7 @@ _ALLOWED: Final = {
     Role.OPERATOR: frozenset((Command,)),
 }
 _HELLO: Final = frozenset((Hello,))
-_VITAL: Final = frozenset((Role.PEER, Role.OPERATOR))
+_PRIORITY_ROLES: Final = frozenset((Role.PEER, Role.OPERATOR))
 """Roles that the node accepts even when it has too many clients."""
 
 _log = logging.getLogger(__name__)
@@ -76,13 +81,13 @@ class ServerOwner(Protocol):
     clock: LamportClock
 
     def wire_dirty(self, wire: Wire) -> None:
-        """``wire`` has messages to flush at the end of this turn of the loop."""
+        """Called when ``wire`` has messages to flush at the end of this event-loop iteration."""
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
-        """``node`` is in ``incarnation``."""
+        """Called when ``node`` has reported its current incarnation."""
 
     def learn_places(self, places: Iterable[Place]) -> None:
-        """Members were replaced, and are at these addresses now."""
+        """Called with the new addresses of members that were replaced."""
 
     def life_of(self, node: NodeId) -> int:
         """The highest known life of ``node``."""
@@ -114,7 +119,7 @@ class Server:
         queue_bytes_max: limit of the bytes that wait to be sent on one connection.
 
     Attributes:
-        clients: client connections by number. Always the same dict.
+        clients: client connections by number. The dict is updated in place, so callers may keep a reference.
         peers: connections that other nodes dialled, each with the name from its hello.
         silent: whether the node simulates a disconnection. Then it answers no hello of a peer or client
             until :meth:`resume`.
@@ -136,7 +141,7 @@ class Server:
         self._me = me
         self._cluster = topology.cluster_by_node[me.id]
         self._nodes = topology.nodes
-        self._added = {
+        self._added_clusters = {
             cluster.id: tuple(Place(node.id, node.life, node.host, node.port) for node in cluster.nodes)
             for cluster in topology.clusters
             if cluster.begins_empty
@@ -147,12 +152,14 @@ class Server:
         self._counters = counters
         self._queue_bytes_max = queue_bytes_max
         others = len(topology.nodes) - 1
-        spare = descriptors.limit() - OWN_DESCRIPTORS - PEER_DESCRIPTORS * others
-        self._clients_max = max(min(spare, CONNECTIONS_MAX), 1)
+        spare_descriptors = descriptors.limit() - OWN_DESCRIPTORS - PEER_DESCRIPTORS * others
+        self._clients_max = max(min(spare_descriptors, CONNECTIONS_MAX), 1)
         self._wires_max = self._clients_max + 2 * others + OPERATORS_MAX
         self._wires: set[Wire] = set()
         self._deadlines: dict[Wire, asyncio.TimerHandle] = {}
+        """The timeout of each connection whose hello has not arrived yet."""
         self._held: dict[Wire, Hello] = {}
+        """Hellos that arrived while :attr:`silent` was set, and are not answered yet."""
         self._connections = 0
         self._server: asyncio.Server | None = None
         self._certificate = ServerCertificate(me.tls) if me.tls else None
@@ -189,10 +196,10 @@ class Server:
             wire.close(GOING_AWAY, "the node stops")
 
     def resume(self) -> None:
-        """End :attr:`silent` and answer the hellos that arrived meanwhile."""
+        """Clear :attr:`silent`, and answer the hellos that arrived while it was set."""
         self.silent = False
-        held, self._held = self._held, {}
-        for wire, hello in held.items():
+        pending, self._held = self._held, {}
+        for wire, hello in pending.items():
             self._accept_hello(wire, hello)
 
     def discard(self) -> None:
@@ -217,13 +224,13 @@ class Server:
                 wire.send(welcome)
 
     def send_incarnation(self, connection: int) -> None:
-        """Send the node's incarnation to a client whose frame belongs to an earlier one."""
+        """Send the node's incarnation to a client whose frame is stamped with a different incarnation."""
         wire = self.clients.get(connection)
         if wire is not None:
             wire.send(self._welcome())
 
     def check_alive(self) -> None:
-        """Close silent connections, and use renewed certificates for new ones."""
+        """Close connections that have stopped responding, and load the certificate if it was renewed."""
         if self._certificate is not None:
             try:
                 if self._certificate.refresh():
@@ -238,7 +245,7 @@ class Server:
     def _accept(self) -> asyncio.Protocol:
         if len(self._wires) >= self._wires_max:
             self._counters["connections_refused"] += 1
-            return _Excess()
+            return _RejectedConnection()
         protocol = ServerProtocol(
             max_size=codec.FRAME_BYTES_MAX, logger=logging.getLogger("consensus.net.wire.protocol")
         )
@@ -270,7 +277,7 @@ class Server:
             return response
         if request.path != "/":
             return self._refuse(protocol, wire, http.HTTPStatus.NOT_FOUND, "the path of a node is /")
-        if len(self._wires) > self._clients_max and headers.get(ROLE_HEADER) not in _VITAL:
+        if len(self._wires) > self._clients_max and headers.get(ROLE_HEADER) not in _PRIORITY_ROLES:
             reason = f"{self._clients_max} connections are open; close some, or raise the limit (ulimit -n)"
             return self._refuse(protocol, wire, http.HTTPStatus.SERVICE_UNAVAILABLE, reason)
         return protocol.accept(request)
@@ -300,7 +307,8 @@ class Server:
         except (msgspec.DecodeError, ValueError, TypeError, LookupError, RecursionError, OverflowError):
             wire.refuse(str(error))
             return
-        if tag == 120 and (version != PROTOCOL_VERSION or role not in list(Role)):  # it may be unhashable
+        # 120 is the tag of Hello. The roles are searched in a list because ``role`` may be unhashable.
+        if tag == 120 and (version != PROTOCOL_VERSION or role not in list(Role)):
             wire.refuse(f"version {version!r} or role {role!r} is not supported", UNKNOWN_VERSION)
         else:
             wire.refuse(str(error))
@@ -334,7 +342,7 @@ class Server:
                 self._accept_hello(wire, hello)
 
     def _disagrees(self, hello: Hello) -> bool:
-        """Whether the sender is a member of this cluster with another setting for leases."""
+        """Whether the sender is a member of this cluster whose lease setting differs from this node's."""
         member = hello.role is Role.PEER and hello.node in self._cluster.members
         return member and hello.lease is not None and hello.lease is not self._lease
 
@@ -354,11 +362,11 @@ class Server:
                 self._owner.learn_places([hello.place])
             self._owner.peer_incarnation(hello.node, hello.incarnation)
             wire.life = self._life(hello)
-            before = self.peers.get(hello.node)
-            if before is not None:
-                if before[1].life != wire.life:
-                    before[1].on_frame = _ignore  # ignore further frames from the replaced process
-                before[1].close(NORMAL, "there is a newer connection")
+            previous = self.peers.get(hello.node)
+            if previous is not None:
+                if previous[1].life != wire.life:
+                    previous[1].on_frame = _ignore  # ignore further frames from the replaced process
+                previous[1].close(NORMAL, "there is a newer connection")
             self.peers[hello.node] = (hello.name, wire)
             wire.clock = self._owner.clock
             wire.on_frame = partial(self._owner.peer_frame, hello.node)
@@ -380,7 +388,15 @@ class Server:
         incarnation = self._owner.incarnation
         places = self._owner.places
         return codec.encode(
-            Welcome(PROTOCOL_VERSION, self._me.id, self._cluster.id, incarnation, True, places, self._added)
+            Welcome(
+                PROTOCOL_VERSION,
+                self._me.id,
+                self._cluster.id,
+                incarnation,
+                True,
+                places,
+                self._added_clusters,
+            )
         )
 
     # --- after the hello ---------------------------------------------------------
@@ -403,8 +419,8 @@ class Server:
         deadline = self._deadlines.pop(wire, None)
         if deadline is not None:
             deadline.cancel()
-        for node, (_, held) in list(self.peers.items()):
-            if held is wire:
+        for node, (_, peer_wire) in list(self.peers.items()):
+            if peer_wire is wire:
                 del self.peers[node]
         if wire.close_code in _MALFORMED:
             self._counters["frames_malformed"] += 1
@@ -412,8 +428,8 @@ class Server:
             self._counters["connections_overloaded"] += 1
 
 
-class _Excess(asyncio.Protocol):
-    """A connection above all limits. It is closed before anything is read from it."""
+class _RejectedConnection(asyncio.Protocol):
+    """A connection beyond the total limit for all roles. It is closed before anything is read from it."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         cast("asyncio.Transport", transport).abort()

@@ -17,13 +17,14 @@ from typing import Any, Final
 CONNECT_EVERY_S: Final = 0.2
 """Time without an answer after which a parallel attempt starts."""
 LOOKUP_S: Final = 0.25
-"""Timeout of a name lookup if an earlier result is known."""
+"""How long to wait for a DNS lookup before falling back to the cached result, if there is one."""
 UNANSWERED_MS: Final = 1_000
+"""Time without a TCP acknowledgement after which a retransmitting connection counts as stuck."""
 
 Addresses = list[tuple[Any, ...]]
 """The result of ``socket.getaddrinfo``."""
 
-_known: dict[tuple[str, int], Addresses] = {}
+_cached_addresses: dict[tuple[str, int], Addresses] = {}
 """The last result for each host name, since lookups often fail while the network is down."""
 _pending_lookups: set[tuple[str, int]] = set()
 """The names that are being looked up. Each lookup blocks a thread, so there is at most one per name."""
@@ -33,7 +34,7 @@ _INFO: Final = struct.Struct("=2xBB52xI")
 
 
 async def connect(host: str, port: int) -> socket.socket:
-    """Connect to ``host``. Bound the time with ``asyncio.timeout``.
+    """Connect to ``host``. There is no timeout; wrap the call in ``asyncio.timeout``.
 
     Raises:
         OSError: the name cannot be resolved, or no address accepts connections.
@@ -51,8 +52,8 @@ async def connect(host: str, port: int) -> socket.socket:
         return first.result()
     finally:
         for attempt in attempts:
-            ended = not attempt.cancel()
-            if ended and attempt is not first and attempt.exception() is None:
+            finished = not attempt.cancel()
+            if finished and attempt is not first and attempt.exception() is None:
                 attempt.result().close()
 
 
@@ -83,20 +84,20 @@ async def _look_up(host: str, port: int) -> Addresses:
     with suppress(socket.gaierror):
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     loop, name = asyncio.get_running_loop(), (host, port)
-    known = _known.get(name)
-    if known is not None and name in _pending_lookups:
-        return known
+    cached = _cached_addresses.get(name)
+    if cached is not None and name in _pending_lookups:
+        return cached
     _pending_lookups.add(name)
     lookup = loop.create_task(loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     lookup.add_done_callback(partial(_looked_up, name))
-    await asyncio.wait([lookup], timeout=None if known is None else LOOKUP_S)
-    return _known[name] if known is not None else lookup.result()
+    await asyncio.wait([lookup], timeout=None if cached is None else LOOKUP_S)
+    return _cached_addresses[name] if cached is not None else lookup.result()
 
 
 def _looked_up(name: tuple[str, int], lookup: asyncio.Task[Addresses]) -> None:
     _pending_lookups.discard(name)
     if not lookup.cancelled() and lookup.exception() is None:
-        _known[name] = lookup.result()
+        _cached_addresses[name] = lookup.result()
 
 
 def is_local(host: str) -> bool:
@@ -114,9 +115,9 @@ def unanswered(sock: Any) -> bool:
     """Whether retransmissions have had no acknowledgement for :data:`UNANSWERED_MS`.
 
     The socket option ``TCP_USER_TIMEOUT`` is not suitable: it also closes connections to a process that is
-    alive but does not read for a while, such as a busy site. The receive buffer there is full then (a zero
-    window), and the option counts the time that data waits here, although the other kernel answers every
-    probe. This function counts only unanswered retransmissions and probes.
+    alive but does not read for a while, such as a busy site. That process's receive buffer fills up (a zero
+    window), and the option then times out the unsent data, although the remote kernel answers every probe.
+    This function counts only unanswered retransmissions and probes.
 
     Args:
         sock: a socket, or an asyncio transport's substitute for it.

@@ -19,11 +19,13 @@ CA_FILE: Final = "ca.crt"
 CERTIFICATE_FILE: Final = "host.crt"
 KEY_FILE: Final = "host.key"
 MAKE: Final = f"`{project.command('certificates')}`"
+"""The command that creates the certificates, quoted for use in error messages."""
+# OpenSSL's certificate verification codes (X509_V_ERR_*).
 _EXPIRED: Final = 10
 _NOT_YET_VALID: Final = 9
-_FOREIGN: Final = frozenset((2, 18, 19, 20, 21, 24))
-"""OpenSSL's codes for a chain that does not end at the authority."""
-_OTHER_NAME: Final = frozenset((62, 64))
+_UNTRUSTED_CHAIN: Final = frozenset((2, 18, 19, 20, 21, 24))
+"""The codes for a certificate chain that does not lead to the bank's CA."""
+_HOST_MISMATCH: Final = frozenset((62, 64))
 
 
 class CertificateError(OSError):
@@ -45,7 +47,7 @@ class ServerCertificate:
         self.refresh()
 
     def refresh(self) -> bool:
-        """Load the files if they have changed; returns whether they had. May raise CertificateError."""
+        """Reload the files if they have changed, and return whether they had. May raise CertificateError."""
         certificate, key = self._folder / CERTIFICATE_FILE, self._folder / KEY_FILE
         changed_ns = max(_modified_ns(certificate), _modified_ns(key))
         if changed_ns == self._changed_ns:
@@ -98,20 +100,20 @@ def explain(error: ssl.SSLError, host: str) -> str:
         if error.reason in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):
             return f"{host} uses plain sockets; give every host the same topology file and restart its nodes"
         return f"TLS with {host} failed: {error.reason or error}"
-    again = f"run {MAKE} again and copy the new files to {host}"
+    remedy = f"run {MAKE} again and copy the new files to {host}"
     code = error.verify_code
     if code == _EXPIRED:
-        return f"the certificate of {host} has expired; {again}"
+        return f"the certificate of {host} has expired; {remedy}"
     if code == _NOT_YET_VALID:
         return f"the certificate of {host} is not valid yet; set the clocks of both hosts"
-    if code in _FOREIGN:
+    if code in _UNTRUSTED_CHAIN:
         return (
             f"the certificate of {host} is not from this bank's authority; copy the files that {MAKE} has "
             f"made for {host} there, and those for this host here"
         )
-    if code in _OTHER_NAME:
+    if code in _HOST_MISMATCH:
         return f"the certificate that {host} shows is for another host; copy the files made for {host} there"
-    return f"the certificate of {host} is refused ({error.verify_message}); {again}"
+    return f"the certificate of {host} is refused ({error.verify_message}); {remedy}"
 
 
 def _modified_ns(path: Path) -> int:
@@ -125,7 +127,7 @@ def _unusable(path: Path, error: Exception) -> CertificateError:
     if isinstance(error, FileNotFoundError):
         text = f"there is no {path}; make the certificates with {MAKE}, and copy the files for this host here"
     elif isinstance(error, PermissionError):
-        text = f"{path.parent}: this user may not read the certificates; give the files to it (chown)"
+        text = f"{path.parent}: this user may not read the certificates; change their owner (chown)"
     else:
         reason = error.reason if isinstance(error, ssl.SSLError) else str(error)
         text = f"{path} cannot be used ({reason}); copy the files for this host here again"

@@ -1,9 +1,12 @@
 """A websocket connection for messages of :mod:`consensus.protocol.codec`.
 
-It is an ``asyncio.Protocol`` around the sans-I/O protocol of ``websockets``. ``data_received`` passes
-messages to a callback, and all messages that are sent in one turn of the loop leave in one frame. There is no
-task or future per message, which halves the CPU time of a round trip compared with ``websockets.asyncio``.
-After the handshake, whole binary frames take a faster path (framing.py).
+:class:`Wire` is an ``asyncio.Protocol`` around the sans-I/O protocol of ``websockets``. ``data_received``
+passes messages to a callback. All messages that are sent in one iteration of the event loop go into one
+frame. There is no task or future per message, which halves the CPU time of a round trip compared with
+``websockets.asyncio``. After the handshake, whole binary frames take a faster path (framing.py).
+
+*Idle messages* are the heartbeats and acknowledgements of a cluster without traffic. They are sent inside
+websocket pongs, and the receiver buffers them to process several together (:meth:`Wire.process_idle`).
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ QUEUE_BYTES_MAX: Final = 8 << 20
 REASON_BYTES_MAX: Final = 100
 """Maximum size of a close reason; a control frame has room for 123 bytes."""
 _HIGH_WATER_BYTES: Final = 1 << 18
-"""Maximum size of the transport's buffer. The rest waits in this class, where urgent messages overtake it."""
+"""Size limit of the transport's buffer. The rest waits in :class:`Wire`, where urgent messages go first."""
 ALIVE_CHECK_S: Final = 10.0
 _SILENT_CHECKS_MAX: Final = 3
 NETWORK_CHECK_S: Final = 0.5
@@ -41,11 +44,11 @@ _QUIET_CHECKS_MAX: Final = 10
 _CLOSE_TIMEOUT_S: Final = 1.0
 _TLS_HELLO: Final = b"\x16\x03"
 """The first bytes of a TLS connection. No HTTP request or response starts with them."""
-_BEATS_MAX: Final = 64
+_IDLE_MESSAGES_MAX: Final = 64
 """Maximum number of buffered idle messages; further ones are dropped."""
 
 OnFrame = Callable[[int, list[Any]], None]
-"""(incarnation, messages) of one frame."""
+"""Called with the incarnation and the messages of one frame."""
 OnLost = Callable[[str], None]
 """Called once, with the reason for which the connection has ended."""
 OnRequest = Callable[["Wire", Request], Response]
@@ -57,7 +60,7 @@ class Wire(asyncio.Protocol):
     """One end of a connection, on the dialling or the listening side.
 
     Attributes:
-        incarnation: stamped on outgoing frames.
+        incarnation: stamped on outgoing frames. The number increases with each reset of the bank.
         on_frame: called with every frame; may be replaced at any time.
         on_lost: called when the connection has ended.
         on_open: called when the websocket handshake is done.
@@ -82,16 +85,19 @@ class Wire(asyncio.Protocol):
         self.on_lost = on_lost
         self.on_open: Callable[[], None] | None = None
         self.on_sent: Callable[[list[bytes], int], None] | None = None
-        """Called for each frame that leaves: its encoded messages, and the index of the first one."""
+        """Called for each outgoing frame, with its encoded messages and the count of messages sent earlier.
+        """
         self.on_dirty: Callable[[Wire], None] | None = None
-        """Called when the first message is queued; it must call :meth:`flush` at the end of the turn."""
+        """Called when the first message is queued. It must schedule :meth:`flush` for the end of this
+        event-loop iteration.
+        """
         self.on_undecodable: Callable[[bytes, codec.CodecError], None] | None = None
         """Called with a frame that cannot be decoded, instead of :meth:`refuse`."""
         self.allowed: frozenset[type] | None = None
         self.life = 0
-        """The life of the node at the other end, see ``core/paxos/lives.py``."""
+        """The generation number of the node at the other end; it increases when that node is replaced."""
         self.takes_pongs = False
-        """Whether the other end reads idle messages in pongs."""
+        """Whether the other end accepts idle messages inside pongs."""
         self.sent = 0
         self.received = 0
         self.close_code = 0
@@ -113,10 +119,10 @@ class Wire(asyncio.Protocol):
         self._buffer = b""
         self._fragments: list[bytes] = []
         self._beats: list[tuple[bytes, int, int, float]] = []
-        """Idle messages that are not processed yet: data, start and end of the masked frame, arrival."""
+        """Unprocessed idle messages, each as (received bytes, payload start, payload end, arrival time)."""
         self.beat_s = 0.0
-        """Arrival time of the current idle message (``time.monotonic``); 0 during other messages."""
-        self._abort: asyncio.TimerHandle | None = None
+        """Arrival time (``time.monotonic``) of the idle message that is being processed; otherwise 0."""
+        self._abort_timer: asyncio.TimerHandle | None = None
         self._network_check: asyncio.TimerHandle | None = None
         self._socket: Any = None
         self._lost = False
@@ -128,7 +134,7 @@ class Wire(asyncio.Protocol):
 
     @property
     def connected(self) -> bool:
-        """Whether there is, or was, a connection. With TLS, that begins after its handshake."""
+        """Whether the connection was ever established. With TLS, that requires a completed TLS handshake."""
         return self._transport is not None
 
     @property
@@ -140,9 +146,9 @@ class Wire(asyncio.Protocol):
     # --- out -------------------------------------------------------------------
 
     def send(self, message: bytes) -> None:
-        """Send one encoded message, in one frame with the others of this turn of the loop.
+        """Send one encoded message, in one frame with the other messages of this event-loop iteration.
 
-        Messages wait for the end of the handshake, and are dropped after the end of the connection. If the
+        Messages are queued until the handshake is complete, and dropped if the connection has closed. If the
         queue exceeds its limit, the connection is closed with :data:`OVERLOADED`.
         """
         self._queue.append(message)
@@ -157,7 +163,7 @@ class Wire(asyncio.Protocol):
             self.close(OVERLOADED, "the queue of unsent messages is full")
 
     def send_urgent(self, message: bytes) -> None:
-        """As :meth:`send`, but ahead of the messages that wait because the other end reads too slowly."""
+        """Send an encoded message ahead of those that are queued because the other end reads too slowly."""
         if not self._paused:
             self.send(message)
             return
@@ -206,7 +212,7 @@ class Wire(asyncio.Protocol):
             self._watch_network()
 
     def _next_frame(self, messages: list[bytes]) -> bytes:
-        """The frame of ``messages``, which leaves now."""
+        """Build the next outgoing frame from ``messages``, and count them as sent."""
         count = len(messages)
         if self.on_sent is not None:
             self.on_sent(messages, self.sent)
@@ -238,7 +244,7 @@ class Wire(asyncio.Protocol):
         return chunk
 
     def check_alive(self) -> None:
-        """Ping a silent connection, and end one that stays silent. Call this every :data:`ALIVE_CHECK_S`."""
+        """Ping a silent connection, and abort it if it stays silent. Call every :data:`ALIVE_CHECK_S`."""
         if not self.open:
             return
         self._silent_checks = 0 if self._received_data else self._silent_checks + 1
@@ -264,10 +270,10 @@ class Wire(asyncio.Protocol):
             self._transport.abort()
         self.close_code, self.close_reason = code, reason
         self._fast_path = False
-        self._end_soon()
+        self._schedule_abort()
 
     def abort(self, reason: str) -> None:
-        """End the connection without a closing handshake."""
+        """Close the connection without a closing handshake."""
         self.close_reason = self.close_reason or reason
         if self._transport is not None:
             self._transport.abort()
@@ -281,9 +287,9 @@ class Wire(asyncio.Protocol):
             else:
                 transport.close()
 
-    def _end_soon(self) -> None:
-        if self._abort is None and self._transport is not None and not self._lost:
-            self._abort = self._loop.call_later(_CLOSE_TIMEOUT_S, self._transport.abort)
+    def _schedule_abort(self) -> None:
+        if self._abort_timer is None and self._transport is not None and not self._lost:
+            self._abort_timer = self._loop.call_later(_CLOSE_TIMEOUT_S, self._transport.abort)
 
     # --- asyncio.Protocol ----------------------------------------------------------
 
@@ -295,13 +301,13 @@ class Wire(asyncio.Protocol):
         self._socket = transport.get_extra_info("socket")
 
     def _watch_network(self, quiet: int = 0) -> None:
-        """Schedule a check for acknowledgements. ``quiet``: successive checks without a message sent."""
+        """Schedule a check for TCP acknowledgements. ``quiet`` counts the checks since the last send."""
         self._network_check = self._loop.call_later(
             NETWORK_CHECK_S, self._check_network, self.sent, self.received, quiet
         )
 
     def _check_network(self, sent: int, received: int, quiet: int) -> None:
-        """End the connection if the network is down, so that a new one opens as soon as it is back."""
+        """Abort the connection if the network is down, so that a new one opens as soon as it is back."""
         self._network_check = None
         assert self._transport is not None
         if self._transport.is_closing():
@@ -342,8 +348,8 @@ class Wire(asyncio.Protocol):
         self._feed(data[offset:] if offset else data)
 
     def _stores_idle(self) -> bool:
-        """Whether a pong is an idle message. Only nodes send these, on connections that they dialled."""
-        return self._masker is None and self.clock is not None and len(self._beats) < _BEATS_MAX
+        """Whether to buffer a pong as an idle message. Nodes send these only on connections they dialled."""
+        return self._masker is None and self.clock is not None and len(self._beats) < _IDLE_MESSAGES_MAX
 
     def process_idle(self) -> bool:
         """Process the idle messages that have arrived. Returns whether there were any.
@@ -353,8 +359,8 @@ class Wire(asyncio.Protocol):
         """
         if not self._beats:
             return False
-        beats, self._beats = self._beats, []
-        for data, start, end, self.beat_s in beats:
+        buffered, self._beats = self._beats, []
+        for data, start, end, self.beat_s in buffered:
             self._message(framing.unmask(data, start, end))
         self.beat_s = 0.0
         return True
@@ -378,10 +384,10 @@ class Wire(asyncio.Protocol):
             self._write()
         if protocol.close_expected():
             self._fast_path = False
-            self._note_end()
+            self._on_closing()
 
     def _refuse_tls(self) -> None:
-        """Reject a TLS client at once, or it would wait for a reply while this end waits for an HTTP line."""
+        """Reject a TLS client immediately. Otherwise both ends would wait for each other's first message."""
         assert self._transport is not None
         _log.warning("refused a connection from %s: it uses TLS, and this end does not", self.peer)
         self._transport.write(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
@@ -437,15 +443,15 @@ class Wire(asyncio.Protocol):
             if self._queue:
                 self.flush()
 
-    def _note_end(self) -> None:
-        """The closing handshake has started, on either side."""
+    def _on_closing(self) -> None:
+        """Called when either side has started the closing handshake."""
         if not self.close_code:
             close = self._protocol.close_rcvd or self._protocol.close_sent
             if close is not None:
                 self.close_code, self.close_reason = int(close.code), close.reason
                 if self._protocol.parser_exc is not None:
                     _log.warning("closing the connection with %s: %s", self.peer, close.reason)
-        self._end_soon()
+        self._schedule_abort()
 
     def pause_writing(self) -> None:
         self._paused = True
@@ -456,7 +462,7 @@ class Wire(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         self._lost = True
-        for timer in (self._abort, self._network_check):
+        for timer in (self._abort_timer, self._network_check):
             if timer is not None:
                 timer.cancel()
         self.discard()
