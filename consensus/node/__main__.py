@@ -1,10 +1,10 @@
 """``python -m consensus.node --node 1 --config FILE --data DIR``: runs one node until SIGTERM or SIGINT.
 
-``paxos-bank node`` is the same. The cluster secret comes from the environment variable ``PAXOS_BANK_SECRET``,
-or from the file ``secret`` beside the topology.
+``paxos-bank node`` does the same. The cluster secret comes from the environment variable
+``PAXOS_BANK_SECRET``, or from the file ``secret`` next to the topology file.
 
 Exit status: 0 stopped on request, 2 wrong configuration, 3 disk failure, 1 any other error. The node logs
-JSON lines to stderr; the reason for a status other than 0 is one plain line.
+JSON lines to stderr. If it cannot start, it prints the reason as one line of plain text.
 """
 
 from __future__ import annotations
@@ -56,11 +56,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
-    """As :func:`main`, with the options of :func:`add_arguments`."""
+    """Run a node with the parsed options of :func:`add_arguments`; returns the exit status."""
     try:
         topology, secret, sites = _configuration(args)
     except ConfigError as error:
-        return _end(EXIT_CONFIG, str(error))
+        return _report_failure(EXIT_CONFIG, str(error))
     logs.configure(args.node, args.log_level)
     descriptors.raise_limit()
     import uvloop
@@ -69,18 +69,18 @@ def run(args: argparse.Namespace) -> int:
     try:
         return uvloop.run(_run(args.node, topology, Path(args.data), args.bootstrap, secret, sites))
     except FolderInUse as error:
-        return _end(EXIT_OTHER, str(error))
+        return _report_failure(EXIT_OTHER, str(error))
     except FolderOutdated as error:
-        return _end(EXIT_CONFIG, str(error))
+        return _report_failure(EXIT_CONFIG, str(error))
     except StorageError as error:
-        return _end(EXIT_DISK, str(error))
+        return _report_failure(EXIT_DISK, str(error))
     except OSError as error:
         me = topology.nodes[args.node]
         if error.errno and not isinstance(error, socket.gaierror):  # its codes are not errno values
             reason = os.strerror(error.errno).lower()
         else:
             reason = error.strerror or str(error)
-        return _end(EXIT_OTHER, f"node {me.id} cannot listen on {me.bind}:{me.port}: {reason}")
+        return _report_failure(EXIT_OTHER, f"node {me.id} cannot listen on {me.bind}:{me.port}: {reason}")
 
 
 async def _run(
@@ -88,9 +88,9 @@ async def _run(
 ) -> int:
     import asyncio
 
-    first = Ballot(1, topology.cluster_by_node[me].first_leader)
+    first_ballot = Ballot(1, topology.cluster_by_node[me].first_leader)
     files = BreakableFiles() if os.environ.get(NEMESIS_VARIABLE) else Files()
-    folder = NodeFolder(data, me, first, topology.limits.segment_bytes, files)
+    folder = NodeFolder(data, me, first_ballot, topology.limits.segment_bytes, files)
     try:
         node = Node(me, topology, folder, bootstrap, secret, sites)
         loop = asyncio.get_running_loop()
@@ -126,7 +126,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="URL",
-        help="ws://host:port/ws/worker/ of a site, in addition to those that the topology names",
+        help="ws://host:port/ws/worker/ of a site, in addition to the sites in the topology file",
     )
     parser.add_argument(
         "--bootstrap",
@@ -163,10 +163,9 @@ def _configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target
     return topology, secret, list({(site.host, site.port): site for site in sites}.values())
 
 
-def _end(status: int, reason: str) -> int:
-    with contextlib.suppress(
-        OSError
-    ):  # the log may be on the full disk; the exit status still has the reason
+def _report_failure(status: int, reason: str) -> int:
+    # If stderr is a file on a full disk, the write fails. The exit status still reports the kind of failure.
+    with contextlib.suppress(OSError):
         sys.stderr.write(reason.replace("\n", " ") + "\n")
     return status
 

@@ -1,8 +1,12 @@
 """Records which accounts are used together, as input for the partitioner.
 
-Ring buffers hold the last transactions and reads of this node, unsampled; under heavy traffic they cover a
-shorter time. A transaction is recorded by the leader that receives it (across clusters: the coordinator). A
-retry counts as another transaction. The data stays on the node until a planner requests it.
+Ring buffers hold this node's most recent transactions and reads, without sampling. Their size is fixed, so
+heavier traffic means a shorter history. A transaction is recorded by the leader that receives it (for a
+cross-cluster transaction, the coordinator's leader). A retry counts as another transaction. The data stays on
+the node until a planner requests it.
+
+A *pair* is a transaction with two accounts, and a *set* is one with more. Entries have no timestamps.
+Instead, a *mark* periodically records the time and the write position of each buffer.
 """
 
 from __future__ import annotations
@@ -24,47 +28,51 @@ SETS: Final = 1 << 12
 """Capacity for transactions with more legs."""
 READS: Final = 1 << 17
 MARK_US: Final = 250_000
-"""Resolution of the age of an entry."""
+"""Time between two marks, which is the precision with which the age of an entry is known."""
 MARKS: Final = 2_048
 ROWS_MAX: Final = 8_192
 """Maximum number of entries of one kind in a reply."""
 SHIFT: Final = 32
+"""A pair is packed into one integer as ``payer << SHIFT | payee``."""
 
 Position = tuple[int, int, int]
 """Counts since startup: (two-leg transactions, transactions with more legs, reads)."""
 
 
 class Ring:
-    """The last ``capacity`` (a power of two) integers; ``position`` counts all integers since the start."""
+    """A ring buffer of integers.
 
-    __slots__ = ("_capacity", "_held", "position")
+    ``capacity`` is a power of two; ``position`` counts all values ever added.
+    """
+
+    __slots__ = ("_capacity", "_values", "position")
 
     def __init__(self, typecode: str, capacity: int) -> None:
         assert capacity & (capacity - 1) == 0
-        self._held = array(typecode, bytes(array(typecode).itemsize * capacity))
+        self._values = array(typecode, bytes(array(typecode).itemsize * capacity))
         self._capacity = capacity
         self.position = 0
 
     def add(self, values: Iterable[int]) -> None:
         """Append ``values``, except those outside the type's range: no account has such a number."""
-        held, at, mask = self._held, self.position, self._capacity - 1
+        buffer, at, mask = self._values, self.position, self._capacity - 1
         for value in values:
             try:
-                held[at & mask] = value
+                buffer[at & mask] = value
             except OverflowError:
                 continue
             at += 1
         self.position = at
 
     def since(self, position: int, limit: int) -> tuple[int, bytes]:
-        """Up to ``limit`` integers from ``position`` on: the position of the first, and their bytes."""
+        """Read up to ``limit`` integers from ``position`` on. Returns the actual start and the bytes."""
         first = max(position, self.position - self._capacity)
         last = min(self.position, first + limit)
         start, end = first & (self._capacity - 1), last & (self._capacity - 1)
         if first >= last:
             return self.position, b""
-        held = self._held
-        part = held[start:end] if start < end else held[start:] + held[:end]
+        buffer = self._values
+        part = buffer[start:end] if start < end else buffer[start:] + buffer[:end]
         return first, part.tobytes()
 
 
@@ -78,17 +86,17 @@ class AccessCounts:
         self._sets: deque[tuple[int, ...]] = deque(maxlen=SETS)
         self._sets_total = 0
         self._marks: deque[tuple[int, int, int, int]] = deque(maxlen=MARKS)
-        """(time, positions of pairs, sets and reads), one about every :data:`MARK_US` under traffic."""
-        self._mark_us = 0
+        """Rows of a time and the positions of pairs, sets and reads, added at most every :data:`MARK_US`."""
+        self._next_mark_us = 0
 
     def submitted(self, items: list[Item], now_us: int) -> None:
         """Record transactions that arrived at this leader."""
-        if now_us >= self._mark_us:
+        if now_us >= self._next_mark_us:
             self._mark(now_us)
         pairs: list[int] = []
         for item in items:
             legs = item.legs
-            if len(legs) == 4:
+            if len(legs) == 4:  # two legs, flattened as account, delta, account, delta
                 payer, _, payee, _ = legs
                 if not payee >> SHIFT:
                     pairs.append(payer << SHIFT | payee)
@@ -99,12 +107,12 @@ class AccessCounts:
 
     def read(self, items: list[ReadItem], now_us: int) -> None:
         """Record reads that arrived at this node."""
-        if now_us >= self._mark_us:
+        if now_us >= self._next_mark_us:
             self._mark(now_us)
         self._reads.add([account for item in items for account in item.accounts])
 
     def _mark(self, now_us: int) -> None:
-        self._mark_us = now_us + MARK_US
+        self._next_mark_us = now_us + MARK_US
         now_ms = time.time_ns() // 1_000_000
         self._marks.append((now_ms, self._pairs.position, self._sets_total, self._reads.position))
 
@@ -115,11 +123,11 @@ class AccessCounts:
     def count(self, uses: Counter[int], since: Position) -> Position:
         """Add the accounts of all recorded accesses after ``since`` to ``uses``; returns the new position."""
         pairs, sets, reads = since
-        # Both halves of a pair are accounts.
+        # Read as 32-bit integers, each packed pair yields its two accounts.
         for _, data in (self._pairs.since(pairs, PAIRS), self._reads.since(reads, READS)):
             uses.update(memoryview(data).cast("I"))
-        fresh = min(self._sets_total - sets, len(self._sets))
-        for accounts in islice(reversed(self._sets), fresh):
+        new_sets = min(self._sets_total - sets, len(self._sets))
+        for accounts in islice(reversed(self._sets), new_sets):
             uses.update(accounts)
         return self.position
 

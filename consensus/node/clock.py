@@ -16,7 +16,7 @@ def _choose() -> int:
     if boot is not None:
         try:
             time.clock_gettime_ns(boot)
-        except OSError:  # a sandbox without it
+        except OSError:  # some sandboxes do not provide this clock
             pass
         else:
             return boot

@@ -1,8 +1,11 @@
-"""Runs the replica of one incarnation: its inputs and outputs, its journal, its checkpoints and its timer.
+"""Connects the sans-I/O replica to its journal, its checkpoints, its timer and the network.
 
-All messages that arrive in one turn of the loop become one input of :meth:`Replica.step`. The engine executes
-the outputs at once: records go to the journal, messages go to peers (or to the gate, until the journal is
-synced), replies go to clients. Every message takes this path, so it does nothing else.
+An engine lasts for one *incarnation*, the period between two resets of the bank. A *turn* is one iteration of
+the event loop. All messages that arrive in a turn become one input of :meth:`Replica.step`.
+
+The engine executes the outputs immediately: it appends records to the journal, sends messages to peers, and
+sends replies to clients. A message that depends on an unsynced record waits in the :class:`Gate` until the
+journal is synced. This is the hot path of every message, so the engine does no other work.
 """
 
 from __future__ import annotations
@@ -44,17 +47,17 @@ class Host(Protocol):
     def transmit(
         self, to: tuple[NodeId, ...], data: bytes, urgent: bool = False, is_idle: bool = False
     ) -> None:
-        """Send an encoded message to other nodes. ``urgent``: ahead of messages that wait for a slow peer."""
+        """Send an encoded message to other nodes. An ``urgent`` one skips the queue for a slow peer."""
 
     def process_idle(self) -> None:
-        """Enqueue the idle messages that have arrived."""
+        """Enqueue the idle messages (heartbeats and acknowledgements) that the connections have buffered."""
 
     def reply(self, replies: list[ReplyTo], now_us: int) -> None: ...
 
     def record(self, events: list[Event]) -> None: ...
 
     def end_turn_soon(self) -> None:
-        """Schedule :meth:`end_turn` for the end of this turn of the loop."""
+        """Schedule :meth:`end_turn` for the end of this turn."""
 
     def end_turn(self) -> None:
         """Call ``process_queued``, ``wake_if_due`` and ``flush_journal`` of the engine now."""
@@ -78,7 +81,7 @@ class Engine:
         self._gate = Gate()
         self._closed = False
         self._queued: list[Input] = []
-        """The inputs of this turn of the loop."""
+        """The inputs of this turn."""
         self._timer: asyncio.TimerHandle | None = None
         self._timer_us: float = _NEVER
         self._loop = asyncio.get_running_loop()
@@ -102,7 +105,7 @@ class Engine:
             _log.error("this node does not vote until it has caught up: %s", loss)
 
     def enqueue(self, input: Input) -> None:
-        """Queue an input for the end of this turn of the loop."""
+        """Queue an input for the end of this turn."""
         self._queued.append(input)
         if len(self._queued) == 1:
             self._host.end_turn_soon()
@@ -114,7 +117,7 @@ class Engine:
             self._execute(InputGroup(queued))
 
     def step(self, input: Input) -> None:
-        """Step the replica with all queued inputs and then this one, now."""
+        """Step the replica immediately, with all queued inputs followed by ``input``."""
         queued, self._queued = self._queued, []
         self._execute(InputGroup([*queued, input]) if queued else input)
 
@@ -178,7 +181,10 @@ class Engine:
         return self._timer_us - now_us < min(_MOVE_TIMER_US, (wake_us - now_us) * 3 // 4)
 
     def wake_if_due(self) -> None:
-        """Step the replica if its deadline has passed. Idle messages go first, as they may postpone it."""
+        """Step the replica if its deadline has passed.
+
+        Buffered heartbeats, which may postpone the deadline, are processed first.
+        """
         if self.replica.wake_at_us <= read_us():
             self._host.process_idle()
             self.step(Wake())
@@ -186,8 +192,8 @@ class Engine:
     def flush_journal(self) -> None:
         """Write the appended records to the disk.
 
-        A follower may block the loop for that, because the cluster can do without one follower for a moment.
-        A leader never does: if the disk stalled, the followers would miss its heartbeats.
+        A follower may block the event loop during the write, because the cluster can do without one follower
+        for a moment. A leader never does: if the disk stalled, the followers would miss its heartbeats.
         """
         if self._closed:
             return
@@ -201,7 +207,7 @@ class Engine:
         self._gate.clear()
 
     def close(self) -> bool:
-        """Stop the replica, sync the journal and end the threads. Blocks.
+        """Stop the replica, sync the journal and join the writer threads. Blocks.
 
         Returns False if the disk did not finish in time.
         """
@@ -215,7 +221,7 @@ class Engine:
     # --- callbacks -------------------------------------------------------------------
 
     def _synced(self, position: Position) -> None:
-        """Records are durable: send the messages that waited for them, then step the replica."""
+        """Called after a journal sync. Sends the messages that waited for it, then steps the replica."""
         if self._closed:
             return
         transmit = self._host.transmit
@@ -234,7 +240,7 @@ class Engine:
             self._host.disk_failed(error)
 
     def _arm(self, wake_us: float, now_us: int) -> None:
-        """Set the timer to ``wake_us``. It is set again when it fires before the replica's deadline."""
+        """Set the timer to ``wake_us``. If it fires before the replica's deadline, it is set again."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer_us = wake_us

@@ -1,7 +1,7 @@
 """Simulated network faults of a node: disconnection, and links that cut, delay or lose messages.
 
-They apply between the replica and the network. Link faults affect only messages to other nodes, not those to
-clients and operators. :attr:`Faults.failed` disconnects peers and clients, but not operators.
+The faults are injected between the replica and the network. Link faults affect only messages to other nodes,
+not those to clients and operators. :attr:`Faults.failed` disconnects peers and clients, but not operators.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class Faults:
     """The simulated faults of one node.
 
     Attributes:
-        failed: whether the node ignores peers and clients (command F of a test set).
+        failed: whether the node ignores peers and clients (the ``fail`` command; ``F`` in a test set).
         links: faulty links by destination.
         delayed_bytes: size of the messages that are delayed now.
     """
@@ -38,7 +38,10 @@ class Faults:
             self.links[to] = fault
 
     def decide(self, to: NodeId, size: int) -> tuple[str, float]:
-        """The effect of a link's fault on a message: (why it is lost, or ""; its delay in seconds)."""
+        """Apply the link's fault to a message.
+
+        Returns the reason why the message is lost ("" if it is not), and its delay in seconds.
+        """
         fault = self.links.get(to)
         if fault is None:
             return "", 0.0

@@ -11,7 +11,7 @@ from typing import Final
 from consensus.protocol.types import NodeId, Position
 
 Held = tuple[Position, tuple[NodeId, ...], bytes]
-"""(position to wait for, destinations, encoded message)."""
+"""A waiting message: the journal position that it waits for, its destinations, and its encoded bytes."""
 _position: Final = itemgetter(0)
 
 

@@ -1,4 +1,8 @@
-"""Counts how often accounts are used, for the ``agg`` events of the trace: by range, and for the top ten."""
+"""Counts how often accounts are used, for the heat map on the site.
+
+For each time window, it reports the uses per range of account ids and the ten most used accounts. The
+telemetry sends them in ``agg`` (aggregate) trace events.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ class Heat:
     The counts are exact unless the buffers of ``access`` overflow between two calls of :meth:`collect`.
 
     Args:
-        access: returns the node's records; a reset replaces them.
+        access: returns the node's current access records. A reset of the bank replaces that object.
         accounts: the number of accounts in the bank; higher account numbers are ignored.
     """
 
@@ -28,15 +32,15 @@ class Heat:
         self._access = access
         self._accounts = accounts
         self._bins = heat_bins(accounts)
-        self._of = access()
-        self._seen: Position = self._of.position
+        self._records = access()
+        self._counted_up_to: Position = self._records.position
         self._uses: Counter[AccountId] = Counter()
         self._window = 0
 
     def restart(self) -> None:
-        """Ignore all uses until now. Called when the first watcher connects."""
-        self._of = self._access()
-        self._seen = self._of.position
+        """Discard all uses so far. Called when the first operator starts to watch the node."""
+        self._records = self._access()
+        self._counted_up_to = self._records.position
         self._uses.clear()
 
     def collect(self, now_us: int, ending: bool) -> dict[str, Any] | None:
@@ -45,10 +49,10 @@ class Heat:
         Returns the fields of an event if the window is over or ``ending`` is set, else None. It is called
         several times per window, so that each call has little to do.
         """
-        if self._of is not self._access():
+        if self._records is not self._access():
             self.restart()
-            self._seen = (0, 0, 0)
-        self._seen = self._of.count(self._uses, self._seen)
+            self._counted_up_to = (0, 0, 0)
+        self._counted_up_to = self._records.count(self._uses, self._counted_up_to)
         window = now_us // HEAT_WINDOW_US
         if window == self._window and not ending:
             return None
@@ -58,12 +62,12 @@ class Heat:
         accounts, bins = self._accounts, self._bins
         for account, count in uses.items():
             if 0 < account <= accounts:
-                number = (account - 1) * bins // accounts
-                heat[number] = heat.get(number, 0) + count
+                bin_index = (account - 1) * bins // accounts
+                heat[bin_index] = heat.get(bin_index, 0) + count
         if not heat:
             return None
-        known = ((count, -account) for account, count in uses.items() if 0 < account <= accounts)
+        ranked = ((count, -account) for account, count in uses.items() if 0 < account <= accounts)
         return {
-            "heat": {str(number): count for number, count in sorted(heat.items())},
-            "topk": [[-account, count] for count, account in nlargest(TOP, known)],
+            "heat": {str(bin_index): count for bin_index, count in sorted(heat.items())},
+            "topk": [[-account, count] for count, account in nlargest(TOP, ranked)],
         }

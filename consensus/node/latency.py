@@ -1,4 +1,4 @@
-"""A leader's latency from request to reply, as a histogram of a sample."""
+"""Measures a leader's latency from request to reply for a sample of transactions, as a histogram."""
 
 from __future__ import annotations
 
@@ -18,40 +18,44 @@ class Latencies:
     """
 
     def __init__(self) -> None:
-        self._followed: dict[int, tuple[SessionId, int, int]] = {}
+        self._measured: dict[int, tuple[SessionId, int, int]] = {}
+        """By connection: the session, number and arrival time of the transaction being measured."""
         self.buckets: Counter[int] = Counter()
         self.sum_us = 0
         self.since = time.monotonic()
 
     def submitted(self, connection: int, message: Submit, now_us: int) -> None:
-        """A frame of transactions arrived."""
-        if connection not in self._followed and message.items:
-            self._followed[connection] = (message.session, message.items[0].number, now_us)
+        """Start to measure the first transaction of ``message``, unless its connection has one already."""
+        if connection not in self._measured and message.items:
+            self._measured[connection] = (message.session, message.items[0].number, now_us)
 
     def replied(self, connection: int, message: Replies, now_us: int) -> int:
-        """Handle outgoing replies. Returns the measured transaction's bucket if it is included, else -1."""
-        followed = self._followed.get(connection)
-        if followed is None or followed[0] != message.session or followed[1] not in message.numbers:
+        """Return the histogram bucket of the measured transaction if these replies answer it, else -1."""
+        measured = self._measured.get(connection)
+        if measured is None or measured[0] != message.session or measured[1] not in message.numbers:
             return -1
-        del self._followed[connection]
-        took = now_us - followed[2]
-        bucket = hist_index(took)
+        del self._measured[connection]
+        latency_us = now_us - measured[2]
+        bucket = hist_index(latency_us)
         self.buckets[bucket] += 1
-        self.sum_us += took
+        self.sum_us += latency_us
         return bucket
 
     def refused(self, connection: int, message: Refused) -> None:
         """Stop measuring a transaction that is being refused, since another node may answer it."""
-        followed = self._followed.get(connection)
-        if followed is not None and followed[0] == message.session and followed[1] in message.numbers:
-            del self._followed[connection]
+        measured = self._measured.get(connection)
+        if measured is not None and measured[0] == message.session and measured[1] in message.numbers:
+            del self._measured[connection]
 
     def forget(self, connection: int) -> None:
-        """The connection has ended."""
-        self._followed.pop(connection, None)
+        """Drop the measurement of a connection that has closed."""
+        self._measured.pop(connection, None)
 
     def figures(self) -> dict[str, Any]:
-        """The number of measurements, their mean and percentiles in ms (percentiles up to 19 % too high)."""
+        """The number of measurements, and their mean and percentiles in milliseconds.
+
+        A percentile is the upper bound of a histogram bucket, so it may be up to 19 % too high.
+        """
         count = self.buckets.total()
         figures: dict[str, Any] = {"count": count, "mean": self.sum_us / count / 1e3 if count else None}
         for name, share in (("p50", 0.5), ("p95", 0.95), ("p99", 0.99)):

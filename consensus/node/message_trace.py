@@ -1,4 +1,9 @@
-"""Trace events of the messages between a node and its peers."""
+"""Trace events of the messages between a node and its peers.
+
+A *watcher* is an operator connection that receives telemetry; its *level* (0 to 2) selects the detail. A
+*kept* transaction is always traced, whether or not it is in the sample. A *tag* is the number that identifies
+a message's type, and is the second byte of the encoded message.
+"""
 
 from __future__ import annotations
 
@@ -19,24 +24,26 @@ from consensus.trace.slottrace import SlotTrace
 
 _NAMES: Final = {**paxos.TRACE_NAMES, **txn.TRACE_NAMES, **migration.TRACE_NAMES}
 _NAME_BY_TAG: Final[dict[Any, str]] = {kind.__struct_config__.tag: name for kind, name in _NAMES.items()}
-_CROSS: Final = {
+_TWO_PHASE_BY_TAG: Final = {
     kind.__struct_config__.tag: kind for kind in (txn.TxPrepare, txn.TxVote, txn.TxDecision, txn.TxAck)
 }
-_CROSS_KINDS: Final = frozenset(_CROSS.values())
-_RARE_TAGS: Final = ELECTION_TAGS | _CROSS.keys()
-_RARE_KINDS: Final = ELECTION_KINDS | _CROSS_KINDS
+_TWO_PHASE_KINDS: Final = frozenset(_TWO_PHASE_BY_TAG.values())
+_RARE_TAGS: Final = ELECTION_TAGS | _TWO_PHASE_BY_TAG.keys()
+_RARE_KINDS: Final = ELECTION_KINDS | _TWO_PHASE_KINDS
 """Messages that are inspected one by one, even in heavy traffic."""
 _HEARTBEATS: Final = bytes(tag for tag, name in _NAME_BY_TAG.items() if name == "heartbeat")
-_cross_message: Final = msgspec.msgpack.Decoder(txn.TxnMessage)
+_two_phase_decoder: Final = msgspec.msgpack.Decoder(txn.TxnMessage)
 
 
 class MessageTrace:
-    """Counts messages, and records them for elections, traced slots and kept transactions (level 2: all).
+    """Counts messages, and records those of elections, traced slots and kept transactions.
+
+    At level 2, it records every message.
 
     Args:
         node: this node.
-        note: records an event: kind, minimum level of its watchers, fields.
-        admit_kept: whether the limit for events of kept transactions admits another one.
+        note: records an event, given its kind, the minimum watcher level, and its fields.
+        admit_kept: returns whether the rate limit allows another event of a kept transaction.
         slots, elections: record the messages of traced slots and of elections.
 
     Attributes:
@@ -67,7 +74,7 @@ class MessageTrace:
 
     @property
     def only_heartbeats(self) -> bool:
-        """Whether these messages are all heartbeats."""
+        """Whether all messages sent since the last :meth:`take_counts` are heartbeats."""
         return not any(tags.translate(None, _HEARTBEATS) for tags in self._tags.values())
 
     def take_counts(self) -> dict[str, dict[str, int]]:
@@ -82,7 +89,7 @@ class MessageTrace:
         return links
 
     def sent(self, to: NodeId, connection: str, messages: list[bytes], first: int) -> None:
-        """A frame was sent to ``to``. ``first``: the index of its first message on ``connection``."""
+        """Trace a frame sent to ``to``. ``first`` is the index of its first message on ``connection``."""
         tags = bytes([message[1] for message in messages])
         if self.level >= 1:
             self._tags.setdefault(to, bytearray()).extend(tags)
@@ -91,52 +98,56 @@ class MessageTrace:
         if self.level >= 2:
             for index, message in enumerate(messages, first):
                 if index not in done:
-                    self._any_message("msg.send", self._sent(to, connection, index, message))
+                    self._any_message("msg.send", self._sent_fields(to, connection, index, message))
 
     def _sent_rare(self, to: NodeId, connection: str, messages: list[bytes], first: int) -> Collection[int]:
-        """Record messages of elections and of kept transactions across clusters; returns their indices."""
+        """Record sent election messages and 2PC messages of kept transactions; returns their indices."""
         done = set()
         for index, message in enumerate(messages, first):
             tag = message[1]
             if tag in ELECTION_TAGS:
                 self._elections.sent(to, f"{connection}.{self._node}.{to}.{index}", message)
                 done.add(index)
-            elif tag in _CROSS and KEPT_PREFIX in message:
-                fields = self._sent(to, connection, index, message)
-                self._kept_message("msg.send", kept_in(_cross_message.decode(message)), fields)
+            elif tag in _TWO_PHASE_BY_TAG and KEPT_PREFIX in message:
+                fields = self._sent_fields(to, connection, index, message)
+                self._kept_message("msg.send", kept_in(_two_phase_decoder.decode(message)), fields)
                 done.add(index)
         return done
 
-    def _sent(self, to: NodeId, connection: str, index: int, message: bytes) -> dict[str, Any]:
+    def _sent_fields(self, to: NodeId, connection: str, index: int, message: bytes) -> dict[str, Any]:
         mid = f"{connection}.{self._node}.{to}.{index}"
         return {"mid": mid, "to": to, "m": _NAME_BY_TAG.get(message[1], ""), "bytes": len(message)}
 
     def received(self, sender: NodeId, connection: str, messages: list[Message], first: int) -> None:
-        """A frame arrived from ``sender``. See :meth:`sent`."""
+        """Trace a frame from ``sender``. ``first`` is the index of its first message on ``connection``."""
         rare = not _RARE_KINDS.isdisjoint(map(type, messages))
         done = self._received_rare(sender, connection, messages, first) if rare else ()
         self._slots.received(sender, connection, messages, first)
         if self.level >= 2:
             for index, message in enumerate(messages, first):
                 if index not in done:
-                    self._any_message("msg.recv", self._received(sender, connection, index, message))
+                    self._any_message("msg.recv", self._received_fields(sender, connection, index, message))
 
     def _received_rare(
         self, sender: NodeId, connection: str, messages: list[Message], first: int
     ) -> Collection[int]:
-        """See :meth:`_sent_rare`."""
+        """Record received election messages and 2PC messages of kept transactions; returns their indices."""
         done = set()
         for index, message in enumerate(messages, first):
             kind = type(message)
             if kind in ELECTION_KINDS:
                 self._elections.received(sender, f"{connection}.{sender}.{self._node}.{index}", message)
                 done.add(index)
-            elif kind in _CROSS_KINDS and (kept := kept_in(message)):
-                self._kept_message("msg.recv", kept, self._received(sender, connection, index, message))
+            elif kind in _TWO_PHASE_KINDS and (kept := kept_in(message)):
+                self._kept_message(
+                    "msg.recv", kept, self._received_fields(sender, connection, index, message)
+                )
                 done.add(index)
         return done
 
-    def _received(self, sender: NodeId, connection: str, index: int, message: Message) -> dict[str, Any]:
+    def _received_fields(
+        self, sender: NodeId, connection: str, index: int, message: Message
+    ) -> dict[str, Any]:
         mid = f"{connection}.{sender}.{self._node}.{index}"
         size = len(codec.encode(message))
         return {"n": sender, "mid": mid, "to": self._node, "m": _NAMES.get(type(message), ""), "bytes": size}
@@ -153,7 +164,7 @@ class MessageTrace:
             self._note(kind, 2, fields)
 
     def lost(self, to: NodeId, message: bytes, why: str) -> None:
-        """A simulated link fault dropped a message to ``to``."""
+        """Trace a message to ``to`` that a simulated link fault has dropped."""
         if self.level < 0:
             return
         if message[1] in ELECTION_TAGS:

@@ -2,6 +2,9 @@
 
 A node executes them even while it simulates a failure. Every reply is a JSON-like document; a refusal is
 ``{"error": sentence}`` with ``ok`` false. docs/protocol.md describes them under "Operator commands".
+
+Each ``_Args`` subclass below holds the arguments of a command. An audit *cut* is a numbered, consistent
+snapshot across all clusters. A *part* is one step of a redistribution plan: accounts that migrate together.
 """
 
 from __future__ import annotations
@@ -202,13 +205,13 @@ class CommandHandler:
             wire.send(reply)
 
     def _answer(self, wire: Wire, command: Command) -> CommandReply:
-        known = self._commands.get(command.name)
-        if known is None:
+        entry = self._commands.get(command.name)
+        if entry is None:
             return _refusal(command, f"there is no command {command.name[:40]!r}")
-        kind, carry_out = known
+        args_type, handler = entry
         try:
-            args = msgspec.convert(command.args, kind)
-            body = self._body_in_one_frame(carry_out, args, wire)
+            args = msgspec.convert(command.args, args_type)
+            body = self._body_in_one_frame(handler, args, wire)
         except msgspec.ValidationError as error:
             return _refusal(command, str(error))
         except CommandError as error:
@@ -218,16 +221,16 @@ class CommandHandler:
             return _refusal(command, "the command failed; the node's log has the reason")
         return CommandReply(command.id, True, {} if body is None else body)
 
-    def _body_in_one_frame(self, carry_out: Callable[[Any, Wire], Any], args: Any, wire: Wire) -> Any:
+    def _body_in_one_frame(self, handler: Callable[[Any, Wire], Any], args: Any, wire: Wire) -> Any:
         """The body of the reply, with fewer rows than requested if they do not fit into a frame."""
-        body = carry_out(args, wire)
+        body = handler(args, wire)
         while (
             isinstance(args, _Log | _Accounts | _CutAccounts | _Access)
             and args.limit > 1
             and _size(body) > REPLY_BYTES_MAX
         ):
             args.limit //= 2
-            body = carry_out(args, wire)
+            body = handler(args, wire)
         if isinstance(body, dict) and isinstance(body.get("views"), list):
             while len(body["views"]) > 1 and _size(body) > REPLY_BYTES_MAX:
                 body = {**body, "views": body["views"][len(body["views"]) // 2 :], "truncated": True}
@@ -251,7 +254,7 @@ class CommandHandler:
             )
 
     def _audit(self, args: _Cut, wire: Wire) -> dict[str, Any]:
-        """The report of an audit cut; null before this node has applied it, and once it is dropped."""
+        """The report of an audit cut; null if this node has not applied the cut yet or has dropped it."""
         replica = self._node.replica
         machine = replica.machine
         report = machine.audits.get(args.number)
@@ -276,16 +279,17 @@ class CommandHandler:
     def _cut_accounts(self, args: _CutAccounts, wire: Wire) -> dict[str, Any]:
         """The accounts at an audit cut; null if this node does not have the cut (any more).
 
-        The first page also lists the accounts that were ``arriving`` at that time.
+        The first page also lists the accounts that were migrating into this cluster at that time
+        (``arriving``).
         """
         replica = self._node.replica
         cut = replica.machine.account_cuts.get(args.number)
-        rows, following = (None, None) if cut is None else cut.rows(args.after, args.limit)
+        rows, next_after = (None, None) if cut is None else cut.rows(args.after, args.limit)
         arriving = [] if cut is None or args.after else cut.arriving
         return {
             "incarnation": replica.incarnation,
             "accounts": rows,
-            "next": following,
+            "next": next_after,
             "arriving": arriving,
         }
 

@@ -1,6 +1,8 @@
 """The operator commands that act on a node: faults, elections, resets, audits, migrations, measurements.
 
-:mod:`consensus.node.operator` has their names and arguments.
+:mod:`consensus.node.operator` defines their names and arguments. An *incarnation* is the period between two
+resets of the bank. *Formation* is the first start of a bank on several hosts: its nodes wait without data
+until the ``init`` command has checked that all of them are empty.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ class CommandError(Exception):
 
 
 class OperatorActions:
-    """A base class of :class:`consensus.node.runtime.Node`, which sets these attributes."""
+    """The command methods of :class:`consensus.node.runtime.Node`, which sets the attributes below."""
 
     me: NodeId
     topology: Topology
@@ -75,7 +77,7 @@ class OperatorActions:
         return self._engine.replica
 
     def stop(self) -> None:
-        """Stop the process with status 0 at the end of this turn of the loop."""
+        """Stop the process with status 0 after this event-loop iteration."""
         self._exit(EXIT_STOPPED)
 
     def _exit(self, status: int) -> None:
@@ -100,8 +102,8 @@ class OperatorActions:
     def allow_formation(self, process: str) -> None:
         """Record that no member had any data, so that this node may vote as soon as the bank begins.
 
-        ``process``: the process name from :meth:`formation`. A node restarted since then may have lost its
-        disk.
+        ``process`` is the process name that :meth:`formation` returned. If it differs, the node has restarted
+        and may have lost its disk, so the command is refused.
         """
         if not self.waits_for_formation:
             raise CommandError("this node belongs to a bank already")
@@ -120,7 +122,7 @@ class OperatorActions:
             self._switch_incarnation(incarnation, learner=False)
 
     def status(self) -> dict[str, Any]:
-        """The status document of docs/protocol.md."""
+        """The reply to the ``status`` command; docs/protocol.md lists its fields."""
         return {
             **inspect.status(self.replica),
             **({"note": NOT_FORMED} if self.waits_for_formation else {}),
@@ -148,15 +150,15 @@ class OperatorActions:
     def latency(self) -> dict[str, Any]:
         """Throughput and latency as this node measured them as a leader since the last counter reset."""
         seconds = time.monotonic() - self._latencies.since
-        answered = self.replica.ctx.counters["transactions_committed"]
+        committed = self.replica.ctx.counters["transactions_committed"]
         return {
-            "throughput_tps": round(answered / max(seconds, 0.001), 1),
+            "throughput_tps": round(committed / max(seconds, 0.001), 1),
             "latency_ms": self._latencies.figures(),
             "since_s": round(seconds, 3),
         }
 
     def break_disk(self, kind: str, span_ms: float) -> bool:
-        """Simulate a disk fault (:class:`BreakableFiles`). False if such faults are not enabled."""
+        """Simulate a disk fault (:class:`BreakableFiles`). Returns False if disk faults are disabled."""
         files = self._folder.files
         if not isinstance(files, BreakableFiles):
             return False
@@ -164,7 +166,7 @@ class OperatorActions:
         return True
 
     def skew_clock(self, offset_ms: float) -> bool:
-        """Shift the wall clock by ``offset_ms``. False if clock faults are not enabled."""
+        """Shift the wall clock by ``offset_ms``. Returns False if clock faults are disabled."""
         if not isinstance(self._folder.files, BreakableFiles):
             return False
         self._skew_us = int(offset_ms * 1_000)
@@ -172,7 +174,7 @@ class OperatorActions:
         return True
 
     def cut(self, number: int) -> None:
-        """Start an audit cut of this cluster. It has no effect unless this node leads it."""
+        """Start this cluster's part of an audit cut (a consistent snapshot). Only the leader acts on it."""
         self._engine.step(Cut(number))
 
     def move(self, move: Move) -> None:
@@ -183,7 +185,7 @@ class OperatorActions:
         self._telemetry.watch(wire, hz, level)
 
     def fail(self) -> None:
-        """Act as disconnected from peers and clients (command F of a test set)."""
+        """Act as if disconnected from peers and clients (``F`` in a test set)."""
         if not self.faults.failed:
             self._engine.step(Freeze())
             self.faults.failed = self._server.silent = True
@@ -192,9 +194,9 @@ class OperatorActions:
             self._server.discard()
 
     def recover(self) -> None:
-        """End :meth:`fail` (command R of a test set)."""
+        """Undo :meth:`fail` (``R`` in a test set)."""
         if self.faults.failed:
-            self.process_idle()  # drops the idle messages that arrived meanwhile
+            self.process_idle()  # drops the heartbeats that were buffered during the failure
             self.faults.failed = False
             self._engine.step(Thaw())
             self._server.resume()
@@ -216,7 +218,7 @@ class OperatorActions:
             self._telemetry.note("link.heal", a=self.me, b=to)
 
     def heal(self) -> None:
-        """End every link fault of this node."""
+        """Remove every link fault of this node."""
         for to in list(self.faults.links):
             self.set_link(to, LinkFault())
 
@@ -234,7 +236,7 @@ class OperatorActions:
         self.replica.snapshot.expect(number, read_us())
 
     def snapshot_rows(self, index: int) -> dict[str, Any]:
-        """Chunk ``index`` of the capture; ``rows`` is null while there is none."""
+        """Chunk ``index`` of the captured state. ``rows`` is null until the state has been captured."""
         chunk = self.replica.snapshot.chunk(index, read_us())
         if chunk is None:
             return {"rows": None}

@@ -1,8 +1,4 @@
-"""Warnings for nodes that other machines cannot reach, or reach without TLS.
-
-On Debian and Ubuntu, a machine's own name resolves to 127.0.1.1. A node that listens on that name is
-unreachable for other machines, although the topology is correct.
-"""
+"""Warns if other machines cannot reach a node, or can reach it without TLS."""
 
 from __future__ import annotations
 
@@ -40,10 +36,10 @@ async def warn(me: Node, listening: Iterable[str], hosts: Iterable[str]) -> None
     loop = asyncio.get_running_loop()
     for host in sorted({*hosts} - {me.host}):
         try:
-            found = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            addresses = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except OSError:
             continue  # this check needs only the names that resolve
-        if not all(_is_loopback(str(address[0])) for *_, address in found):
+        if not all(_is_loopback(str(address[0])) for *_, address in addresses):
             _log.warning(
                 "node %d listens on %s, which is a loopback address on this machine: %s and others cannot "
                 'reach it. Set `listen: "0.0.0.0"` or an external address for the node in the topology file.',

@@ -1,4 +1,8 @@
-"""Trace events of a node's replies to clients."""
+"""Trace events of a node's replies to clients.
+
+A *watcher* is an operator connection that receives telemetry; its *level* (0 to 2) selects the detail. A
+*kept* transaction is always traced, whether or not it is in the sample.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +24,8 @@ class ReplyTrace:
 
     Args:
         sampler: the sample of transactions.
-        class_limits: limits replies that are not in the sample.
-        note: records an event: kind, minimum level of its watchers, fields.
+        class_limits: rate limits for replies that are traced although they are not in the sample.
+        note: records an event, given its kind, the minimum watcher level, and its fields.
         drop: counts an event above a limit as dropped; its argument is the event's level.
 
     Attributes:
@@ -49,7 +53,7 @@ class ReplyTrace:
     def expect(self, tx: TxId) -> None:
         """Note the arrival of ``tx``, so that its reply is recorded."""
         if self._submitted_count >= SUBMITTED_MAX:
-            # The transactions of this session were refused, or answered by another node.
+            # Evict the oldest session. Its transactions were probably refused, or answered by another node.
             self._submitted_count -= len(self._submitted.pop(next(iter(self._submitted))))
         numbers = self._submitted.setdefault(tx.session, {})
         if tx.number not in numbers:
@@ -57,7 +61,7 @@ class ReplyTrace:
             self._submitted_count += 1
 
     def submitted(self, message: Submit, now_us: int) -> None:
-        """A client's transactions arrived."""
+        """Note the arrival of a client's transactions, so that slow replies can be detected."""
         if self.level > 0 and not self._sampler.includes_all():
             self.slow.submitted(message, now_us)
 
@@ -65,26 +69,26 @@ class ReplyTrace:
         """Record outgoing replies that are slow or belong to traced transactions."""
         submitted = self._submitted.get(message.session)
         if self.level > 0 and not self._sampler.includes_all():
-            for place, took_us in self.slow.replied(message, now_us):
-                if submitted is not None and message.numbers[place] in submitted:
+            for index, took_us in self.slow.replied(message, now_us):
+                if submitted is not None and message.numbers[index] in submitted:
                     continue
                 if self._class_limits.admits("late"):
-                    self._reply(message, place, took_us)
+                    self._reply(message, index, took_us)
                 else:
                     self._drop(1)
         if submitted is None or submitted.keys().isdisjoint(message.numbers):
             return
-        for place, number in enumerate(message.numbers):
+        for index, number in enumerate(message.numbers):
             since_us = submitted.pop(number, None)
             if since_us is not None:
                 self._submitted_count -= 1
-                self._reply(message, place, now_us - since_us)
+                self._reply(message, index, now_us - since_us)
         if not submitted:
             del self._submitted[message.session]
 
-    def _reply(self, message: Replies, place: int, took_us: int) -> None:
-        """Record the reply at index ``place`` of a message."""
-        tx, outcome = str(TxId(message.session, message.numbers[place])), message.outcomes[place]
+    def _reply(self, message: Replies, index: int, took_us: int) -> None:
+        """Record the reply at index ``index`` of a message."""
+        tx, outcome = str(TxId(message.session, message.numbers[index])), message.outcomes[index]
         keep = is_kept(tx)
         fields = {
             "tx": tx,

@@ -1,8 +1,12 @@
 """A node: the engine with its replica, and the connections to peers, clients, operators and sites.
 
-Everything runs on one event loop. At the end of each turn of the loop, the replica processes all messages
-that arrived in it, the connections are flushed, and the journal starts to write. So there is one step, one
-frame per connection and one sync for all messages of a turn.
+Everything runs on one event loop, and a *turn* is one iteration of that loop. At the end of each turn, the
+replica processes all messages that arrived in it, the connections are flushed, and the journal starts to
+write. So all messages of a turn share one step, one frame per connection, and one disk sync.
+
+An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
+increases when its machine is replaced; a ``Place`` holds a life and an address. *Idle messages* are the
+heartbeats and acknowledgements of a cluster without traffic, which are buffered and processed late.
 """
 
 from __future__ import annotations
@@ -47,7 +51,7 @@ EXIT_BROKEN: Final = 1
 EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
 GC_THRESHOLDS: Final = (50_000, 20, 50)
-"""The garbage collector runs rarely: it does not track messages, which are structs, and cycles are rare."""
+"""High thresholds, so that the garbage collector runs rarely. Messages are untracked, and cycles are rare."""
 
 _log = logging.getLogger(__name__)
 
@@ -129,7 +133,7 @@ class Node(OperatorActions):
             self._sample,
             Heat(lambda: self.access, topology.accounts),
         )
-        # Every message needs these: one attribute lookup instead of two.
+        # Cached for the hot path, which then needs one attribute lookup instead of two.
         self._wires = self._peers.wires
         self._clients = self._server.clients
         if topology.init and opened.recovered.incarnation == UNKNOWN:
@@ -197,7 +201,7 @@ class Node(OperatorActions):
         for control in self._controls:
             control.check_alive()
 
-    # --- turns of the loop -----------------------------------------------------------
+    # --- turns of the event loop -----------------------------------------------------
 
     def wire_dirty(self, wire: Wire) -> None:
         self._dirty.append(wire)
@@ -289,11 +293,12 @@ class Node(OperatorActions):
     # --- in: other nodes -------------------------------------------------------------
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
-        """``node`` is in ``incarnation``: join it if it is newer.
+        """Switch to the incarnation that ``node`` has reported, if it is newer than this node's.
 
-        A learner stays a learner: it may have voted in the new incarnation and lost the record of that.
-        The command ``allow_formation`` rules that out. Until then, a node without data joins only members of
-        its own cluster: if none of them has data either, the cluster may be new.
+        A learner (a node that does not vote because it may have lost data) stays a learner. It may have voted
+        in the new incarnation and lost the record of that, unless the command ``allow_formation`` has ruled
+        this out. Until that command, a node without data follows only members of its own cluster. If none of
+        them has data either, the cluster may be a newly added one.
         """
         if incarnation > self.incarnation and not self.faults.failed:
             learner = self.replica.acceptor.learner and not self._folder.may_begin()
@@ -309,23 +314,23 @@ class Node(OperatorActions):
         return max(self._life(node), self.replica.lives.known.get(node, 0))
 
     def learn_places(self, places: Iterable[Place]) -> None:
-        """Members were replaced: dial them at their new addresses, and let clients know."""
-        news = [
+        """Dial replaced members at their new addresses, and announce these addresses to clients."""
+        updates = [
             place
             for place in places
             if place.node in self.topology.nodes
             and place.node != self.me
             and place.life > self._life(place.node)
         ]
-        for place in news:
+        for place in updates:
             _log.info("node %d was replaced; it is at %s:%d now", place.node, place.host, place.port)
             self._places[place.node] = place
             self._peers.move(place)
-        if news:
+        if updates:
             self._server.announce_places()
 
     def _life(self, node: NodeId) -> int:
-        """The life of ``node`` whose address is known."""
+        """The latest life of ``node`` for which an address is known."""
         known = self._places.get(node)
         return known.life if known is not None else 0
 
@@ -400,7 +405,7 @@ class Node(OperatorActions):
     def _switch_incarnation(self, incarnation: int, learner: bool) -> None:
         """Discard the state, start ``incarnation`` durably and announce it on every connection.
 
-        This blocks the loop for about 20 ms, but the node could do no other work then anyway.
+        This blocks the event loop for about 20 ms, but the node could do no other work then anyway.
         """
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
         self._engine.close()
@@ -442,6 +447,6 @@ class Node(OperatorActions):
             self._trace_sent(node, name, wire)
 
     def _trace_sent(self, node: NodeId, name: str, wire: Wire) -> None:
-        """Trace the frames that leave for ``node`` while there are watchers."""
+        """Trace the frames sent to ``node``, as long as an operator watches this node."""
         watched = self._telemetry.level >= 0
         wire.on_sent = partial(self._telemetry.messages.sent, node, name) if watched else None

@@ -1,4 +1,9 @@
-"""Selects the transactions in a node's trace: all kept ones, and a sample of the others."""
+"""Selects the transactions that a node traces.
+
+A transaction is *kept* if its session id starts with ``KEPT_PREFIX``; kept transactions are always traced. Of
+the other transactions, the node traces a sample. It also traces a limited number in each *class* of special
+interest, such as aborts and slow replies.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +24,14 @@ KEPT_EVENTS_PER_S: Final = 1_000
 CLASS_PER_S: Final = 20
 """Maximum number of transactions per second and class that are recorded in addition to the sample."""
 TIMEOUTS: Final = frozenset(("lock_timeout", "coordinator_timeout", "participant_unavailable"))
-_TOKENS_MAX: Final = 2 * SAMPLED_PER_S
+_SAMPLED_PER_S_MAX: Final = 2 * SAMPLED_PER_S
 _KEPT_HEX: Final = KEPT_PREFIX.hex()
 _HASHES: Final = 1 << 32
 """Number of values of a CRC-32."""
 
 
 def is_kept(tx: str) -> bool:
-    """Whether a transaction is kept, that is, always recorded. ``tx``: its id as text."""
+    """Whether a transaction is kept, that is, always recorded. ``tx`` is its id as text."""
     return tx.startswith(_KEPT_HEX)
 
 
@@ -44,21 +49,21 @@ class KeptLimit:
     """
 
     def __init__(self) -> None:
-        self._limit = _HASHES
-        self._seen = 0
+        self._hash_threshold = _HASHES
+        self._events_this_second = 0
         self._second = 0
 
     def admits(self, tx: str) -> bool:
         """Whether to record an event of ``tx``."""
         second = time.monotonic_ns() // 1_000_000_000
         if second != self._second:
-            per_s = self._seen / max(1, second - self._second)
+            per_s = self._events_this_second / max(1, second - self._second)
             share = min(1.0, KEPT_EVENTS_PER_S / per_s) if per_s else 1.0
-            self._limit = int(_HASHES * share)
-            self._seen = 0
+            self._hash_threshold = int(_HASHES * share)
+            self._events_this_second = 0
             self._second = second
-        self._seen += 1
-        return zlib.crc32(tx.encode()) < self._limit
+        self._events_this_second += 1
+        return zlib.crc32(tx.encode()) < self._hash_threshold
 
 
 class ClassLimits:
@@ -82,7 +87,7 @@ class ClassLimits:
 
 
 def class_of(fields: Mapping[str, Any]) -> str:
-    """The class of a transaction's step, see :class:`ClassLimits`; "" for a step without a class."""
+    """The class (see :class:`ClassLimits`) of a transaction's trace event, or "" if it has none."""
     if fields.get("outcome") != "aborted":
         return ""
     return "timeout" if fields.get("why") in TIMEOUTS else "abort"
@@ -91,10 +96,11 @@ def class_of(fields: Mapping[str, Any]) -> str:
 class Sampler:
     """Samples about :data:`SAMPLED_PER_S` transactions per second, within a factor of 1.5.
 
-    It records one in ``every`` transactions, selected by a hash of the id. ``every`` depends on the number
-    of transactions applied in the last second. All nodes of a cluster apply the same transactions, so they
-    select the same ones; ``every`` is a power of two, so that they agree although their seconds start at
-    different times. When a load starts, ``every`` doubles within the second as the count doubles.
+    It records one in ``every`` transactions, selected by a hash of the id. ``every`` depends on the number of
+    transactions applied in the last second. All nodes of a cluster apply the same transactions, so they
+    select the same ones. ``every`` is rounded to a power of two, so that the nodes agree even though they
+    measure slightly different intervals. When traffic rises suddenly, ``every`` does not wait for the next
+    second: it doubles whenever the count for the current second doubles.
 
     Args:
         applied: returns the number of outcomes applied so far.
@@ -106,7 +112,7 @@ class Sampler:
         self._applied = applied
         self._on_change = on_change
         self.every = 1
-        self._before = 0
+        self._applied_before = 0
         """The number of outcomes applied when this second started."""
         self._second = 0
 
@@ -116,10 +122,10 @@ class Sampler:
         second = time.monotonic_ns() // 1_000_000_000
         every = self.every
         if second != self._second:
-            per_s = (applied - self._before) / max(1, second - self._second)
-            every = 1 << round(math.log2(per_s / SAMPLED_PER_S)) if per_s > _TOKENS_MAX else 1
-            self._before, self._second = applied, second
-        while applied - self._before > every * _TOKENS_MAX:
+            per_s = (applied - self._applied_before) / max(1, second - self._second)
+            every = 1 << round(math.log2(per_s / SAMPLED_PER_S)) if per_s > _SAMPLED_PER_S_MAX else 1
+            self._applied_before, self._second = applied, second
+        while applied - self._applied_before > every * _SAMPLED_PER_S_MAX:
             every <<= 1
         if every != self.every:
             self.every = every

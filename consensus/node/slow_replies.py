@@ -14,15 +14,16 @@ SESSIONS_MAX: Final = 1_000
 FRAMES_MAX: Final = 64
 """Maximum number of timed frames per session; the oldest are dropped first."""
 ANSWERS_MIN: Final = 200
-"""Number of measured latencies from which the 99th percentile is computed."""
+"""Number of latencies that are measured before the 99th percentile is recomputed."""
 SHARE: Final = 0.99
+"""A reply is slow if it is slower than this share of the measured replies."""
 
 
 class _Frame(NamedTuple):
-    """A frame of transactions. Numbers increase from frame to frame, except for retries."""
+    """A frame of transactions. Transaction numbers increase from frame to frame, except for retries."""
 
     last: int
-    """The highest number in the frame."""
+    """The highest transaction number in the frame."""
     arrived_us: int
 
 
@@ -36,28 +37,28 @@ class SlowReplies:
         self._frames: dict[SessionId, deque[_Frame]] = {}
         self.above_us = 0
         """The latency above which a reply is slow; 0 until enough latencies were measured."""
-        self._times: Counter[int] = Counter()
-        self._timed = 0
+        self._histogram: Counter[int] = Counter()
+        self._sample_count = 0
 
     def add_sample(self, bucket: int) -> None:
-        """Add a measured latency; ``bucket`` as in :func:`consensus.trace.events.hist_index`."""
-        self._times[bucket] += 1
-        self._timed += 1
-        if self._timed >= ANSWERS_MIN:
+        """Add a measured latency. ``bucket`` comes from :func:`consensus.trace.events.hist_index`."""
+        self._histogram[bucket] += 1
+        self._sample_count += 1
+        if self._sample_count >= ANSWERS_MIN:
             self.above_us = self._bound_us()
-            self._times.clear()
-            self._timed = 0
+            self._histogram.clear()
+            self._sample_count = 0
 
     def _bound_us(self) -> int:
-        left = self._timed * (1 - SHARE)
-        for bucket in sorted(self._times, reverse=True):
-            left -= self._times[bucket]
+        left = self._sample_count * (1 - SHARE)
+        for bucket in sorted(self._histogram, reverse=True):
+            left -= self._histogram[bucket]
             if left < 0:
                 return int(hist_bound_us(bucket))
-        raise AssertionError("a share above all")
+        raise AssertionError("the histogram has fewer samples than were counted")
 
     def submitted(self, message: Submit, now_us: int) -> None:
-        """A frame of transactions arrived."""
+        """Record the arrival time of a frame of transactions."""
         if not message.items:
             return
         frames = self._frames.get(message.session)
@@ -79,14 +80,14 @@ class SlowReplies:
             return []
         slow = []
         lasts = [frame.last for frame in frames]
-        for place, number in enumerate(message.numbers):
+        for index, number in enumerate(message.numbers):
             at = bisect_left(lasts, number)
             if at < len(lasts) and now_us - frames[at].arrived_us > self.above_us:
-                slow.append((place, now_us - frames[at].arrived_us))
+                slow.append((index, now_us - frames[at].arrived_us))
         return slow
 
     def forget(self) -> None:
-        """Drop all measurements. Called when the last watcher of this level has gone."""
+        """Drop all measurements. Called when no operator watches at trace level 1 or above any more."""
         self._frames.clear()
-        self._times.clear()
-        self._timed = self.above_us = 0
+        self._histogram.clear()
+        self._sample_count = self.above_us = 0

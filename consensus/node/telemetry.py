@@ -1,8 +1,11 @@
-"""A node's telemetry: its status, trace events and counts per window, for operators that watch it.
+"""A node's telemetry: its status, its trace events, and its traffic counts per time window.
 
-Without watchers, the node records, counts and encodes nothing. With watchers, the cost is bounded: each has a
-buffer of limited size, and the telemetry counts the events that do not fit. Transactions are sampled by a
-hash of their ids, so that all nodes of a cluster trace the same ones.
+A *watcher* is an operator connection that has subscribed with the ``watch`` command. Its *level* (0 to 2)
+selects the detail. Without watchers, the node records, counts and encodes nothing. With watchers, the cost is
+bounded: each has a buffer of limited size, and events that do not fit are only counted.
+
+Transactions are sampled by a hash of their ids, so that all nodes of a cluster trace the same ones. *Kept*
+transactions, which are marked by a prefix of their session id, are traced regardless of the sample.
 """
 
 from __future__ import annotations
@@ -65,7 +68,7 @@ class Telemetry:
         status: returns the status document.
         counts: returns running totals; their differences are the ``tx`` part of a window.
         on_level: called with the new :attr:`level` when it changes.
-        applied: see :class:`~consensus.node.sampling.Sampler`.
+        applied: returns the number of transaction outcomes applied so far.
         slot: returns the last applied slot.
         on_sample: called with the new sample when it changes, see
             :meth:`consensus.core.replica.replica.Replica.sample`.
@@ -109,6 +112,7 @@ class Telemetry:
 
         self._latencies: Counter[int] = Counter()
         self._counted: dict[str, float] = {}
+        """The running totals at the start of the current window."""
         self._window: asyncio.TimerHandle | None = None
         self._window_started_s = 0.0
         self._on_sample = on_sample
@@ -142,16 +146,16 @@ class Telemetry:
 
     @property
     def sample(self) -> tuple[int, bool]:
-        """The last arguments of ``on_sample``."""
+        """The current sample: (trace one transaction in this many, whether traffic is light)."""
         return self._sampler.every, self._slots.light_traffic
 
     def set_incarnation(self, incarnation: int) -> None:
-        """The node has switched to another incarnation."""
+        """Called when the node has switched to another incarnation, after a reset of the bank."""
         self.incarnation = incarnation
         self._slots.forget()
 
     def forget(self, wire: Wire) -> None:
-        """The connection ``wire`` has ended."""
+        """Remove the watcher of ``wire``, which has closed."""
         if self._remove(wire) is not None:
             self._update_level()
 
@@ -188,14 +192,14 @@ class Telemetry:
         status = self._status()
         for start in range(0, max(1, len(events)), MESSAGE_EVENTS_MAX):
             watcher.seq += 1
-            some = events[start : start + MESSAGE_EVENTS_MAX]
-            watcher.wire.send(codec.encode(TelemetryMessage(watcher.seq, status, some, dropped)))
+            chunk = events[start : start + MESSAGE_EVENTS_MAX]
+            watcher.wire.send(codec.encode(TelemetryMessage(watcher.seq, status, chunk, dropped)))
             dropped = 0
 
     # --- events ----------------------------------------------------------------------
 
     def record(self, events: Sequence[Event]) -> None:
-        """Record events of the replica; those of single transactions are sampled."""
+        """Record events of the replica. Events that concern a single transaction are sampled."""
         if self.level < 0:
             return
         self._measure_traffic()
@@ -232,15 +236,17 @@ class Telemetry:
             self._slots.touched(fields["s"], 0 if kept else 1)
         self._note(kind, 0 if kept else 1, fields)
 
-    def _admit_step(self, tx: str, name: str) -> bool:
-        """Whether to record a step of a transaction: one in the sample, or of the traced class ``name``.
+    def _admit_step(self, tx: str, class_name: str) -> bool:
+        """Whether to record a step of a transaction that is not kept.
 
-        A step above the limit of its class counts as dropped.
+        ``class_name`` is "abort", "timeout" or empty. Steps without a class were already sampled by the
+        replica. A step with a class is recorded if it is within the rate limit of its class or in the sample;
+        otherwise it counts as dropped.
         """
         if (
-            not name
+            not class_name
             or self._sampler.includes_all()
-            or self._class_limits.admits(name)
+            or self._class_limits.admits(class_name)
             or self._sampler.includes(tx)
         ):
             return True
@@ -254,21 +260,22 @@ class Telemetry:
         self._drop(0)
         return False
 
-    def _drop(self, least: int) -> None:
-        """Count an event above a limit as dropped, for watchers of level ``least`` or above."""
+    def _drop(self, min_level: int) -> None:
+        """Count a rate-limited event as dropped, for watchers of level ``min_level`` or above."""
         for watcher in self._watchers.values():
-            watcher.dropped += watcher.level >= least
+            watcher.dropped += watcher.level >= min_level
 
     def note(self, kind: str, **fields: Any) -> None:
-        """Record one event for the watchers of its kind."""
+        """Record one event. Message events go to watchers of level 2 only, other events to all watchers."""
         self._note(kind, 2 if kind.startswith("msg.") else 0, fields)
 
-    def _note(self, kind: str, least: int, fields: Mapping[str, Any], ts: int = 0) -> int:
-        """Record one event of time ``ts`` (0: now) for watchers of level ``least`` or above.
+    def _note(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0) -> int:
+        """Record one event for watchers of level ``min_level`` or above.
 
-        Returns its number; 0 if there is no such watcher.
+        ``ts`` is its wall-clock time in microseconds, or 0 for the current time. Returns the event's sequence
+        number, or 0 if there is no such watcher.
         """
-        if self.level < least:
+        if self.level < min_level:
             return 0
         self._sequence += 1
         event = {
@@ -282,7 +289,7 @@ class Telemetry:
             **{name: value for name, value in fields.items() if value is not None},
         }
         for watcher in self._watchers.values():
-            if watcher.level < least:
+            if watcher.level < min_level:
                 continue
             if len(watcher.events) < BUFFER_EVENTS_MAX:
                 watcher.events.append(event)
@@ -291,7 +298,7 @@ class Telemetry:
         return self._sequence
 
     def latency(self, bucket: int) -> None:
-        """Count a reply; ``bucket``: its latency, see :func:`consensus.trace.events.hist_index`."""
+        """Count a reply's latency. ``bucket`` comes from :func:`consensus.trace.events.hist_index`."""
         if self.level < 0:
             return
         self._latencies[bucket] += 1
@@ -316,18 +323,18 @@ class Telemetry:
         if self.level < 0:
             return
         self._measure_traffic()
-        now = dict(self._counts())
-        tx = {name: round(_growth(self._counted.get(name, 0), value)) for name, value in now.items()}
+        totals = dict(self._counts())
+        tx = {name: round(_growth(self._counted.get(name, 0), value)) for name, value in totals.items()}
         answered = bool(self._latencies or any(tx.values()))
         busy = answered or self.messages.has_counts
         heat = self._heat.collect(time.time_ns() // 1_000, ending=not busy)
         if heat is not None:
             self._note("agg", 0, {"window": HEAT_WINDOW_US // 1_000, **heat})
-        joins_next = round(time.time() * 1e3 / WINDOW_MS) % IDLE_WINDOWS != 0
-        if busy and not answered and joins_next and self.messages.only_heartbeats:
+        may_extend = round(time.time() * 1e3 / WINDOW_MS) % IDLE_WINDOWS != 0
+        if busy and not answered and may_extend and self.messages.only_heartbeats:
             self._arm_window()
             return
-        self._counted = now
+        self._counted = totals
         if busy:
             self._record_window(tx)
         elif self.level < 1:
