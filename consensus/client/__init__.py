@@ -1,4 +1,4 @@
-"""The client library: for your own programs, and for the site, the shell, the test sets and the benchmark.
+"""The client library, used by your own programs and by the site, the shell, the test sets and the benchmark.
 
 Programs begin with :func:`connect`; docs/howto/client.md has an example.
 """

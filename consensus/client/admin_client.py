@@ -19,7 +19,7 @@ ASK_TIMEOUT_S: Final = 1.0
 
 Status = dict[str, Any]
 Ask = Callable[..., Coroutine[Any, Any, Any]]
-"""``await ask(node, command, **arguments)``: the body of the reply, or None if there is none."""
+"""A function ``await ask(node, command, **arguments)`` that returns the reply's body, or None without one."""
 
 
 class AdminClient:
@@ -42,41 +42,41 @@ class AdminClient:
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
 
     async def call(self, node: NodeId, name: str, *, timeout_s: float = CALL_TIMEOUT_S, **args: Any) -> Any:
-        """As :meth:`Operator.call`.
+        """Send a command to one node and return the body of its reply.
 
         Raises:
             KeyError: the topology has no such node.
-            TimeoutError, ConnectionError, OperatorError: as :meth:`Operator.call`.
+            TimeoutError, ConnectionError, OperatorError: see :meth:`Operator.call`.
         """
         return await self._operators[node].call(name, timeout_s=timeout_s, **args)
 
     async def ask(
         self, nodes: Iterable[NodeId], name: str, *, timeout_s: float = CALL_TIMEOUT_S, **args: Any
     ) -> dict[NodeId, Any]:
-        """Send a command to several nodes at once; the result leaves out nodes without a reply.
+        """Send a command to several nodes concurrently. The result omits the nodes that did not reply.
 
         Raises:
             OperatorError: a node refuses the command.
             SecretError: no node replies, and one refuses the secret.
         """
-        asked = list(nodes)
-        calls = (self._or_none(node, name, timeout_s, args) for node in asked)
+        node_ids = list(nodes)
+        calls = (self._call_or_none(node, name, timeout_s, args) for node in node_ids)
         answers = await asyncio.gather(*calls)
-        found = {node: answer for node, answer in zip(asked, answers, strict=True) if answer is not None}
-        if not found and any(self._operators[node].secret_refused for node in asked):
+        replies = {node: answer for node, answer in zip(node_ids, answers, strict=True) if answer is not None}
+        if not replies and any(self._operators[node].secret_refused for node in node_ids):
             raise SecretError(SECRET_REFUSED)
-        return found
+        return replies
 
-    async def _or_none(self, node: NodeId, name: str, timeout_s: float, args: dict[str, Any]) -> Any:
+    async def _call_or_none(self, node: NodeId, name: str, timeout_s: float, args: dict[str, Any]) -> Any:
         try:
             return await self.call(node, name, timeout_s=timeout_s, **args)
         except (TimeoutError, ConnectionError, SecretError):
             return None
 
     async def ask_one(self, node: NodeId, name: str, *, timeout_s: float = ASK_TIMEOUT_S, **args: Any) -> Any:
-        """An :data:`Ask` function: returns None if the node does not reply or refuses the command."""
+        """Send a command to one node. Returns None if the node does not reply or refuses the command."""
         try:
-            return await self._or_none(node, name, timeout_s, args)
+            return await self._call_or_none(node, name, timeout_s, args)
         except OperatorError:
             return None
 
@@ -112,10 +112,10 @@ class AdminClient:
         Raises:
             TimeoutError: the condition did not hold in time.
         """
-        asked = list(nodes)
+        node_ids = list(nodes)
         async with asyncio.timeout(timeout_s):
             while True:
-                statuses = await self.statuses(asked, timeout_s=timeout_s)
+                statuses = await self.statuses(node_ids, timeout_s=timeout_s)
                 if condition(statuses):
                     return statuses
                 await asyncio.sleep(POLL_S)
@@ -140,7 +140,7 @@ class AdminClient:
             TimeoutError: a cluster did not get that leader in time.
         """
         nodes = [node for cluster in leaders for node in self.topology.cluster_by_id[cluster].members]
-        await self.wait(nodes, lambda found: leaders.items() <= leaders_in(found).items(), timeout_s)
+        await self.wait(nodes, lambda statuses: leaders.items() <= leaders_in(statuses).items(), timeout_s)
 
     async def hold(self, nodes: Iterable[NodeId], span_s: float) -> None:
         """Suspend elections: for ``span_s``, none of ``nodes`` campaigns or steps down. 0 resumes them.
@@ -153,11 +153,12 @@ class AdminClient:
     async def reset(
         self, timeout_s: float = RESET_TIMEOUT_S, hold_s: float = 0.0, incarnation: int = 0
     ) -> int:
-        """Start a new incarnation on every node: no faults, every account at its initial balance.
+        """Reset the bank: remove all faults, and give every account its initial balance.
 
-        Returns the new incarnation, once every node is in it and each cluster has a leader. With
-        ``hold_s``, elections are suspended for that time (:meth:`hold`), so that each cluster keeps its
-        first leader even on a busy machine. ``incarnation``: the number to use, if a restore prepared one.
+        Each reset starts a new numbered *incarnation* of the bank. Returns that number, once every node has
+        switched to it and each cluster has a leader. With ``hold_s``, elections are suspended for that time
+        (:meth:`hold`), so that each cluster keeps its first leader even on a busy machine. Pass
+        ``incarnation`` to start one that a restore from a backup has prepared.
 
         Raises:
             TimeoutError: a node did not reply or a cluster had no leader in time.
@@ -173,14 +174,14 @@ class AdminClient:
 
     async def _reset(self, nodes: list[NodeId], timeout_s: float, hold_s: float, incarnation: int) -> int:
         statuses = await self.statuses(nodes, timeout_s)
-        silent = sorted(set(nodes) - statuses.keys())
-        if silent:
-            raise OperatorError(f"nodes {silent} do not reply; start them before a reset")
+        unreachable = sorted(set(nodes) - statuses.keys())
+        if unreachable:
+            raise OperatorError(f"nodes {unreachable} do not reply; start them before a reset")
         incarnation = incarnation or 1 + max(status["incarnation"] for status in statuses.values())
         for name in ("heal", "recover"):
             await asyncio.gather(*(self.call(node, name, timeout_s=timeout_s) for node in nodes))
-        order = {"incarnation": incarnation} | ({"hold_ms": 1_000 * hold_s} if hold_s else {})
-        await asyncio.gather(*(self.call(node, "reset", timeout_s=timeout_s, **order) for node in nodes))
+        reset_args = {"incarnation": incarnation} | ({"hold_ms": 1_000 * hold_s} if hold_s else {})
+        await asyncio.gather(*(self.call(node, "reset", timeout_s=timeout_s, **reset_args) for node in nodes))
         await self.wait(nodes, lambda found: _all_in(found, incarnation, len(nodes)), timeout_s)
         clusters = [cluster.id for cluster in self.topology.clusters if cluster.nodes]
         await self.wait_leaders(clusters, nodes, timeout_s)
@@ -189,11 +190,11 @@ class AdminClient:
 
 def leaders_in(statuses: dict[NodeId, Status]) -> dict[ClusterId, NodeId]:
     """The leader of each cluster that has one. If several nodes claim to lead, the highest ballot counts."""
-    found: dict[ClusterId, NodeId] = {}
+    leaders: dict[ClusterId, NodeId] = {}
     for node, status in sorted(statuses.items(), key=lambda item: list(item[1]["ballot"])):
         if status["role"] == "leader" and status["state"] == "up":
-            found[status["cluster"]] = node
-    return found
+            leaders[status["cluster"]] = node
+    return leaders
 
 
 def _all_in(statuses: dict[NodeId, Status], incarnation: int, nodes: int) -> bool:

@@ -1,4 +1,4 @@
-"""Retries of a transaction that aborted because of concurrent ones, not because of its own legs."""
+"""Retries a transaction that aborted for a transient reason, such as a lock conflict."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ PAUSE_MAX_S: Final = 0.16
 async def submit_until(client: BankClient, legs: tuple[int, ...], deadline_s: float) -> TxResult:
     """Run a transaction; if it aborts for a :data:`TRANSIENT` reason, run it again until the deadline.
 
-    Each attempt is a separate transaction, submitted only after the final abort of the one before, so that
-    at most one commits. All attempts have the age of the first one: under wait-die, an older transaction
-    waits for a lock where a younger one aborts, so later attempts are more likely to succeed.
+    Each attempt is a separate transaction, submitted only after the final abort of the one before, so that at
+    most one commits. All attempts carry the timestamp of the first one. Under the wait-die rule, an older
+    transaction waits for a lock where a younger one aborts, so later attempts are more likely to succeed.
 
     Returns:
         The last attempt's result, with the latency of all attempts together.
 
     Raises:
-        ValueError, ClientError: as :meth:`BankClient.submit`.
+        ValueError, ClientError: see :meth:`BankClient.submit`.
     """
     loop = asyncio.get_running_loop()
     started = loop.time()
     age_us = age_now_us()
     pause_s = PAUSE_FIRST_S
-    before_s = 0.0
+    elapsed_s = 0.0
     while True:
-        result = await client.submit(legs, deadline_s=deadline_s - before_s, age_us=age_us)
-        again_s = loop.time() - started + pause_s
-        if result.outcome != ABORTED or result.reason not in TRANSIENT or again_s >= deadline_s:
-            return msgspec.structs.replace(result, latency_ms=before_s * 1e3 + result.latency_ms)
+        result = await client.submit(legs, deadline_s=deadline_s - elapsed_s, age_us=age_us)
+        next_attempt_s = loop.time() - started + pause_s
+        if result.outcome != ABORTED or result.reason not in TRANSIENT or next_attempt_s >= deadline_s:
+            return msgspec.structs.replace(result, latency_ms=elapsed_s * 1e3 + result.latency_ms)
         await asyncio.sleep(pause_s)
-        before_s = loop.time() - started
-        if before_s >= deadline_s:
-            return msgspec.structs.replace(result, latency_ms=before_s * 1e3)
+        elapsed_s = loop.time() - started
+        if elapsed_s >= deadline_s:
+            return msgspec.structs.replace(result, latency_ms=elapsed_s * 1e3)
         pause_s = min(2 * pause_s, PAUSE_MAX_S)

@@ -1,4 +1,9 @@
-"""The client's public interface: transfers, transactions, reads, and resolving unknown outcomes."""
+"""The client's public interface: transfers, transactions, reads, and resolving unknown outcomes.
+
+A transaction is a list of *legs*, each an account and the change to its balance. Its *payer* is the first
+debited account; the cluster that owns the payer coordinates the transaction and stores its outcome. A
+transaction id consists of the client's *session* id and a sequence number.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +31,8 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, TxId, payer_o
 class BankClient(ReadingClient):
     """A client for the whole bank. Use it on one event loop; :mod:`consensus.client.sync` is for threads.
 
-    :func:`consensus.client.connect` makes one that raises exceptions. The constructor makes one that returns
-    every outcome as a result, for programs that count them::
+    A client from :func:`consensus.client.connect` raises exceptions. By default, a client from the
+    constructor returns every outcome as a result, which suits programs that count outcomes::
 
         async with BankClient(topology, secret) as bank:
             result = await bank.transfer(1001, 1002, 5)
@@ -50,11 +55,11 @@ class BankClient(ReadingClient):
         await self.close()
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        """Start connecting, and return at once. Transactions wait for the bank until their deadline.
+        """Start connecting, and return immediately. Transactions wait for the bank until their deadline.
 
         Args:
-            clusters: clusters to connect to and open a session in now; None for all. The client connects
-                to the others when it first needs them.
+            clusters: clusters to connect to and open a session in now; the default is all of them. The client
+                connects to the others when it first needs them.
         """
         self._loop = asyncio.get_running_loop()
         self._running = True
@@ -68,11 +73,11 @@ class BankClient(ReadingClient):
 
         Returns False after ``timeout_s``, or when the bank refuses the secret (:attr:`secret_refused`).
         """
-        return await self._until_opened(lambda: self._eager <= self._sessions.current.opened, timeout_s)
+        return await self._wait_until(lambda: self._eager <= self._sessions.current.opened, timeout_s)
 
     async def reachable(self, timeout_s: float = 10.0) -> bool:
-        """Wait until a node answers. Returns False as :meth:`ready` does."""
-        return await self._until_opened(lambda: any(link.up for link in self._links.values()), timeout_s)
+        """Wait until a node answers. Returns False after ``timeout_s``, or if the secret is refused."""
+        return await self._wait_until(lambda: any(link.up for link in self._links.values()), timeout_s)
 
     async def wait_open(
         self, tx_id: TxId, payers: Iterable[AccountId], *, timeout_s: float | None = None
@@ -80,9 +85,9 @@ class BankClient(ReadingClient):
         """Wait until the clusters that own ``payers`` have opened the session of a reserved id.
 
         A cluster can resolve only transactions of sessions that it has opened. A program that stores an id
-        before it submits the transaction, so that a later process can :meth:`resolve` it, must therefore
-        call this before it stores the id. Returns False as :meth:`ready` does; ``timeout_s`` None means the
-        topology's client deadline.
+        before it submits the transaction, so that a later process can :meth:`resolve` it, must therefore call
+        this before it stores the id. Returns False after ``timeout_s`` (by default, the topology's client
+        deadline), or if the secret is refused.
 
         Raises:
             ClientError: ``tx_id`` is not an unused id of this client.
@@ -93,11 +98,11 @@ class BankClient(ReadingClient):
         owners = {owner for payer in payers if (owner := self.owner_of(payer)) is not None}
         for cluster in owners:
             self._channels[cluster].prepare(session)
-        return await self._until_opened(
+        return await self._wait_until(
             lambda: owners <= session.opened, self._deadline_s if timeout_s is None else timeout_s
         )
 
-    async def _until_opened(self, is_done: Callable[[], bool], timeout_s: float) -> bool:
+    async def _wait_until(self, is_done: Callable[[], bool], timeout_s: float) -> bool:
         try:
             async with asyncio.timeout(timeout_s):
                 while not is_done():
@@ -126,7 +131,7 @@ class BankClient(ReadingClient):
 
     @property
     def leaders(self) -> dict[ClusterId, NodeId]:
-        """The leader of each cluster as the client knows it; 0 while it is unknown."""
+        """The last known leader of each cluster, or 0 if it is unknown."""
         return {cluster: channel.leadership.leader for cluster, channel in self._channels.items()}
 
     @property
@@ -151,7 +156,7 @@ class BankClient(ReadingClient):
         Raises:
             TransferError: ``amount`` is below 1, or the accounts are the same; nothing was sent. It is a
                 ValueError. A transfer to or from an account that does not exist aborts instead.
-            ClientSaturatedError, ClientError, TransactionError: as :meth:`submit`.
+            ClientSaturatedError, ClientError, TransactionError: see :meth:`submit`.
         """
         legs = transfer_legs(sender, receiver, amount)
         return await self.submit(legs, deadline_s=deadline_s, tx_id=tx_id)
@@ -174,8 +179,8 @@ class BankClient(ReadingClient):
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
             tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If it is given and the client has
                 ``raises`` set, :meth:`resolve` finds the outcome even if this call is cancelled.
-            age_us: as in :meth:`submit_nowait`.
-            keep: give a fresh id the prefix that makes nodes trace the transaction completely.
+            age_us: the timestamp of the first attempt, if this is a retry; see :meth:`submit_nowait`.
+            keep: make the nodes trace this transaction completely. It is ignored if ``tx_id`` is given.
 
         Raises:
             ValueError: a value is not an integer within ±2**62, or there are no legs or too many.
@@ -204,7 +209,7 @@ class BankClient(ReadingClient):
         return checks.committed(result) if self._raises else result
 
     def _leave_open(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
-        """Keep the number of a cancelled transaction open, so that :meth:`resolve` can find its outcome."""
+        """Keep a cancelled transaction unsettled, so that :meth:`resolve` can still find its outcome."""
         session = self._sessions.get(tx_id.session)
         if session is None:
             return
@@ -235,9 +240,9 @@ class BankClient(ReadingClient):
             tx_id: the transaction.
             cluster: the cluster to ask first if the client cannot derive it from its own records or
                 ``payer``.
-            payer: the account of the first debited leg. Pass it for a transaction of another client: the
-                account may have moved, and without it the cluster that is asked aborts a transaction that
-                may commit elsewhere. Not needed for a transaction of this client.
+            payer: the account of the first debited leg. Pass it for a transaction of another client: if the
+                account has moved, the wrong cluster could otherwise report an abort for a transaction that
+                commits elsewhere. Not needed for a transaction of this client.
             deadline_s: seconds to wait; None for the topology's client deadline.
 
         Raises:
@@ -268,19 +273,19 @@ class BankClient(ReadingClient):
             clusters, legs = pending.clusters, pending.item.legs
         else:
             clusters = self._clusters_to_ask(tx_id, cluster, payer)
-        asked = payer_of(legs) or payer or 0
+        payer_account = payer_of(legs) or payer or 0
         now = self.now()
         until = now + (self._deadline_s if deadline_s is None else deadline_s)
         future: asyncio.Future[TxResult] = self.loop.create_future()
         self._resolves.submit(
-            PendingResolve(tx_id, clusters, legs, [partial(settle, future)], now, until, payer=asked)
+            PendingResolve(tx_id, clusters, legs, [partial(settle, future)], now, until, payer=payer_account)
         )
         return await future
 
     def _clusters_to_ask(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None
     ) -> tuple[ClusterId, ...]:
-        """The clusters to ask about another client's transaction. Errors as :meth:`resolve`."""
+        """The clusters to ask about another client's transaction. See :meth:`resolve` for errors."""
         owner = self.owner_of(check_integer(payer, "payer")) if payer is not None else None
         if owner is not None:
             return (owner,)

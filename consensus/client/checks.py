@@ -25,7 +25,7 @@ from consensus.client.results import (
 )
 from consensus.protocol.types import payer_of
 
-_CONDITIONS: Final = {
+_RETRY_HINTS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
     refusal_name(0): " once its nodes run",
 }
@@ -36,19 +36,19 @@ def committed(result: TxResult) -> TxResult:
     """Return ``result`` if the transaction committed.
 
     Raises:
-        AbortedError, RefusedError, OutcomeUnknownError: it did not, or that is unknown.
+        AbortedError, RefusedError, OutcomeUnknownError: it did not commit, or its outcome is unknown.
         SecretError: the bank refuses the client's secret.
     """
     if result.outcome == COMMITTED:
         return result
     reason = result.reason or ""
     if result.outcome == ABORTED:
-        text = f"aborted: {result.detail or _words(reason)}{_funds(result)}"
+        text = f"aborted: {result.detail or _reason_text(reason)}{_balance_note(result)}"
         raise AbortedError(f"{text}; call again" if reason in TRANSIENT else text, result)
     if result.outcome == REFUSED:
         if reason == WRONG_SECRET:
             raise SecretError(result.detail)
-        raise RefusedError(f"{_refusal(result)}; nothing was done, call again{_once(reason)}", result)
+        raise RefusedError(f"{_refusal(result)}; nothing was done, call again{_retry_hint(reason)}", result)
     why = f" ({result.detail})" if result.detail else ""
     raise OutcomeUnknownError(
         f"no answer about transaction {result.id} in time{why}: it may have committed; "
@@ -61,7 +61,7 @@ def answered(values: ReadValues) -> ReadValues:
     """Return ``values`` if the bank has answered the read.
 
     Raises:
-        ReadError: it has not.
+        ReadError: the bank refused the read or did not answer in time.
         SecretError: the bank refuses the client's secret.
     """
     if values.outcome == "ok":
@@ -74,20 +74,20 @@ def read_error(values: ReadValues) -> ClientError:
     reason = values.reason or ""
     if reason == WRONG_SECRET:
         return SecretError(values.detail)
-    return ReadError(f"{_refusal(values)}; read again{_once(reason)}", values)
+    return ReadError(f"{_refusal(values)}; read again{_retry_hint(reason)}", values)
 
 
 def _refusal(result: TxResult | ReadValues) -> str:
     clusters = result.clusters if isinstance(result, TxResult) else (result.cluster,)
     names = ", ".join(map(str, clusters))
-    return result.detail or f"cluster {names} did not answer in time: {_words(result.reason or '')}"
+    return result.detail or f"cluster {names} did not answer in time: {_reason_text(result.reason or '')}"
 
 
-def _once(reason: str) -> str:
-    return _CONDITIONS.get(reason, "")
+def _retry_hint(reason: str) -> str:
+    return _RETRY_HINTS.get(reason, "")
 
 
-def _funds(result: TxResult) -> str:
+def _balance_note(result: TxResult) -> str:
     """The payer's balance, if the abort was for insufficient funds."""
     payer = payer_of(result.legs)
     if result.reason != "insufficient_funds" or payer not in result.accounts:
@@ -95,7 +95,7 @@ def _funds(result: TxResult) -> str:
     return f" (account {payer} has {result.accounts[payer]['balance']})"
 
 
-def _words(reason: str) -> str:
+def _reason_text(reason: str) -> str:
     from consensus.trace.words import in_words  # imported here: only errors need the table
 
     return in_words(reason)

@@ -1,7 +1,8 @@
-"""The client's traffic with one cluster: find the leader, submit, retry, handle refusals.
+"""The client's traffic with one cluster: it finds the leader, submits, retries, and handles refusals.
 
-All transactions submitted in one event-loop iteration are sent in one message. There is no task,
-future or timer per transaction: the client's tick drives the channel.
+All transactions submitted in one event-loop iteration are sent in one message. There is no task, future or
+timer per transaction; the client's periodic tick drives the channel. To *probe* is to ask every node of the
+cluster for its leader. A cluster must *open* a client's session before it accepts transactions from it.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ it has to connect to each of them first, and a slow leader would be slowed down 
 IDLE_S: Final = 2.0
 """Nodes' reports of a lost majority are discarded if the client has not probed for this long."""
 PROBE_WAIT_MAX_S: Final = 0.4
-"""Maximum time between two probes; it starts at ``SILENT_S`` and doubles."""
+"""Maximum time between two probes. The interval starts at ``SILENT_S`` and doubles up to this."""
 RESEND_S: Final = 0.15
-"""Time until the second attempt; it doubles with each further one, up to eight times this."""
+"""Time until the second attempt. The delay doubles with each further attempt, up to eight times this."""
 PATIENCE_S: Final = 0.35
-"""Added to the resend delay while the leader answers other requests: it is up and has the first copy."""
+"""Extra resend delay while the leader answers other requests, since it then has the first copy already."""
 RETRY_MIN_S: Final = 0.005
 RETRY_MAX_S: Final = 0.5
 """Bounds of the wait after a refusal; the node's ``retry_after_ms`` applies within them."""
@@ -45,7 +46,7 @@ SUBMIT_INTS_MAX: Final = 5_000
 
 
 class Host(Protocol):
-    """The client interface that channels use. *Lane* is another name for a channel."""
+    """The client interface that channels use. In its method names, *lane* means channel."""
 
     def now(self) -> float:
         """The monotonic clock, seconds."""
@@ -74,16 +75,16 @@ class Host(Protocol):
         """The clusters that own any of ``accounts``."""
 
     def give_up(self, pending: Pending) -> None:
-        """End ``pending`` without an outcome: as unknown, or with the last refusal."""
+        """Complete ``pending`` without an outcome, as ``unknown`` or ``refused``."""
 
     def session_lost(self, session: Session) -> None:
-        """A cluster has forgotten ``session``: do not use it for further transactions."""
+        """Called when a cluster has forgotten ``session``, which must not be used for new transactions."""
 
     def lane_ready(self, lane: ClusterChannel) -> None:
-        """The cluster of ``lane`` has opened a session."""
+        """Called when the cluster of ``lane`` has opened a session."""
 
     def leader_up(self, lane: ClusterChannel) -> None:
-        """The cluster of ``lane`` has a new leader, or the client has a new connection to it."""
+        """Called when the cluster of ``lane`` has a new leader, or the leader's connection is back."""
 
 
 class ClusterChannel:
@@ -91,7 +92,7 @@ class ClusterChannel:
 
     Attributes:
         id: the cluster's id.
-        leadership: the node that requests go to.
+        leadership: tracks the leader, to which requests are sent.
         outage: evidence that the cluster has lost its majority.
     """
 
@@ -119,18 +120,18 @@ class ClusterChannel:
         return link if link.up else None
 
     def some_link(self, turn: int) -> NodeLink | None:
-        """A connection to a node of the cluster, chosen round-robin by ``turn``; None while none is up."""
+        """A connection to any node, round-robin by the counter ``turn``; None if no node is connected."""
         links = [link for node in self._members if (link := self._host.link(node)).up]
         return links[turn % len(links)] if links else None
 
     def follower_link(self, turn: int) -> NodeLink | None:
-        """A connection to a follower, chosen round-robin by ``turn``; to the leader if no other is up."""
+        """A connection to a follower, round-robin by the counter ``turn``, or else to the leader."""
         leader = self.leadership.leader
         links = [link for node in self._members if node != leader and (link := self._host.link(node)).up]
         return links[turn % len(links)] if links else self.leader_link
 
     def probe(self) -> None:
-        """Ask every node of the cluster for its leader. A node without one answers once it has one."""
+        """Ask every node of the cluster for its leader. Nodes without a leader answer once they have one."""
         now = self._host.now()
         if now - self._probed_s < self._probe_wait_s:
             return
@@ -149,12 +150,12 @@ class ClusterChannel:
             self._leader_changed()
 
     def on_redirect(self, link: NodeLink, hint: NodeId) -> None:
-        """A node refused because it does not lead. ``hint``: the leader it knows, or 0."""
+        """Handle a ``not_leader`` refusal. ``hint`` is the leader according to that node, or 0."""
         if self.leadership.on_refusal(link.node.id, hint):
             self._leader_changed()
 
     def _leader_changed(self) -> None:
-        """Send everything that the last leader did not answer to the new one."""
+        """Resend all unanswered requests to the new leader, or probe if it is unknown."""
         self._opening.clear()
         if not self.leadership.leader:
             self.probe()
@@ -194,15 +195,15 @@ class ClusterChannel:
         for pending in queue:
             if pending.done:
                 continue
-            owner = pending.session
-            if self.id not in owner.opened:
+            pending_session = pending.session
+            if self.id not in pending_session.opened:
                 self._queue.append(pending)
-                self._open(link, owner, now)
+                self._open(link, pending_session, now)
                 continue
             item = pending.item
-            if owner is not session or size > SUBMIT_INTS_MAX:
+            if pending_session is not session or size > SUBMIT_INTS_MAX:
                 self._send(link, session, items)
-                session, items, size = owner, [], 0
+                session, items, size = pending_session, [], 0
             items.append(item)
             size += 1 + len(item.legs) + len(item.conditions)
             pending.queued = False
@@ -270,9 +271,13 @@ class ClusterChannel:
             # The refusal may be for an Open. It does not cover later transactions, so keep `unanswered`.
             refused = [p for p in pendings.values() if p.clusters[0] == self.id and p.attempts]
         node = link.node.id
-        self._act_on(link, session, message, [p for p in refused if not p.queued and p.sent_to == node])
+        self._handle_refusal(
+            link, session, message, [p for p in refused if not p.queued and p.sent_to == node]
+        )
 
-    def _act_on(self, link: NodeLink, session: Session, message: Refused, refused: list[Pending]) -> None:
+    def _handle_refusal(
+        self, link: NodeLink, session: Session, message: Refused, refused: list[Pending]
+    ) -> None:
         reason = message.reason
         if reason == Refusal.NOT_LEADER:
             self._opening.pop(session.id, None)
@@ -286,23 +291,23 @@ class ClusterChannel:
             self.resend(refused)
         elif reason in (Refusal.SESSION_UNKNOWN, Refusal.SESSION_EXPIRED):
             if message.numbers and not refused:
-                # The refusal is for a late copy of a transaction that has been answered meanwhile.
+                # The refusal is for a late copy of a transaction that has already been answered.
                 return
             # If the session were opened again, a number whose outcome was forgotten could run twice.
             self._host.session_lost(session)
             for pending in refused:
                 self._host.give_up(pending)
         elif refused:
-            # Transactions with a new owner are sent there at once; the others are retried here later.
-            wait: list[Pending] = []
+            # If the payer has a new owner, send the transaction there now. Retry the others here later.
+            retry_here: list[Pending] = []
             for pending in refused:
                 if self._host.clusters_of(pending.item.legs)[0] == self.id:
-                    wait.append(pending)
+                    retry_here.append(pending)
                 else:
                     pending.queued = True
                     self._host.route(pending)
-            if wait:
-                self._retry_later(message, wait)
+            if retry_here:
+                self._retry_later(message, retry_here)
 
     def _retry_later(self, message: Refused, refused: list[Pending]) -> None:
         delay_s = message.retry_after_ms / 1e3 if message.retry_after_ms > 0 else RETRY_PLAIN_S
@@ -321,7 +326,10 @@ class ClusterChannel:
     # --- time -------------------------------------------------------------
 
     def tick(self, now: float, busy_since_s: float) -> None:
-        """Called every 50 ms while a request (also a read) has been pending since ``busy_since_s``."""
+        """Check that the leader responds. Called every 50 ms while transactions or reads are pending.
+
+        ``busy_since_s`` is the start time of the oldest pending request.
+        """
         link = self.leader_link
         silent_s = now - max(link.last_frame_s, busy_since_s) if link is not None else DEAF_S
         if silent_s <= SILENT_S:
@@ -340,10 +348,10 @@ class ClusterChannel:
         return PATIENCE_S if responsive else 0.0
 
     def reset(self) -> None:
-        """Start over in a new incarnation; the client has given up the queued transactions."""
+        """Start over after a reset of the bank. The client itself gives up the queued transactions."""
         self.leadership.reset()
         self._queue.clear()
         self._opening.clear()
 
-    # Names of the first release.
+    # Aliases for compatibility with the first release.
     heard_leads, heard_redirect, heard_opened, heard_refused = on_leads, on_redirect, on_opened, on_refused

@@ -39,25 +39,25 @@ def connect(
     ``bank = await connect()`` gives a client that you must close with ``await bank.close()``.
 
     Args:
-        source: the bank's data folder or its site's URL (the URL printed at start-up includes the token).
-            None for the folder in ``PAXOS_BANK_DATA``, or else ``var`` in the current folder.
+        source: the bank's data folder or its site's URL (the URL printed at start-up includes the token). The
+            default is the folder in ``PAXOS_BANK_DATA``, or else ``var`` in the current folder.
         token: the site's token, if the URL has none; defaults to ``PAXOS_BANK_TOKEN``.
         name: shown in the nodes' logs.
-        timeout_s: seconds to wait for a bank to run there and answer. None: wait 10 s if the bank is
-            starting, and fail at once if it has not been started.
+        timeout_s: seconds to wait for the bank to start and answer. By default, the call waits 10 s for a
+            bank that is starting, and fails immediately if none has been started.
 
     Entering the context manager, or awaiting the result, raises:
         UnreachableError: no bank runs there; the message says what to do.
         SecretError: the bank refuses the secret or the token.
     """
-    place = os.fspath(source) if source is not None else os.environ.get(DATA_VARIABLE) or "var"
+    location = os.fspath(source) if source is not None else os.environ.get(DATA_VARIABLE) or "var"
 
     async def attempt(left_s: float) -> BankClient:
-        if place.startswith(("http://", "https://")):
+        if location.startswith(("http://", "https://")):
             from consensus.client.site_client import open_site  # imported here: most programs need no HTTP
 
-            return await open_site(place, token or os.environ.get(TOKEN_VARIABLE, ""), name, left_s)
-        return await _open_folder(Path(place).absolute(), name, left_s)
+            return await open_site(location, token or os.environ.get(TOKEN_VARIABLE, ""), name, left_s)
+        return await _open_folder(Path(location).absolute(), name, left_s)
 
     async def open_client() -> BankClient:
         loop = asyncio.get_running_loop()
@@ -102,7 +102,7 @@ class Connector:
 
 
 async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
-    """Connect to the nodes of the bank in ``folder``. Errors as :func:`connect`."""
+    """Connect to the nodes of the bank in ``folder``. See :func:`connect` for errors."""
     until = asyncio.get_running_loop().time() + timeout_s
     path = folder / "nodes.yaml"
     while True:
@@ -111,7 +111,7 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
             hint = f"; did you mean {inside}?" if (inside / "nodes.yaml").exists() else _advice()
             raise UnreachableError(f"there is no bank in {folder}{hint}")
         try:
-            written = path.stat().st_mtime_ns
+            modified_ns = path.stat().st_mtime_ns
             topology = topology_file.load(path)
             secret = os.environ.get(SECRET_VARIABLE) or (folder / "secret").read_text("utf-8").strip()
         except (topology_file.TopologyError, OSError) as error:
@@ -119,17 +119,17 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
         client = BankClient(topology, secret, name=name, raises=True)
         await client.start()
         try:
-            while not await client.reachable(_POLL_S) and path.stat().st_mtime_ns == written:
+            while not await client.reachable(_POLL_S) and path.stat().st_mtime_ns == modified_ns:
                 _raise_unless_starting(client, folder, asyncio.get_running_loop().time() >= until)
         except BaseException:
             await client.close()
             raise
-        if path.stat().st_mtime_ns == written:
+        if path.stat().st_mtime_ns == modified_ns:
             return client
         await client.close()  # the bank assigned new ports to its nodes while starting
 
 
-def _raise_unless_starting(client: BankClient, folder: Path, is_late: bool) -> None:
+def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) -> None:
     """Raise the error for a bank that does not answer, unless it is starting and has time left."""
     failures = client.failures
     node, failure = next(iter(failures.items()), (min(client.topology.nodes), "no answer"))
@@ -144,7 +144,7 @@ def _raise_unless_starting(client: BankClient, folder: Path, is_late: bool) -> N
         )
     if len(failures) == len(client.topology.nodes) and not is_running:
         raise UnreachableError(f"no bank runs in {folder} ({why}){_advice()}")
-    if is_late:
+    if timed_out:
         raise UnreachableError(f"no node of the bank in {folder} has answered in time ({why})")
 
 

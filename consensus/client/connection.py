@@ -14,10 +14,10 @@ from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, W
 from consensus.protocol.topology import Node
 
 DIAL_TIMEOUT_S: Final = 3.0
-"""Long enough for a node that hundreds of clients dial at once."""
+"""Timeout of one attempt to connect. It allows for hundreds of clients that connect simultaneously."""
 REDIAL_MIN_S: Final = 0.06
 REDIAL_MAX_S: Final = 0.3
-"""Maximum time between the starts of two attempts, and so the delay until a recovered node is found."""
+"""Maximum time between the starts of two attempts. It bounds how late a recovered node is found."""
 UNAUTHORIZED: Final = "status 401"
 """Part of the failure text of a handshake when the node refuses the secret."""
 CLOSE_TIMEOUT_S: Final = 1.0
@@ -27,16 +27,16 @@ class LinkOwner(Protocol):
     """Receives the events of a :class:`NodeLink`."""
 
     incarnation: int
-    """Set on outgoing frames; 0 makes the node answer with its own incarnation."""
+    """The bank's reset number, which is stamped on outgoing frames. A node accepts 0 in any incarnation."""
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
-        """The node accepted the hello."""
+        """Called when the node has accepted the ``Hello`` message."""
 
     def link_lost(self, link: NodeLink) -> None:
-        """The connection ended; the link reconnects by itself."""
+        """Called when the connection has closed. The link reconnects by itself."""
 
     def link_refused(self, link: NodeLink) -> None:
-        """The node refuses the secret. The link keeps trying, since a new secret may be installed soon."""
+        """Called when the node refuses the secret. The link keeps trying, as the node's secret may change."""
 
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
         """Handle the messages of one frame."""
@@ -82,11 +82,11 @@ class NodeLink:
 
     @property
     def failure(self) -> str:
-        """Why the last attempt failed or the last connection ended; empty before that."""
+        """Why the last attempt failed or the last connection ended; empty until the first failure."""
         return self._connection.failure
 
     def move(self, host: str, port: int) -> None:
-        """Connect to another address: the node was replaced."""
+        """Connect to another address from now on, because the node was replaced."""
         self._connection.move(host, port)
 
     def open(self) -> None:

@@ -1,4 +1,9 @@
-"""The client's event loop side: sessions, channels, replies and deadlines, without a task per transaction."""
+"""The client's machinery: sessions, channels to clusters, replies and deadlines.
+
+It runs on the event loop without a task per transaction. A transaction id consists of a *session* id and a
+*number*. A number is *open* until the client has its outcome, and *settled* after that. An *incarnation* is
+the period between two resets of the bank.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +63,7 @@ _log = logging.getLogger(__name__)
 
 
 def age_now_us() -> int:
-    """The wall clock in µs: the age of a transaction that is first attempted now (see ``submit_nowait``)."""
+    """The wall clock in µs, for the ``age_us`` of a transaction that is first attempted now."""
     return time.time_ns() // 1_000
 
 
@@ -94,7 +99,9 @@ class ClientCore:
         self._resolves = Resolves(self, self._channels)
         self._sessions = Sessions()
         self._eager: set[ClusterId] = set()
+        """The clusters in which each new session is opened in advance."""
         self._opened = asyncio.Event()
+        """Set when a session opens, a connection comes up or the secret is refused, to wake up waiters."""
         self._timer: asyncio.TimerHandle | None = None
         self._running = False
         self._deadline_s = topology.timings.client_deadline_ms / 1e3
@@ -170,14 +177,16 @@ class ClientCore:
         This is the hot path: it creates no task and no future. Call it on the event loop only.
 
         Args:
-            legs: flat account, delta, …; integers within ±2**62. The cluster aborts transactions with other
-                errors (a sum that is not zero, an account that does not exist).
+            legs: a flat tuple (account, delta, account, delta, …) of integers within ±2**62. The cluster
+                aborts transactions with other errors (a sum that is not zero, an account that does not
+                exist).
             on_done: must not block.
-            conditions: flat triples account, kind, value (see ``messages.entries.Condition``).
+            conditions: a flat tuple of (account, kind, value) triples (see ``messages.entries.Condition``).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
             tx_id: an unused id from :meth:`new_tx_id`; None for a fresh one.
             age_us: for a retry after a lock conflict (a new transaction with the same legs), the value of
-                :func:`age_now_us` at the first attempt: older transactions win lock conflicts. 0: now.
+                :func:`age_now_us` at the first attempt. Older transactions win lock conflicts. The default,
+                0, means now.
 
         Raises:
             ClientSaturatedError: too many transactions are pending already.
@@ -204,7 +213,8 @@ class ClientCore:
     def new_tx_id(self, *, keep: bool = False, ambient: bool = False) -> TxId:
         """Reserve an id, so that a program can store it before it submits the transaction.
 
-        An unused id keeps its session's numbers open; release it with :meth:`drop_tx_id`.
+        Release an unused id with :meth:`drop_tx_id`. Until then, the nodes must keep the outcomes of all
+        later transactions of its session.
 
         Args:
             keep: mark the id so that nodes trace the transaction completely (``types.KEPT_PREFIX``).
@@ -225,7 +235,7 @@ class ClientCore:
         outstanding = self._sessions.outstanding
         if outstanding >= OUTSTANDING_MAX:
             raise ClientSaturatedError(
-                f"{outstanding} transactions are pending; submit more slowly or wait for some to end"
+                f"{outstanding} transactions are pending; submit more slowly or wait for some to complete"
             )
         return self._new_session(prefix)
 
@@ -251,7 +261,8 @@ class ClientCore:
 
     def _add_cluster(self, cluster: ClusterId, members: Iterable[Place]) -> None:
         nodes = tuple(
-            Node(each.node, each.host, each.port, "", self.topology.tls, each.life) for each in members
+            Node(member.node, member.host, member.port, "", self.topology.tls, member.life)
+            for member in members
         )
         self.topology = self.topology.with_cluster(cluster, nodes)
         self.directory.add_cluster(cluster)
@@ -264,7 +275,7 @@ class ClientCore:
         assert link.welcome is not None
         self._update_members(link.welcome)
         self._opened.set()
-        if self._take_incarnation(incarnation):
+        if self._adopt_incarnation(incarnation):
             self._channel_by_node[link.node.id].link_up(link)
 
     def link_lost(self, link: NodeLink) -> None:
@@ -282,7 +293,7 @@ class ClientCore:
         return any(link.unauthorized for link in links) and not any(link.up for link in links)
 
     def _refuse_all(self) -> None:
-        """End all pending requests: the bank refuses the client's secret."""
+        """Fail all pending requests because the bank refuses the client's secret."""
         self._reads.refuse_all(WRONG_SECRET, SECRET_REFUSED)
         self._resolves.give_up_all(WRONG_SECRET, SECRET_REFUSED)
         for session in self._sessions.all():
@@ -291,7 +302,7 @@ class ClientCore:
 
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
         """Dispatch the messages of one frame."""
-        if incarnation != self.incarnation and not self._take_incarnation(incarnation):
+        if incarnation != self.incarnation and not self._adopt_incarnation(incarnation):
             return
         for message in messages:
             kind = type(message)
@@ -322,9 +333,9 @@ class ClientCore:
         now = self.now()
         epoch = message.epoch
         self._channel_by_node[link.node.id].leadership.on_outcome()
-        asked = len(self._resolves)
+        resolving = len(self._resolves)
         for number, outcome in zip(message.numbers, message.outcomes, strict=False):
-            if asked:
+            if resolving:
                 tx_id = TxId(message.session, number)
                 if self._resolves.on_outcome(tx_id, outcome, epoch) and session is not None:
                     session.settle(number)
@@ -346,7 +357,7 @@ class ClientCore:
                 epoch,
                 (now - pending.started_s) * 1e3,
             )
-            self._call(pending, result)
+            self._deliver(pending, result)
 
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[ClusterId, ...]:
         return self.directory.clusters_of(legs)
@@ -361,13 +372,13 @@ class ClientCore:
         pending.clusters = self.directory.clusters_of(pending.item.legs)
         self._channels[pending.clusters[0]].submit(pending)
 
-    def _call(self, pending: Pending, result: TxResult) -> None:
+    def _deliver(self, pending: Pending, result: TxResult) -> None:
         try:
             pending.on_done(result)
         except Exception:
             _log.exception("the callback of transaction %s failed", result.id)
 
-    def _take_incarnation(self, incarnation: int) -> bool:
+    def _adopt_incarnation(self, incarnation: int) -> bool:
         """Switch to a newer incarnation. Returns False if the node is still in an earlier one."""
         if incarnation < self.incarnation:
             return False
@@ -378,23 +389,23 @@ class ClientCore:
         return True
 
     def _reset(self) -> None:
-        """The bank was reset. Pending transactions end as unknown: the last incarnation may have run them."""
+        """Handle a reset of the bank. Sent transactions end as unknown, as they may have run before it."""
         _log.info("the bank was reset (incarnation %d)", self.incarnation)
-        before = self._sessions.all()
+        old_sessions = self._sessions.all()
         self._sessions.clear()
         self.directory.clear()
         for channel in self._channels.values():
             channel.reset()
         self._new_session()
         self._resolves.reset()
-        for session in before:
+        for session in old_sessions:
             for pending in list(session.pending.values()):
                 self.give_up(pending)
 
     # --- time -------------------------------------------------------------
 
     def give_up(self, pending: Pending) -> None:
-        """End ``pending`` without an outcome: unknown if an attempt has no answer, else refused."""
+        """Complete ``pending`` as ``unknown`` if an attempt is unanswered, and otherwise as ``refused``."""
         session, number = pending.session, pending.item.number
         if session.pending.pop(number, None) is None:
             return
@@ -414,7 +425,7 @@ class ClientCore:
             session.settle(number)
         latency_ms = (self.now() - pending.started_s) * 1e3
         legs = pending.item.legs
-        self._call(
+        self._deliver(
             pending,
             TxResult(
                 TxId(session.id, number), outcome, reason, pending.clusters, legs, None, 0, latency_ms, detail
@@ -427,8 +438,8 @@ class ClientCore:
         now = self.now()
         if self.secret_refused:
             self._refuse_all()
-        oldest: dict[ClusterId, float] = {}
-        patience: dict[ClusterId, float] = {}
+        busy_since_s: dict[ClusterId, float] = {}
+        extra_delay_s: dict[ClusterId, float] = {}
         for session in self._sessions.all():
             overdue = []
             for pending in session.pending.values():
@@ -436,10 +447,10 @@ class ClientCore:
                     overdue.append(pending)
                     continue
                 cluster = pending.clusters[0]
-                if cluster not in oldest:
-                    oldest[cluster] = pending.started_s
-                    patience[cluster] = self._channels[cluster].patience_s(now)
-                if not pending.queued and now >= pending.resend_s + patience[cluster]:
+                if cluster not in busy_since_s:
+                    busy_since_s[cluster] = pending.started_s
+                    extra_delay_s[cluster] = self._channels[cluster].patience_s(now)
+                if not pending.queued and now >= pending.resend_s + extra_delay_s[cluster]:
                     self._channels[cluster].resend((pending,))
             for pending in overdue:
                 self.give_up(pending)
@@ -447,10 +458,10 @@ class ClientCore:
             if requests:
                 requests.tick(now)
                 for cluster, since in requests.busy_since_s().items():
-                    oldest[cluster] = min(since, oldest.get(cluster, since))
+                    busy_since_s[cluster] = min(since, busy_since_s.get(cluster, since))
         for session in self._sessions.in_use:
             for cluster in self._eager - session.opened:
                 self._channels[cluster].prepare(session)
-                oldest[cluster] = 0.0
-        for cluster, since in oldest.items():
+                busy_since_s[cluster] = 0.0
+        for cluster, since in busy_since_s.items():
             self._channels[cluster].tick(now, since)

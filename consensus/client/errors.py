@@ -24,7 +24,7 @@ class UnreachableError(ClientError, ConnectionError):
 
 
 class CrossClusterError(ClientError):
-    """The accounts of one read lie in several clusters.
+    """The accounts of one read belong to several clusters.
 
     Attributes:
         clusters: the clusters touched, the coordinating one first.
@@ -40,7 +40,7 @@ class CrossClusterError(ClientError):
 
 
 class ClientSaturatedError(ClientError):
-    """Too many transactions are pending in this client; wait for some to end, then try again."""
+    """Too many transactions are pending in this client; wait for some to complete, then try again."""
 
 
 class UnknownTransactionError(ClientError):

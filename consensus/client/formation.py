@@ -1,15 +1,16 @@
 """One-time formation of a bank whose nodes are waiting for ``paxos-bank init``.
 
-A node that finds no data cannot know whether it is new or has lost its disk. If it voted like a new one
-after a loss, the cluster could forget a chosen value. So it waits, and this module looks at all nodes
-together:
+A node without data cannot determine whether it is new or has lost its disk. If it voted like a new node after
+a loss, the cluster could forget a chosen value. So it waits, and this module coordinates all nodes in three
+steps:
 
-1. Every node answers, and none has data: the bank is new.
+1. It checks that every node answers and that none has data, which shows that the bank is new.
 2. Every node records durably that it has never voted.
 3. Every node starts. One that misses the command joins as soon as the others contact it, and votes because
-   of its record. A node without a record has lost its disk, and joins as a learner.
+   of its record. A node without a record has lost its disk, and joins as a non-voting learner.
 
-A cluster that is added to a bank is formed in the same way, in the bank's incarnation.
+A cluster that is added to a bank is formed in the same way, and joins the bank's current incarnation (the
+period since its last reset).
 
 Formation can be interrupted at any point and repeated. The ``process`` argument makes a node refuse step 2
 if it has restarted since step 1, because it may have lost its disk in between.
@@ -37,49 +38,53 @@ async def form(topology: Topology, secret: str) -> bool:
     """Form the bank, or the clusters that were added to it. Returns False if they exist already.
 
     Raises:
-        FormationError: a node does not answer, has another topology, or was restarted meanwhile; or a cluster
-            has lost all its data.
+        FormationError: a node does not answer, has another topology, or was restarted during formation; or a
+            cluster has lost all its data.
     """
     if not topology.init:
         raise FormationError(
             "the topology has no `init: true`, so its nodes begin by themselves, with --bootstrap"
         )
     async with AdminClient(topology, secret) as admin:
-        found = await _ask_all(admin, topology, "formation")
-        running = [answer["incarnation"] for answer in found.values() if isinstance(answer, dict)]
-        if any(running):
-            found = {node: found[node] for cluster in _added(topology, found) for node in cluster.members}
-            if not found:
+        replies = await _ask_all(admin, topology, "formation")
+        incarnations = [answer["incarnation"] for answer in replies.values() if isinstance(answer, dict)]
+        if any(incarnations):
+            replies = {
+                node: replies[node]
+                for cluster in _added_clusters(topology, replies)
+                for node in cluster.members
+            }
+            if not replies:
                 return False
-        _require_all(topology, found)
+        _require_all(topology, replies)
         members = topology_hosts.fingerprint(topology)
-        others = [node for node, answer in found.items() if answer["members"] != members]
-        if others:
+        mismatched = [node for node, answer in replies.items() if answer["members"] != members]
+        if mismatched:
             raise FormationError(
-                f"{_named(others)} started with another topology; copy the same file to every host "
+                f"{_node_names(mismatched)} started with another topology; copy the same file to every host "
                 "and restart these nodes"
             )
-        processes = {node: {"process": answer["process"]} for node, answer in found.items()}
+        processes = {node: {"process": answer["process"]} for node, answer in replies.items()}
         _require_all(topology, await _ask_all(admin, topology, "allow_formation", processes))
-        begun = await _ask_all(
-            admin, topology, "form", {node: {"incarnation": max(1, *running)} for node in found}
+        form_replies = await _ask_all(
+            admin, topology, "form", {node: {"incarnation": max(1, *incarnations)} for node in replies}
         )
-        if all(isinstance(answer, str) for answer in begun.values()):
-            _require_all(topology, begun)
+        if all(isinstance(answer, str) for answer in form_replies.values()):
+            _require_all(topology, form_replies)
     return True
 
 
-def _added(topology: Topology, found: dict[NodeId, Any]) -> list[Cluster]:
+def _added_clusters(topology: Topology, replies: dict[NodeId, Any]) -> list[Cluster]:
     """The clusters of an existing bank in which no node is known to have data.
 
     Raises:
         FormationError: such a cluster owns accounts, so its data is lost.
     """
     owners = {cluster.id for cluster in topology.clusters if not cluster.begins_empty}
-    owners.update(*(answer["destinations"] for answer in found.values() if isinstance(answer, dict)))
+    owners.update(*(answer["destinations"] for answer in replies.values() if isinstance(answer, dict)))
     added = []
     for cluster in topology.clusters:
-        answers = [found[node] for node in cluster.members]
+        answers = [replies[node] for node in cluster.members]
         waits = [answer["waits"] for answer in answers if isinstance(answer, dict)]
         if all(waits) and (waits or cluster.id not in owners):
             if cluster.id in owners:
@@ -95,7 +100,7 @@ async def _ask_all(
 ) -> dict[NodeId, Any]:
     """The reply of each node to a command, or the reason why there is none.
 
-    ``args``: only these nodes are asked, with these arguments.
+    If ``args`` is given, only the nodes in it are asked, each with its arguments.
     """
 
     async def ask(node: NodeId) -> Any:
@@ -113,10 +118,10 @@ def _require_all(topology: Topology, answers: dict[NodeId, Any]) -> None:
     if missing:
         node, reason = next(iter(missing.items()))
         raise FormationError(
-            f"{_named(list(missing))} cannot take part, so nothing was formed. Node {node} on "
+            f"{_node_names(list(missing))} cannot take part, so nothing was formed. Node {node} on "
             f"{topology.nodes[node].host}: {reason}. Start what is missing and repeat the command"
         )
 
 
-def _named(nodes: list[NodeId]) -> str:
+def _node_names(nodes: list[NodeId]) -> str:
     return f"node{'s' if len(nodes) > 1 else ''} {', '.join(map(str, nodes))}"

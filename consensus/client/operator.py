@@ -42,7 +42,7 @@ class Operator:
         tls: str = "",
     ) -> None:
         self.incarnation = 0
-        """Always 0: commands apply to the node's current incarnation."""
+        """Always 0, so that commands apply to the node's current incarnation, however often it was reset."""
         self._node = Node(0, host, port, tls=tls)
         self._secret = secret
         self._name = name

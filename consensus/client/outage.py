@@ -1,4 +1,8 @@
-"""Explanations for a cluster that does not answer: no majority, or a wrong secret."""
+"""Explains why a cluster does not answer: it has no majority, or the secret is wrong.
+
+While a cluster is silent, the client sends ``WhoLeads`` to all its nodes. A node that cannot reach a majority
+says so in its answer, which is called a *report* here.
+"""
 
 from __future__ import annotations
 
@@ -29,17 +33,17 @@ class Outage:
         """For each node that cannot reach a majority, the time of its report and the members it reaches."""
 
     def asked(self, now: float) -> None:
-        """A WhoLeads was sent to every node of the cluster."""
+        """Record that a WhoLeads was sent to every node of the cluster."""
         for node in self._cluster.members:
             self._asked_s.setdefault(node, now)
 
     def forget(self) -> None:
-        """Discard all reports: they are out of date."""
+        """Discard all reports, because they are out of date."""
         self._asked_s.clear()
         self._reports.clear()
 
     def answered(self, node: NodeId, minority: tuple[NodeId, ...], now: float) -> None:
-        """A node answered. ``minority`` as in :class:`~consensus.protocol.messages.client.Leads`."""
+        """Record an answer. ``minority`` lists the members that ``node`` reaches, if they are a minority."""
         self._asked_s.pop(node, None)
         if minority:
             self._reports[node] = (now, minority)
@@ -49,7 +53,8 @@ class Outage:
     def sentence(self, now: float) -> str:
         """A message saying that the cluster has no majority, or "" if that is not established.
 
-        It is established when every node has reported so or counts as down, and at least one has reported.
+        It is established when at least one node has a valid report, and every node without one counts as
+        down.
         """
         reached: set[NodeId] = set()
         for node in self._cluster.members:

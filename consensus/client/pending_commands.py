@@ -53,7 +53,7 @@ class PendingCommands:
             future.set_result(reply)
 
     def fail(self, error: Exception) -> None:
-        """Fail every pending call with ``error``: the connection is gone."""
+        """Fail every pending call with ``error``. Called when the connection has closed."""
         replies, self._replies = self._replies, {}
         for future in replies.values():
             if not future.done():

@@ -65,9 +65,10 @@ class ReadingClient(ClientCore):
 
         Args:
             accounts: up to 1,000 ids.
-            level: the consistency of the result: docs/explanation/consistency.md.
+            level: the consistency level; docs/explanation/consistency.md defines the levels.
             bound_ms: maximum age of the values, for BOUNDED.
-            versions: minimum version of each account, for RYW, in the order of ``accounts``.
+            versions: minimum version of each account, for RYW (read your writes), in the order of
+                ``accounts``.
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
 
         Raises:
@@ -86,7 +87,7 @@ class ReadingClient(ClientCore):
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, *, deadline_s: float | None = None
     ) -> int:
-        """The balance of an account. Arguments and errors as :meth:`balances`."""
+        """The balance of an account. See :meth:`balances` for arguments and errors."""
         return (await self.balances((account,), level, deadline_s=deadline_s))[account]
 
     async def balances(
@@ -96,7 +97,7 @@ class ReadingClient(ClientCore):
         *,
         deadline_s: float | None = None,
     ) -> dict[AccountId, int]:
-        """The balances of any accounts, by account, with a read for each cluster that owns some.
+        """The balances of accounts in any clusters. Each cluster is read separately.
 
         The reads are not one snapshot: a concurrent transfer may be visible in one and not in another.
 
@@ -108,16 +109,17 @@ class ReadingClient(ClientCore):
         missing = dict.fromkeys(flatten(tuple(accounts), 1, "accounts"))
         self._require_accounts(missing)
         until = self.now() + (self._deadline_s if deadline_s is None else deadline_s)
-        found = dict.fromkeys(missing, 0)
+        balances = dict.fromkeys(missing, 0)
         while missing:
             for values in await asyncio.gather(*self._read_by_cluster(missing, level, until)):
                 for account, (_, balance) in values.values.items():
-                    found[account] = balance
+                    balances[account] = balance
                     del missing[account]
-                # WRONG_OWNER means that the accounts moved apart; the shard map is now current, so retry.
+                # WRONG_OWNER means that the accounts of one read now belong to different clusters. The
+                # refusal has updated the shard map, so the next pass regroups them.
                 if values.outcome != "ok" and (values.reason != WRONG_OWNER or self.now() >= until):
                     raise checks.read_error(values)
-        return found
+        return balances
 
     def _read_by_cluster(
         self, accounts: Iterable[AccountId], level: Level, until_s: float

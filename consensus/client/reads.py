@@ -1,9 +1,9 @@
-"""The pending reads of a client: batched per loop iteration, retried, and ended at their deadline.
+"""The pending reads of a client: batched per event-loop iteration, and retried until their deadline.
 
 Linearizable and lease reads go to the leader. While the client cannot reach it, they go to any other node,
-which forwards them. Reads of the other levels are spread over the followers; if a follower cannot answer
-one, it goes to the leader at once. Reads are idempotent, so they are retried freely and never end
-``unknown``.
+which asks the leader for a read index. Reads of the other levels are spread over the followers; if a follower
+cannot answer one, it goes to the leader immediately. Reads are idempotent, so they are retried freely and
+never end ``unknown``.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ OnRead = Callable[[ReadValues], None]
 
 
 class PendingRead(msgspec.Struct, gc=False, eq=False):
-    """A read without an answer. ``resend_s``: when the next attempt is due."""
+    """A read without an answer. ``resend_s`` is the time at which the next attempt is due."""
 
     item: ReadItem
     cluster: ClusterId
@@ -50,7 +50,7 @@ class PendingRead(msgspec.Struct, gc=False, eq=False):
     refusal: int = 0
     attempts: int = 0
     to_leader: bool = False
-    """A follower could not answer: the next attempt goes to the leader."""
+    """Whether the next attempt goes to the leader, because a follower could not answer."""
 
 
 class Reads:
@@ -61,7 +61,7 @@ class Reads:
         self._channels = lanes
         self._pending: dict[int, PendingRead] = {}
         self._next_request = 1
-        self._fresh: list[PendingRead] = []
+        self._unsent: list[PendingRead] = []
         self._flush_due = False
 
     def __len__(self) -> int:
@@ -74,12 +74,12 @@ class Reads:
         return request
 
     def submit(self, read: PendingRead) -> None:
-        """Send ``read`` at the end of this loop iteration, or once a node can take it."""
+        """Send ``read`` at the end of this event-loop iteration, or as soon as a node is connected."""
         self._pending[read.item.request] = read
-        self._fresh.append(read)
+        self._unsent.append(read)
         if not self._flush_due:
             self._flush_due = True
-            self._host.call_soon(self._flush_fresh)
+            self._host.call_soon(self._flush_unsent)
 
     def busy_since_s(self) -> dict[ClusterId, float]:
         """The start time of the oldest pending read, by cluster."""
@@ -88,10 +88,10 @@ class Reads:
             oldest.setdefault(read.cluster, read.started_s)
         return oldest
 
-    def _flush_fresh(self) -> None:
+    def _flush_unsent(self) -> None:
         self._flush_due = False
-        fresh, self._fresh = self._fresh, []
-        self._send(fresh)
+        unsent, self._unsent = self._unsent, []
+        self._send(unsent)
 
     def send_due(self) -> None:
         """Send the reads whose first or next attempt is due."""
@@ -115,12 +115,12 @@ class Reads:
     def _link_for(self, read: PendingRead) -> NodeLink | None:
         """The connection for the next attempt. If followers may answer, retries rotate over the nodes."""
         channel = self._channels[read.cluster]
-        turn = read.item.request + read.attempts
+        rotation = read.item.request + read.attempts
         read.attempts += 1
         if read.item.level in FOLLOWER_LEVELS and not read.to_leader:
-            return channel.follower_link(turn) if read.attempts == 1 else channel.some_link(turn)
+            return channel.follower_link(rotation) if read.attempts == 1 else channel.some_link(rotation)
         read.to_leader = False
-        return channel.leader_link or channel.some_link(turn)
+        return channel.leader_link or channel.some_link(rotation)
 
     def leader_up(self, cluster: ClusterId) -> None:
         """Send all reads of a cluster to its new leader, or on the new connection to it."""
@@ -142,7 +142,7 @@ class Reads:
 
     def on_refused(self, link: NodeLink, message: ReadRefused) -> None:
         now = self._host.now()
-        elsewhere: list[PendingRead] = []
+        for_leader: list[PendingRead] = []
         for request in message.requests:
             read = self._pending.get(request)
             if read is None:
@@ -162,15 +162,15 @@ class Reads:
             if read.item.level in FOLLOWER_LEVELS and message.reason == Refusal.NOT_LEADER:
                 read.to_leader = True
                 if self._channels[read.cluster].leadership.leader not in (0, link.node.id):
-                    elsewhere.append(read)
-        self._send(elsewhere)
+                    for_leader.append(read)
+        self._send(for_leader)
         if message.reason == Refusal.NOT_LEADER:
             for channel in self._channels.values():
                 channel.on_redirect(link, message.leader)
         self._host.call_later(REFUSED_WAIT_S, self.send_due)
 
     def _follow(self, read: PendingRead) -> bool:
-        """Redirect a read to the accounts' new owner. False if they are now in several clusters."""
+        """Redirect a read to the accounts' new owner. Returns False if they are now in several clusters."""
         clusters = self._host.clusters_of_accounts(read.item.accounts)
         read.cluster = clusters[0]
         return len(clusters) == 1
@@ -178,13 +178,13 @@ class Reads:
     def _end(self, read: PendingRead, reason: int, now: float) -> None:
         self._refuse(read, refusal_name(reason) if reason >= 0 else status_name(-reason), "", now)
 
-    def _refuse(self, read: PendingRead, word: str, detail: str, now: float) -> None:
+    def _refuse(self, read: PendingRead, reason: str, detail: str, now: float) -> None:
         del self._pending[read.item.request]
         latency_ms = (now - read.started_s) * 1e3
-        read.on_done(ReadValues("refused", word, read.cluster, 0, {}, 0, latency_ms, detail))
+        read.on_done(ReadValues("refused", reason, read.cluster, 0, {}, 0, latency_ms, detail))
 
     def refuse_all(self, word: str, detail: str) -> None:
-        """End every read as refused."""
+        """Fail every read as refused. ``word`` is the name of the reason."""
         now = self._host.now()
         for read in list(self._pending.values()):
             self._refuse(read, word, detail, now)
@@ -192,7 +192,7 @@ class Reads:
     # --- time -------------------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """Called every 50 ms: ends reads at their deadline and retries the others."""
+        """Called every 50 ms: fails reads at their deadline and retries the others."""
         for read in [read for read in self._pending.values() if now >= read.deadline_s]:
             self._end(read, read.refusal, now)
         for cluster in self.busy_since_s():
@@ -210,11 +210,11 @@ class Reads:
         """
         if read.item.level not in FOLLOWER_LEVELS:
             return True
-        asked = read.attempts > len(self._channels[read.cluster].leadership.cluster.members)
-        return asked and read.item.level != Level.EVENTUAL
+        tried_every_node = read.attempts > len(self._channels[read.cluster].leadership.cluster.members)
+        return tried_every_node and read.item.level != Level.EVENTUAL
 
     def reset(self) -> None:
-        """End every read, because the client closes."""
+        """Fail every read. Called when the client closes."""
         now = self._host.now()
         for read in list(self._pending.values()):
             self._end(read, read.refusal, now)

@@ -1,4 +1,8 @@
-"""Pending requests to resolve transactions: to make the outcome of an unanswered transaction final."""
+"""The client's pending requests to *resolve* transactions whose outcome is unknown.
+
+A resolve request makes the outcome final: the cluster reports the stored outcome, or aborts the transaction
+if there is none. Only the cluster that owns the *payer*, the first debited account, may do this.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ class Resolves:
         self._channels = lanes
         self._pending: dict[TxId, PendingResolve] = {}
         self._send_due = False
-        """Whether :meth:`send_due` is called at the end of this loop iteration."""
+        """Whether :meth:`send_due` is scheduled for the end of this event-loop iteration."""
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -75,8 +79,8 @@ class Resolves:
     def busy_since_s(self) -> dict[ClusterId, float]:
         """The start time of the oldest pending request, by cluster."""
         oldest: dict[ClusterId, float] = {}
-        for ask in self._pending.values():
-            oldest.setdefault(ask.clusters[0], ask.started_s)
+        for resolve in self._pending.values():
+            oldest.setdefault(resolve.clusters[0], resolve.started_s)
         return oldest
 
     def send_due(self) -> None:
@@ -84,109 +88,112 @@ class Resolves:
         self._send_due = False
         now = self._host.now()
         groups: dict[tuple[ClusterId, SessionId], dict[int, AccountId]] = {}
-        for ask in self._pending.values():
-            self._route(ask)
-            cluster = ask.clusters[0]
-            if ask.resend_s <= now and self._channels[cluster].leader_link is not None:
-                ask.resend_s = now + RESEND_S
-                asked = groups.setdefault((cluster, ask.tx_id.session), {})
-                asked[ask.tx_id.number] = ask.payer
+        for resolve in self._pending.values():
+            self._route(resolve)
+            cluster = resolve.clusters[0]
+            if resolve.resend_s <= now and self._channels[cluster].leader_link is not None:
+                resolve.resend_s = now + RESEND_S
+                group = groups.setdefault((cluster, resolve.tx_id.session), {})
+                group[resolve.tx_id.number] = resolve.payer
         for (cluster, session), payers in groups.items():
             link = self._channels[cluster].leader_link
             numbers = list(payers)
             for first in range(0, len(numbers), NUMBERS_MAX):
-                some = numbers[first : first + NUMBERS_MAX]
+                chunk = numbers[first : first + NUMBERS_MAX]
                 if link is not None:
-                    link.send(codec.encode(ResolveRequest(session, some, tuple([payers[n] for n in some]))))
+                    link.send(codec.encode(ResolveRequest(session, chunk, tuple([payers[n] for n in chunk]))))
 
     def leader_up(self, cluster: ClusterId) -> None:
         """Send all requests of a cluster to its new leader, or on the new connection to it."""
-        for ask in self._pending.values():
-            if ask.clusters[0] == cluster:
-                ask.resend_s = 0.0
+        for resolve in self._pending.values():
+            if resolve.clusters[0] == cluster:
+                resolve.resend_s = 0.0
         if self._pending:
             self.send_due()
 
     # --- in ---------------------------------------------------------------
 
     def on_outcome(self, tx_id: TxId, outcome: Outcome, epoch: int) -> bool:
-        """End the request for ``tx_id``. Returns False if there was none."""
-        ask = self._pending.pop(tx_id, None)
-        if ask is None:
+        """Complete the request for ``tx_id``. Returns False if there was none."""
+        resolve = self._pending.pop(tx_id, None)
+        if resolve is None:
             return False
-        latency_ms = (self._host.now() - ask.started_s) * 1e3
-        self._answer(ask, from_outcome(tx_id, ask.clusters, ask.legs, outcome, epoch, latency_ms))
+        latency_ms = (self._host.now() - resolve.started_s) * 1e3
+        self._answer(resolve, from_outcome(tx_id, resolve.clusters, resolve.legs, outcome, epoch, latency_ms))
         return True
 
     def on_refused(self, message: Refused) -> None:
-        """End requests that can never be answered, such as those for a forgotten session; keep the others."""
+        """Give up requests that can never be answered, such as those for a forgotten session."""
         for number in message.numbers:
-            ask = self._pending.get(TxId(message.session, number))
-            if ask is None:
+            resolve = self._pending.get(TxId(message.session, number))
+            if resolve is None:
                 continue
-            ask.refusal = message.reason
+            resolve.refusal = message.reason
             if message.reason in _FINAL_REFUSALS:
-                self._end(ask)
+                self._end(resolve)
             elif message.reason == Refusal.WRONG_OWNER:
-                self._follow(ask)
+                self._follow(resolve)
 
-    def _route(self, ask: PendingResolve) -> bool:
-        """Redirect ``ask`` if the shard map has a new owner for the payer; returns True if so."""
-        owner = self._host.owner_of(ask.payer)
-        if owner is None or owner == ask.owner:
+    def _route(self, resolve: PendingResolve) -> bool:
+        """Redirect ``resolve`` if the shard map has a new owner for the payer; returns True if so."""
+        owner = self._host.owner_of(resolve.payer)
+        if owner is None or owner == resolve.owner:
             return False
-        ask.owner = owner
-        self._redirect(ask, owner)
+        resolve.owner = owner
+        self._redirect(resolve, owner)
         return True
 
-    def _follow(self, ask: PendingResolve) -> None:
-        """The cluster that was asked does not own the payer: ask the owner or, if unknown, the next cluster.
+    def _follow(self, resolve: PendingResolve) -> None:
+        """Handle a ``wrong_owner`` refusal: ask the payer's owner or, if it is unknown, the next cluster.
 
-        That is safe, because only the payer's owner resolves a transaction.
+        Trying clusters in turn is safe, because only the payer's owner resolves a transaction.
         """
-        if self._route(ask):
-            ask.resend_s = 0.0
+        if self._route(resolve):
+            resolve.resend_s = 0.0
             self._send_soon()
-        elif ask.payer:
+        elif resolve.payer:
             clusters = list(self._channels)
-            self._redirect(ask, clusters[(clusters.index(ask.clusters[0]) + 1) % len(clusters)])
-            ask.resend_s = self._host.now() + FOLLOW_S
+            self._redirect(resolve, clusters[(clusters.index(resolve.clusters[0]) + 1) % len(clusters)])
+            resolve.resend_s = self._host.now() + FOLLOW_S
 
-    def _redirect(self, ask: PendingResolve, cluster: ClusterId) -> None:
-        others = self._host.clusters_of(ask.legs)[1:] if ask.legs else ()
-        ask.clusters = (cluster, *[other for other in others if other != cluster])
+    def _redirect(self, resolve: PendingResolve, cluster: ClusterId) -> None:
+        others = self._host.clusters_of(resolve.legs)[1:] if resolve.legs else ()
+        resolve.clusters = (cluster, *[other for other in others if other != cluster])
 
-    def _end(self, ask: PendingResolve) -> None:
-        outage = self._channels[ask.clusters[0]].outage.sentence(self._host.now())
-        self._give_up(ask, NO_MAJORITY if outage else refusal_name(ask.refusal), outage)
+    def _end(self, resolve: PendingResolve) -> None:
+        outage = self._channels[resolve.clusters[0]].outage.sentence(self._host.now())
+        self._give_up(resolve, NO_MAJORITY if outage else refusal_name(resolve.refusal), outage)
 
-    def _give_up(self, ask: PendingResolve, reason: str, detail: str) -> None:
-        self._pending.pop(ask.tx_id, None)
-        latency_ms = (self._host.now() - ask.started_s) * 1e3
+    def _give_up(self, resolve: PendingResolve, reason: str, detail: str) -> None:
+        self._pending.pop(resolve.tx_id, None)
+        latency_ms = (self._host.now() - resolve.started_s) * 1e3
         self._answer(
-            ask, TxResult(ask.tx_id, UNKNOWN, reason, ask.clusters, ask.legs, None, 0, latency_ms, detail)
+            resolve,
+            TxResult(
+                resolve.tx_id, UNKNOWN, reason, resolve.clusters, resolve.legs, None, 0, latency_ms, detail
+            ),
         )
 
     def give_up_all(self, reason: str, detail: str) -> None:
-        """End every request without an outcome."""
-        for ask in list(self._pending.values()):
-            self._give_up(ask, reason, detail)
+        """Complete every request with the result ``unknown``."""
+        for resolve in list(self._pending.values()):
+            self._give_up(resolve, reason, detail)
 
-    def _answer(self, ask: PendingResolve, result: TxResult) -> None:
-        for on_done in ask.on_done:
+    def _answer(self, resolve: PendingResolve, result: TxResult) -> None:
+        for on_done in resolve.on_done:
             on_done(result)
 
     # --- time -------------------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """Called every 50 ms: ends requests at their deadline and retries the others."""
-        for ask in [ask for ask in self._pending.values() if now >= ask.deadline_s]:
-            self._end(ask)
+        """Called every 50 ms: gives up requests at their deadline and retries the others."""
+        for resolve in [resolve for resolve in self._pending.values() if now >= resolve.deadline_s]:
+            self._end(resolve)
         self.send_due()
 
     def reset(self) -> None:
-        """End every request: the new incarnation has no record of these transactions."""
-        for ask in list(self._pending.values()):
-            self._end(ask)
+        """Give up every request. Called when the client closes or the bank was reset."""
+        for resolve in list(self._pending.values()):
+            self._end(resolve)
 
     heard_outcome, heard_refused = on_outcome, on_refused  # names of the first release

@@ -59,7 +59,7 @@ class RestApi:
         """Send a request to ``path`` under ``/api/``.
 
         Raises:
-            UnreachableError: no response, or the server is not a bank's site. Unless its cause is a
+            UnreachableError: there is no response, or the server is not a bank's site. Unless its cause is a
                 ConnectionRefusedError, the site may have received the request.
         """
         try:
@@ -75,21 +75,21 @@ class RestApi:
     ) -> Answer:
         connection = self._connection(self._host, self._port, timeout=timeout_s)
         try:
-            sent = {"Accept": "application/json", **headers}
+            all_headers = {"Accept": "application/json", **headers}
             if self._token:
-                sent["Authorization"] = f"Token {self._token}"
+                all_headers["Authorization"] = f"Token {self._token}"
             data = None
             if body is not None:
                 data = json.dumps(body).encode()
-                sent["Content-Type"] = "application/json"
-            connection.request(method, f"/api/{path}", data, sent)
+                all_headers["Content-Type"] = "application/json"
+            connection.request(method, f"/api/{path}", data, all_headers)
             answer = connection.getresponse()
-            return Answer(answer.status, _object(answer.status, answer.read(BODY_BYTES_MAX)))
+            return Answer(answer.status, _json_object(answer.status, answer.read(BODY_BYTES_MAX)))
         finally:
             connection.close()
 
 
-def _object(status: int, data: bytes) -> dict[str, Any]:
+def _json_object(status: int, data: bytes) -> dict[str, Any]:
     try:
         document = json.loads(data)
     except ValueError:

@@ -16,7 +16,7 @@ UNKNOWN: Final = "unknown"
 REFUSED: Final = "refused"
 
 PART_INTEGERS: Final = 5
-"""Integers per participant in ``Outcome.parts``: cluster, slot, index, round and node of the ballot."""
+"""Integers per participant in ``Outcome.parts``: cluster, slot, index, ballot round, ballot node."""
 
 NO_MAJORITY: Final = "no_majority"
 """The cluster cannot elect a leader. This reason comes from the client, not from a node."""
@@ -60,7 +60,7 @@ class TxResult(msgspec.Struct, frozen=True):
         outcome: see above.
         reason: why the transaction was aborted or refused; None if it committed.
         clusters: the clusters of the transaction, the coordinator first.
-        legs: flat account, delta, … as submitted; empty if only the id was known.
+        legs: the submitted legs as a flat tuple (account, delta, …); empty if only the id was known.
         stored: the outcome from the log; None unless final.
         epoch: the number of ownership changes that the answering node has applied.
         latency_ms: time from the call to the answer.
@@ -97,10 +97,12 @@ class TxResult(msgspec.Struct, frozen=True):
         if self.stored is None or not self.clusters:
             return []
         stored = self.stored
-        found = [_position(self.clusters[0], stored.slot, stored.index, *stored.ballot)]
+        positions = [_position(self.clusters[0], stored.slot, stored.index, *stored.ballot)]
         parts = stored.parts
-        found += [_position(*parts[at : at + PART_INTEGERS]) for at in range(0, len(parts), PART_INTEGERS)]
-        return found
+        positions += [
+            _position(*parts[at : at + PART_INTEGERS]) for at in range(0, len(parts), PART_INTEGERS)
+        ]
+        return positions
 
     @property
     def accounts(self) -> dict[AccountId, dict[str, int]]:
@@ -108,10 +110,10 @@ class TxResult(msgspec.Struct, frozen=True):
         if self.stored is None:
             return {}
         values = self.stored.legs
-        known = min(len(values), len(self.legs)) // 2
+        leg_count = min(len(values), len(self.legs)) // 2
         return {
             self.legs[2 * i]: {"version": values[2 * i], "balance": values[2 * i + 1]}
-            for i in range(known)
+            for i in range(leg_count)
             if values[2 * i] >= 0
         }
 
@@ -166,8 +168,8 @@ def from_outcome(
 ) -> TxResult:
     """Build a final result from the outcome that a cluster has stored.
 
-    ``clusters`` come from the client's shard map, the answering one first. For a committed transaction,
-    the stored outcome replaces the others: an account may have moved since the map was updated.
+    ``clusters`` come from the client's shard map, the answering one first. For a committed transaction, the
+    participants are taken from the stored outcome instead, because the map may be out of date.
     """
     if stored.status == 0:
         if stored.parts or len(clusters) > 1:
@@ -177,13 +179,13 @@ def from_outcome(
 
 
 def from_json(document: Mapping[str, Any], legs: tuple[int, ...]) -> TxResult:
-    """The inverse of :meth:`TxResult.to_json`. ``legs``: the legs that were submitted."""
+    """The inverse of :meth:`TxResult.to_json`. ``legs`` are the legs that were submitted."""
     reason, positions, accounts = document["reason"], document["positions"], document["accounts"]
     stored = None
     if positions:
         first, *others = positions
-        none = {"version": -1, "balance": 0}
-        values = [accounts.get(str(account), none) for account in legs[::2]]
+        missing = {"version": -1, "balance": 0}
+        values = [accounts.get(str(account), missing) for account in legs[::2]]
         stored = Outcome(
             _STATUS_NUMBERS.get(reason, -1) if reason else 0,
             first["slot"],

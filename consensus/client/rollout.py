@@ -1,7 +1,7 @@
 """Restarts the nodes of a running bank one by one, for a new version of the program or of the topology.
 
-A node that stops is started again by whatever runs it: a service manager, or the supervisor on one machine.
-The next node follows once this one votes again and its cluster has a leader, so each cluster keeps its
+This module only stops nodes; a service manager or the local supervisor must start them again. The next node
+is stopped only when the previous one votes again and its cluster has a leader, so each cluster keeps its
 majority. Leaders come last, so each cluster changes its leader once.
 """
 
@@ -40,15 +40,15 @@ async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: flo
     for number, node in enumerate(order, 1):
         await _healthy_statuses(fleet)
         report(f"node {node} restarts ({number} of {len(order)})")
-        stopped = time.monotonic()
+        stopped_at = time.monotonic()
         await _stop(fleet, node)
         try:
             async with asyncio.timeout(back_s):
-                await _wait_back(fleet, node, stopped)
+                await _wait_until_restarted(fleet, node, stopped_at)
         except TimeoutError:
             raise RolloutError(
                 f"node {node} has not come back within {back_s:g} s, and no further node was restarted. Its "
-                "log has the reason; a service has to restart it also after exit status 0"
+                "log has the reason; its service manager must restart it even after exit status 0"
             ) from None
 
 
@@ -72,7 +72,7 @@ async def _stop(fleet: AdminClient, node: NodeId) -> None:
         return  # the node may exit before it sends its reply
 
 
-async def _wait_back(fleet: AdminClient, node: NodeId, stopped: float) -> None:
+async def _wait_until_restarted(fleet: AdminClient, node: NodeId, stopped_at: float) -> None:
     """Wait until a new process of ``node`` votes, and its cluster has a leader."""
     cluster = fleet.topology.cluster_by_node[node]
     while True:
@@ -81,12 +81,12 @@ async def _wait_back(fleet: AdminClient, node: NodeId, stopped: float) -> None:
             statuses = await fleet.statuses(cluster.members)
         except OperatorError:
             continue
-        found = statuses.get(node)
+        status = statuses.get(node)
         if (
-            found is not None
-            and found["uptime_s"] < time.monotonic() - stopped
-            and found["role"] != "learner"
-            and found["lag"] <= LAG_MAX
+            status is not None
+            and status["uptime_s"] < time.monotonic() - stopped_at
+            and status["role"] != "learner"
+            and status["lag"] <= LAG_MAX
             and leaders_in(statuses)
         ):
             return

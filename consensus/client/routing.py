@@ -10,7 +10,7 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import BALLOT_NONE, AccountId, Ballot, ClusterId, NodeId
 
 REDIRECTS_MAX: Final = 3
-"""Redirects followed in a row without an outcome; after that, the client asks every node for the leader."""
+"""Maximum number of consecutive redirects without an outcome, before the client asks every node instead."""
 
 
 class Directory(ShardMap):
@@ -25,7 +25,7 @@ class Directory(ShardMap):
         self._single = {cluster.id: (cluster.id,) for cluster in topology.clusters}
         self._default = (topology.clusters[0].id,)
 
-    # Names of an earlier release.
+    # Aliases for compatibility with an earlier release.
     learn = ShardMap.update_all
     forget = ShardMap.clear
     cluster_of = ShardMap.owner
@@ -44,24 +44,26 @@ class Directory(ShardMap):
             payer, payee = self.owner(legs[0]), self.owner(legs[2])
             if payer is not None and payee is not None:
                 return self._single[payer] if payer == payee else (payer, payee)
-        found: dict[ClusterId, None] = {}
+        clusters: dict[ClusterId, None] = {}
         for debits_first in (True, False):
             for i in range(0, len(legs), 2):
                 if (legs[i + 1] < 0) is debits_first and (cluster := self.owner(legs[i])) is not None:
-                    found[cluster] = None
-        return tuple(found) if found else self._default
+                    clusters[cluster] = None
+        return tuple(clusters) if clusters else self._default
 
     def clusters_of_accounts(self, accounts: Sequence[AccountId]) -> tuple[ClusterId, ...]:
-        """The clusters that own any of ``accounts``, in that order."""
-        found = dict.fromkeys(cluster for account in accounts if (cluster := self.owner(account)) is not None)
-        return tuple(found) if found else self._default
+        """The clusters that own any of ``accounts``, in the order of ``accounts``."""
+        clusters = dict.fromkeys(
+            cluster for account in accounts if (cluster := self.owner(account)) is not None
+        )
+        return tuple(clusters) if clusters else self._default
 
 
 class Leadership:
     """The leader of one cluster, as far as the client knows it.
 
     Attributes:
-        leader: the node to send requests to; 0 if the last one has refused and named no other.
+        leader: the node to send requests to; 0 if the leader is unknown.
         ballot: the highest ballot of a reported leader; lower ones are ignored.
     """
 
@@ -74,13 +76,13 @@ class Leadership:
         self._redirects = 0
 
     def reset(self) -> None:
-        """Start over in a new incarnation, with its first leader."""
+        """Start over after a reset of the bank, with the cluster's initial leader."""
         self.leader = self.cluster.first_leader
         self.ballot = BALLOT_NONE
         self._redirects = 0
 
     def on_leads(self, sender: NodeId, ballot: Ballot, leader: NodeId) -> bool:
-        """Process a Leads message: ``sender`` names ``leader``, or 0.
+        """Process a Leads message, in which ``sender`` reports ``leader`` (0 if it has none).
 
         Returns whether pending requests must be sent again: to a new leader, or to a leader that was
         re-elected, because it has dropped the requests of its earlier term.
@@ -95,7 +97,7 @@ class Leadership:
         return self.leader != before or reelected
 
     def on_refusal(self, sender: NodeId, hint: NodeId) -> bool:
-        """Process a not_leader refusal from ``sender``, which names ``hint`` (0: no node) as the leader.
+        """Process a not_leader refusal from ``sender``, which suggests ``hint`` as the leader (0 if none).
 
         Returns whether the node to ask has changed. A hint has no ballot, so two nodes with stale views
         could redirect the client back and forth. After :data:`REDIRECTS_MAX` in a row, the client therefore
@@ -109,8 +111,8 @@ class Leadership:
         return True
 
     def on_outcome(self) -> None:
-        """The leader has answered: later redirects may be followed again."""
+        """Called when the leader has answered. Resets the count of consecutive redirects."""
         self._redirects = 0
 
-    # Names of the first release.
+    # Aliases for compatibility with the first release.
     heard_leads, heard_refusal, heard_outcome = on_leads, on_refusal, on_outcome

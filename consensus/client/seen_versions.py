@@ -39,5 +39,5 @@ class SeenVersions:
             self._versions.pop(account, None)
 
     def clear(self) -> None:
-        """Drop all accounts: the bank was reset, so versions start again."""
+        """Drop all accounts. Called after a reset of the bank, when versions start over."""
         self._versions.clear()

@@ -2,8 +2,8 @@
 
 A session has an id of 16 random bytes and a counter. Nodes store the outcome of each number until the client
 reports it as settled: every Submit carries ``settled_below``, the number below which the client has all
-outcomes. A number that ended ``unknown`` stays open until it is resolved. If it were settled, nodes could
-not distinguish a late copy of it from a new transaction.
+outcomes. A number is *open* until it is settled. A transaction whose result is ``unknown`` stays open until
+it is resolved. If it were settled, nodes could not distinguish a late copy of it from a new transaction.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
 
     Attributes:
         item: the transaction's part of the message, identical in every attempt.
-        session: the session of its number.
+        session: the session that the transaction belongs to.
         clusters: the clusters of the transaction; the first one coordinates and gets the request.
         on_done: called once, with the result.
         started_s: when it was submitted, on the monotonic clock.
@@ -63,7 +63,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
 
 
 class Unsettled(msgspec.Struct, gc=False):
-    """A number that ended ``unknown``: the clusters to ask, and its outcome if that has arrived late."""
+    """A transaction whose result was ``unknown``: the clusters to ask, and its outcome if that came late."""
 
     clusters: tuple[ClusterId, ...]
     legs: tuple[int, ...]
@@ -75,14 +75,23 @@ class Session:
     """One session and its open numbers.
 
     Attributes:
-        id: 16 bytes: the prefix, if the session has one (``types.KEPT_PREFIX``), then random bytes.
+        id: 16 random bytes, which may start with a prefix such as ``types.KEPT_PREFIX``.
         next_number: the number of the next transaction; the first is 1.
         pending: transactions without an answer, ordered by number except for reserved ones.
         unknown: numbers that ended unknown and were not resolved.
         opened: clusters that have opened the session.
     """
 
-    __slots__ = ("_floor", "_held", "id", "next_number", "opened", "pending", "prefix", "unknown")
+    __slots__ = (
+        "_held",
+        "_settled_below_cache",
+        "id",
+        "next_number",
+        "opened",
+        "pending",
+        "prefix",
+        "unknown",
+    )
 
     def __init__(self, session_id: SessionId | None = None, *, prefix: bytes = b"") -> None:
         self.prefix = prefix
@@ -95,11 +104,11 @@ class Session:
         self.opened: set[ClusterId] = set()
         # Reserved and unknown numbers: they are open, but not in the order of `pending`.
         self._held: set[int] = set()
-        # A lower bound of `settled_below`, which saves most submissions from computing it.
-        self._floor = 1
+        # The last computed `settled_below`. It is a lower bound, so `full` rarely has to recompute it.
+        self._settled_below_cache = 1
 
     def take_number(self) -> int:
-        """The next number. The caller adds its transaction to ``pending`` at once."""
+        """Allocate the next number. The caller must add its transaction to ``pending`` immediately."""
         number = self.next_number
         self.next_number = number + 1
         return number
@@ -120,7 +129,7 @@ class Session:
         self._held.add(number)
 
     def settle(self, number: int) -> None:
-        """Close ``number``: the client has its outcome, or it will never run."""
+        """Settle ``number``, because the client has its outcome or the transaction will never run."""
         self.unknown.pop(number, None)
         if self._held:
             self._held.discard(number)
@@ -141,7 +150,7 @@ class Session:
     @property
     def full(self) -> bool:
         """Whether the next number would be too far above ``settled_below``."""
-        if self.next_number - self._floor < SPAN_MAX:
+        if self.next_number - self._settled_below_cache < SPAN_MAX:
             return False
-        self._floor = self.settled_below
-        return self.next_number - self._floor >= SPAN_MAX
+        self._settled_below_cache = self.settled_below
+        return self.next_number - self._settled_below_cache >= SPAN_MAX

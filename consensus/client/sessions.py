@@ -1,4 +1,8 @@
-"""The sessions of one client: those in use, and earlier ones with open numbers."""
+"""The sessions of one client: those in use, and earlier ones that still have unsettled transactions.
+
+A session id may start with a *prefix* that marks its transactions, such as ``types.KEPT_PREFIX`` for those
+that are always traced. A transaction number is *open* until the client has its outcome.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ class Sessions:
 
     def __init__(self) -> None:
         self.current = Session()
-        self._marked: dict[bytes, Session] = {}
+        self._by_prefix: dict[bytes, Session] = {}
         """The session in use for each prefix."""
         self._by_id: dict[SessionId, Session] = {self.current.id: self.current}
 
@@ -25,12 +29,12 @@ class Sessions:
 
     def of(self, prefix: bytes) -> Session | None:
         """The session in use for ``prefix``; the current one for an empty prefix."""
-        return self._marked.get(prefix) if prefix else self.current
+        return self._by_prefix.get(prefix) if prefix else self.current
 
     @property
     def in_use(self) -> list[Session]:
         """The sessions that accept new transactions."""
-        return [self.current, *self._marked.values()]
+        return [self.current, *self._by_prefix.values()]
 
     @property
     def outstanding(self) -> int:
@@ -45,22 +49,22 @@ class Sessions:
         """
         fresh = Session(prefix=prefix)
         if prefix:
-            self._marked[prefix] = fresh
+            self._by_prefix[prefix] = fresh
         else:
             self.current = fresh
-        used = list(self._marked.values())
-        kept = [session for session in self._by_id.values() if not session.idle or session in used]
-        spare = len(kept) - earlier_max
-        idle = [session for session in kept if not session.pending and session not in used]
-        for session in idle[: max(spare, 0)]:
-            kept.remove(session)
-        self._by_id = {session.id: session for session in [*kept, self.current, fresh]}
+        prefixed = list(self._by_prefix.values())
+        retained = [session for session in self._by_id.values() if not session.idle or session in prefixed]
+        excess = len(retained) - earlier_max
+        droppable = [session for session in retained if not session.pending and session not in prefixed]
+        for session in droppable[: max(excess, 0)]:
+            retained.remove(session)
+        self._by_id = {session.id: session for session in [*retained, self.current, fresh]}
         return fresh
 
     def retire(self, session: Session) -> None:
         """Stop using a prefixed session for new transactions."""
-        if self._marked.get(session.prefix) is session:
-            del self._marked[session.prefix]
+        if self._by_prefix.get(session.prefix) is session:
+            del self._by_prefix[session.prefix]
 
     def reserved(self, tx_id: TxId) -> tuple[Session, int]:
         """The session and number of a reserved id.
@@ -78,4 +82,4 @@ class Sessions:
     def clear(self) -> None:
         """Drop all sessions; :meth:`begin` creates the next one."""
         self._by_id.clear()
-        self._marked.clear()
+        self._by_prefix.clear()

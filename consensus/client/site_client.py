@@ -25,9 +25,9 @@ RETRY_S: Final = 0.25
 FAILURES: Final = frozenset((500, 502, 504))
 """HTTP statuses with which a site or its proxy fails, possibly after the transaction was submitted."""
 REQUESTS_MAX: Final = 10_000
-"""Maximum number of requests kept for resending with their idempotency keys; the oldest are dropped."""
+"""Maximum number of requests that are stored so that they can be resent; the oldest are dropped."""
 TOKEN_REFUSED: Final = (
-    "the site refuses the token; the URL that the start of the bank prints has the right one, and so has the "
+    "the site refuses the token; the URL printed when the bank starts has the right one, and so does the "
     "file 'token' of the data folder"
 )
 
@@ -48,7 +48,7 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
     try:
         answer = await api.ask("GET", "clusters/", timeout_s=timeout_s)
     except UnreachableError as error:
-        advice = f"start the bank with `{project.START}`, or use the URL that its start has printed"
+        advice = f"start the bank with `{project.START}`, or use the URL printed at its start"
         raise UnreachableError(f"{error}; {advice}") from error
     if answer.status == 401:
         raise SecretError(TOKEN_REFUSED)
@@ -101,7 +101,7 @@ class SiteClient(BankClient):
     async def wait_open(
         self, tx_id: TxId, payers: Iterable[AccountId], *, timeout_s: float | None = None
     ) -> bool:
-        """Return True: the site keeps the sessions."""
+        """Return True immediately, because the site manages the sessions."""
         return True
 
     async def close(self) -> None:
@@ -131,17 +131,17 @@ class SiteClient(BankClient):
         self._requests[tx_id] = legs
         if len(self._requests) > REQUESTS_MAX:
             del self._requests[next(iter(self._requests))]
-        otherwise = TxResult(tx_id, UNKNOWN, "no_answer", (), legs, None, 0, 0.0, "the client was closed")
-        self._begin(self._transact(tx_id, legs, self._until(deadline_s)), on_done, otherwise)
+        fallback = TxResult(tx_id, UNKNOWN, "no_answer", (), legs, None, 0, 0.0, "the client was closed")
+        self._spawn(self._transact(tx_id, legs, self._until(deadline_s)), on_done, fallback)
         return tx_id
 
     async def _transact(
         self, tx_id: TxId, legs: tuple[int, ...], until_s: float, was_sent: bool = False
     ) -> TxResult:
-        """Send a transaction. ``was_sent``: the site may have received it before, so only 200 is final."""
+        """Send a transaction. If it ``was_sent`` before, it may have run, so any error means ``unknown``."""
         started = self.now()
         body = {"legs": [legs[at : at + 2] for at in range(0, len(legs), 2)]}
-        answer, is_sent = await self._ask(
+        answer, maybe_received = await self._ask(
             until_s, "POST", "transactions/", body, {"Idempotency-Key": str(tx_id)}
         )
         if isinstance(answer, Answer) and answer.status in (200, 202):
@@ -150,8 +150,8 @@ class SiteClient(BankClient):
         if isinstance(answer, Answer):
             reason, detail = _reason(answer), _detail(answer)
             outcome = ABORTED if answer.status in (400, 422) else REFUSED
-            is_sent = is_sent or answer.status in FAILURES
-        if is_sent or was_sent:
+            maybe_received = maybe_received or answer.status in FAILURES
+        if maybe_received or was_sent:
             outcome = UNKNOWN
         return TxResult(tx_id, outcome, reason, (), legs, None, 0, (self.now() - started) * 1e3, detail)
 
@@ -182,17 +182,17 @@ class SiteClient(BankClient):
         versions: tuple[int, ...] = (),
         deadline_s: float | None = None,
     ) -> None:
-        """As :meth:`BankClient.read_nowait`, for one account."""
+        """Start a read of exactly one account; see :meth:`BankClient.read_nowait`."""
         self.require_running()
         if len(accounts) != 1:
             raise ClientError("a site reads one account at a time; use balances() for several")
         (account,) = accounts
-        otherwise = ReadValues("refused", "no_answer", 0, 0, {}, 0, 0.0, "the client was closed")
+        fallback = ReadValues("refused", "no_answer", 0, 0, {}, 0, 0.0, "the client was closed")
         query = f"?consistency={level.name.lower()}"
         query += f"&max_age_ms={bound_ms}" if level == Level.BOUNDED and bound_ms else ""
         headers = {"Session-Position": f"{account}={versions[0]}"} if versions else None
         work = self._read(account, f"accounts/{account}/{query}", headers, self._until(deadline_s))
-        self._begin(work, on_done, otherwise)
+        self._spawn(work, on_done, fallback)
 
     async def _read(
         self, account: AccountId, path: str, headers: dict[str, str] | None, until_s: float
@@ -212,14 +212,14 @@ class SiteClient(BankClient):
     def _until(self, deadline_s: float | None) -> float:
         return self.now() + (self._deadline_s if deadline_s is None else deadline_s)
 
-    def _begin(self, work: Coroutine[Any, Any, T], on_done: Callable[[T], None], otherwise: T) -> None:
-        """Call ``on_done`` with the result of ``work``, or with ``otherwise`` if it is cancelled or fails."""
+    def _spawn(self, work: Coroutine[Any, Any, T], on_done: Callable[[T], None], fallback: T) -> None:
+        """Call ``on_done`` with the result of ``work``, or with ``fallback`` if it is cancelled or fails."""
 
         def finish(task: asyncio.Task[T]) -> None:
             self._tasks.discard(task)
             if not task.cancelled() and task.exception() is not None:
                 _log.error("%s: a request failed", self._name, exc_info=task.exception())
-            on_done(otherwise if task.cancelled() or task.exception() is not None else task.result())
+            on_done(fallback if task.cancelled() or task.exception() is not None else task.result())
 
         task = self.loop.create_task(work)
         self._tasks.add(task)
@@ -232,7 +232,7 @@ class SiteClient(BankClient):
 
         Returns the last answer or error, and whether the site may have received a request without answering.
         """
-        is_sent = False
+        maybe_received = False
         while True:
             last: Answer | UnreachableError
             try:
@@ -240,12 +240,12 @@ class SiteClient(BankClient):
                 last = await self._api.ask(method, path, body, headers, timeout_s=left_s)
                 # Do not retry "refused": the site has already retried the request on the bank.
                 if last.status not in (409, 503) or last.body.get("code") == "refused":
-                    return last, is_sent
+                    return last, maybe_received
             except UnreachableError as error:
                 last = error
-                is_sent = is_sent or not isinstance(error.__cause__, ConnectionRefusedError)
+                maybe_received = maybe_received or not isinstance(error.__cause__, ConnectionRefusedError)
             if self.now() + RETRY_S >= until_s:
-                return last, is_sent
+                return last, maybe_received
             await asyncio.sleep(RETRY_S)
 
 

@@ -1,4 +1,4 @@
-"""The client for programs without an event loop: a background thread runs one."""
+"""A blocking client for programs without an event loop. It runs its own loop in a background thread."""
 
 from __future__ import annotations
 
@@ -33,23 +33,23 @@ class SyncBankClient:
             await client.start()
             return client
 
-        self._begin(start, name)
+        self._start_thread(start, name)
 
     @classmethod
     def opened_by(cls, open_client: Callable[[], Coroutine[Any, Any, BankClient]]) -> Self:
         """Wrap the async client that ``open_client`` returns when it runs on the background event loop."""
         client = cls.__new__(cls)
-        client._begin(open_client, "sync-client")
+        client._start_thread(open_client, "sync-client")
         return client
 
-    def _begin(self, open_client: Callable[[], Coroutine[Any, Any, BankClient]], name: str) -> None:
+    def _start_thread(self, open_client: Callable[[], Coroutine[Any, Any, BankClient]], name: str) -> None:
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name=name, daemon=True)
         self._thread.start()
         try:
             self._client = self._run(open_client())
         except BaseException:
-            self._end()
+            self._stop_thread()
             raise
 
     def __enter__(self) -> Self:
@@ -65,13 +65,13 @@ class SyncBankClient:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     def ready(self, timeout_s: float = 10.0) -> bool:
-        """As :meth:`BankClient.ready`."""
+        """Wait until the client has a session in every cluster; see :meth:`BankClient.ready`."""
         return self._run(self._client.ready(timeout_s))
 
     def transfer(
         self, sender: AccountId, receiver: AccountId, amount: int, *, deadline_s: float | None = None
     ) -> TxResult:
-        """As :meth:`BankClient.transfer`."""
+        """Move ``amount`` from ``sender`` to ``receiver``; see :meth:`BankClient.transfer`."""
         return self._run(self._client.transfer(sender, receiver, amount, deadline_s=deadline_s))
 
     def submit(
@@ -81,7 +81,7 @@ class SyncBankClient:
         *,
         deadline_s: float | None = None,
     ) -> TxResult:
-        """As :meth:`BankClient.submit`."""
+        """Run a transaction and return its outcome; see :meth:`BankClient.submit`."""
         return self._run(self._client.submit(legs, conditions, deadline_s=deadline_s))
 
     def resolve(
@@ -92,7 +92,7 @@ class SyncBankClient:
         payer: AccountId | None = None,
         deadline_s: float | None = None,
     ) -> TxResult:
-        """As :meth:`BankClient.resolve`."""
+        """Make the outcome of a transaction final and return it; see :meth:`BankClient.resolve`."""
         return self._run(self._client.resolve(tx_id, cluster=cluster, payer=payer, deadline_s=deadline_s))
 
     def read(
@@ -104,7 +104,7 @@ class SyncBankClient:
         versions: Sequence[int] = (),
         deadline_s: float | None = None,
     ) -> ReadValues:
-        """As :meth:`BankClient.read`."""
+        """Read accounts of one cluster; see :meth:`BankClient.read`."""
         return self._run(
             self._client.read(accounts, level, bound_ms=bound_ms, versions=versions, deadline_s=deadline_s)
         )
@@ -112,7 +112,7 @@ class SyncBankClient:
     def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, *, deadline_s: float | None = None
     ) -> int:
-        """As :meth:`BankClient.balance`."""
+        """The balance of an account; see :meth:`BankClient.balance`."""
         return self._run(self._client.balance(account, level, deadline_s=deadline_s))
 
     def balances(
@@ -122,7 +122,7 @@ class SyncBankClient:
         *,
         deadline_s: float | None = None,
     ) -> dict[AccountId, int]:
-        """As :meth:`BankClient.balances`."""
+        """The balances of accounts in any clusters; see :meth:`BankClient.balances`."""
         return self._run(self._client.balances(accounts, level, deadline_s=deadline_s))
 
     def close(self) -> None:
@@ -130,9 +130,9 @@ class SyncBankClient:
         if self._loop.is_closed():
             return
         self._run(self._client.close())
-        self._end()
+        self._stop_thread()
 
-    def _end(self) -> None:
+    def _stop_thread(self) -> None:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
