@@ -23,14 +23,18 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, Position, Slo
 class Recovered(msgspec.Struct):
     """The contents of a node's disk when its process starts.
 
-    ``rows`` is the last checkpoint (empty: the genesis state), ``records`` the journal in order.
+    ``rows`` is the last checkpoint; an empty list means the initial state. ``records`` is the journal in
+    order. ``incarnation`` is a number that increases with each reset of the bank.
     """
 
     incarnation: int
     bootstrap: bool
-    """The data folder was just made for a new incarnation: the node has promised ballot (1, first node)."""
+    """Whether the incarnation was just created.
+
+    The node has then implicitly promised ballot (1, first node).
+    """
     learner: bool
-    """Synced records may be lost: the node must not vote until it has caught up with the others."""
+    """Whether synced records may have been lost. The node must then not vote until it has caught up."""
     rows: list[Row] = []
     records: list[Record] = []
 
@@ -39,10 +43,10 @@ class Recovered(msgspec.Struct):
 
 
 class Receive(msgspec.Struct, frozen=True, gc=False):
-    """Messages of one frame from another node of the cluster, in order.
+    """Messages of one frame from another node, in order.
 
-    ``arrived_us``: when they arrived, if they had to wait; 0: now.
-    ``life``: the sender's life, see ``core/paxos/lives.py``.
+    ``arrived_us`` is their arrival time if they were buffered, or 0 if they have just arrived. ``life`` is
+    the sender's generation number, which increases when it is replaced (``core/paxos/lives.py``).
     """
 
     sender: NodeId
@@ -59,7 +63,7 @@ class Requests(msgspec.Struct, frozen=True, gc=False):
 
 
 class Disconnected(msgspec.Struct, frozen=True, gc=False):
-    """A client connection is closed: replies to it are dropped."""
+    """A client connection has closed, so replies to it are dropped."""
 
     connection: int
 
@@ -85,20 +89,23 @@ class Freeze(msgspec.Struct, frozen=True, gc=False):
 
 
 class Thaw(msgspec.Struct, frozen=True, gc=False):
-    """Recover the node (``R`` in a test set): timers restart, so it does not campaign at once."""
+    """Recover the node (``R`` in a test set). Its timers restart, so it does not campaign immediately."""
 
 
 class Hold(msgspec.Struct, frozen=True, gc=False):
     """Suspend elections for ``span_us``: this node starts none, and a leader does not step down.
 
-    0 resumes them: the node may campaign after a full election timeout.
+    A span of 0 resumes elections, and the node may campaign after a full election timeout.
     """
 
     span_us: int
 
 
 class Cut(msgspec.Struct, frozen=True, gc=False):
-    """Start audit cut ``number``: a leader logs it, and its messages carry the number to other clusters."""
+    """Start audit cut ``number``, a consistent snapshot across all clusters.
+
+    The leader logs the cut, and its later messages carry the number to the other clusters.
+    """
 
     number: int
 
@@ -116,7 +123,7 @@ class Move(msgspec.Struct, frozen=True, gc=False):
 
 
 class InputGroup(msgspec.Struct, frozen=True, gc=False):
-    """All inputs of one turn of the caller's event loop, in order: applying and proposing happen once."""
+    """All inputs of one event-loop iteration, in order. The replica applies and proposes once for all."""
 
     inputs: list[Input]
 
@@ -149,7 +156,8 @@ class Append(msgspec.Struct, frozen=True, gc=False):
 class Send(msgspec.Struct, frozen=True, gc=False):
     """A message to nodes ``to``, to be sent once the journal is synced up to ``after``.
 
-    ``is_idle``: it only shows that the sender is alive, so a receiver may defer it until it next wakes up.
+    With ``is_idle``, the message only shows that the sender is alive, so the receiver may defer it until it
+    next wakes up.
     """
 
     to: tuple[NodeId, ...]
@@ -161,7 +169,8 @@ class Send(msgspec.Struct, frozen=True, gc=False):
 class ReplyTo(msgspec.Struct, frozen=True, gc=False):
     """A reply to a client.
 
-    ``until_us``: discard it if the clock, read again after the step, is later than that (0: send it always).
+    A non-zero ``until_us`` is the end of the lease that covers the reply. The caller must read the clock
+    again after the step, and discard the reply if that time has passed.
     """
 
     connection: int
@@ -170,7 +179,7 @@ class ReplyTo(msgspec.Struct, frozen=True, gc=False):
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
-    """A trace event: kind and fields of the trace schema. The caller adds node, clocks and numbers."""
+    """A trace event: kind and fields of the trace schema. The caller adds the node and timestamps."""
 
     kind: str
     fields: dict[str, Any]
@@ -179,7 +188,7 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 class Capture(Protocol):
     """The state at exactly one slot, read in pieces while the replica continues.
 
-    ``replace``: the rows are a whole state and replace the previous checkpoint; else they are its changes.
+    With ``replace``, the rows are the whole state. Otherwise they are the changes since the last checkpoint.
     """
 
     slot: Slot

@@ -4,6 +4,9 @@ Based on Chandy and Lamport, Distributed Snapshots (1985), with log entries as m
 of each cluster's log. Messages between clusters carry the sender's k, and a cluster that receives a higher k
 than its own logs AUDIT(k) before it handles the message. So no cluster's cut contains the effect of an event
 that followed another cluster's cut, and the reports alone show the money in flight (:func:`total`).
+
+A *batch* is a group of accounts that migrates between clusters. The source *flips* it when it gives up
+ownership; the destination owns it a little later.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from consensus.protocol.types import AccountId, ClusterId, Slot
 
 
 class PreparedPart(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A prepared transaction in one cluster at its cut. ``delta``: sum of its changes to balances there."""
+    """A prepared transaction in one cluster at its cut. ``delta`` is its net change to balances there."""
 
     tx: bytes
     coordinator: ClusterId
@@ -64,9 +67,10 @@ class AuditReport(msgspec.Struct, frozen=True):
 class AccountCut:
     """Every account of one cluster at its cut. Balances include the deltas of prepared transactions.
 
-    ``flat``: account, balance, version of each account, sorted by id. ``held``: delta and key of the prepared
-    transaction that locks an account. ``arriving``: source, batch, account, balance, version of each account
-    that is installed here but not owned yet.
+    * ``flat``: (account, balance, version) of each account, flattened and sorted by id.
+    * ``held``: for each locked account, the delta and the key of the prepared transaction.
+    * ``arriving``: [source, batch, account, balance, version] of each account that has been copied here but
+      is not owned yet.
     """
 
     __slots__ = ("arriving", "flat", "held")
@@ -123,19 +127,19 @@ def report(state: BankState, own: ClusterId, number: int) -> AuditReport:
 
 
 def total(reports: Iterable[AuditReport]) -> tuple[int, int]:
-    """(money of the whole bank, money in flight), from every cluster's report of the same cut.
+    """The bank's total money and the money in flight, from every cluster's report of the same cut.
 
     A prepared transaction's deltas count if its coordinator had committed it at the coordinator's cut. (If it
     commits later, no participant applies the commit before its own cut.) A batch of accounts counts at its
-    destination if the destination owned it at its cut; else it counts as in flight if the source had flipped
-    it. The destination stores a batch until the source has finished it, so none counts twice.
+    destination if the destination owned it at its cut. Otherwise it counts as in flight if the source had
+    flipped it. The destination stores a batch until the source has finished it, so no batch counts twice.
     """
-    held = list(reports)
-    committed = commits(held)
-    arrived = {(r.cluster, part.source, part.number) for r in held for part in r.arrived}
+    all_reports = list(reports)
+    committed = commits(all_reports)
+    arrived = {(r.cluster, part.source, part.number) for r in all_reports for part in r.arrived}
     money = 0
     in_flight = 0
-    for r in held:
+    for r in all_reports:
         money += r.balances
         for part in r.prepared:
             if (part.coordinator, part.tx) in committed:
@@ -162,15 +166,15 @@ def counted(
     The balances add up to this cluster's share of :func:`total`.
     """
     coordinators = {part.tx: part.coordinator for part in report.prepared}
-    found: list[tuple[AccountId, int, int]] = []
+    accounts: list[tuple[AccountId, int, int]] = []
     for number, balance, version, delta, key in rows:
         tx = bytes.fromhex(key)
         if tx and (coordinators[tx], tx) not in committed:
             balance -= delta
         elif tx and delta:
             version += 1
-        found.append((number, balance, version))
-    return found
+        accounts.append((number, balance, version))
+    return accounts
 
 
 def under_way(
@@ -178,14 +182,14 @@ def under_way(
 ) -> list[tuple[AccountId, int, int]]:
     """(account, balance, version) of accounts that their source had flipped, but ``own`` did not own yet.
 
-    ``arriving``: from the :class:`AccountCut` of ``own``. An account is installed before its source flips it,
-    so every account in flight is in there.
+    ``arriving`` comes from the :class:`AccountCut` of the cluster ``own``. An account is copied to its
+    destination before its source flips it, so that list has every account in flight.
     """
-    left = {(r.cluster, batch.number) for r in reports for batch in r.leaving if batch.destination == own}
+    flipped = {(r.cluster, batch.number) for r in reports for batch in r.leaving if batch.destination == own}
     return [
         (account, balance, version)
         for source, number, account, balance, version in arriving
-        if (source, number) in left
+        if (source, number) in flipped
     ]
 
 

@@ -16,7 +16,8 @@ K = TypeVar("K", bound=Hashable)
 class Changes(Generic[K]):
     """Changed keys of one table since the last :meth:`take`.
 
-    ``born``: keys that were added. ``changed``: keys that existed before. No key is in both.
+    ``born`` holds the added keys, and ``changed`` the updated or deleted keys that existed before. No key is
+    in both.
     """
 
     __slots__ = ("born", "changed")
@@ -26,17 +27,17 @@ class Changes(Generic[K]):
         self.changed: set[K] = set()
 
     def put(self, key: K) -> None:
-        """A row was added."""
+        """Record that a row was added."""
         if key not in self.changed:
             self.born.add(key)
 
     def update(self, key: K) -> None:
-        """A row was changed."""
+        """Record that a row was changed."""
         if key not in self.born:
             self.changed.add(key)
 
     def drop(self, key: K) -> None:
-        """A row was deleted."""
+        """Record that a row was deleted."""
         if key in self.born:
             self.born.remove(key)
         else:
@@ -44,7 +45,7 @@ class Changes(Generic[K]):
 
     def take(self) -> set[K]:
         """Return all changed keys, unordered, and start over."""
-        taken = self.born | self.changed
+        keys = self.born | self.changed
         self.born.clear()
         self.changed.clear()
-        return taken
+        return keys

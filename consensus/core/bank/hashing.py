@@ -1,8 +1,9 @@
 """Incremental hash of a state: the cost of an update depends only on the changed parts.
 
-Every part of the state (64 neighbouring accounts, one session, one view, the meta row) has a digest. The hash
-is the digest of their sum modulo 2**128 (AdHash: Bellare and Micciancio, A New Paradigm for Collision-Free
-Hashing, 1997). It detects replicas that differ and damaged checkpoints, but not constructed collisions.
+Every part of the state (64 neighbouring accounts, one session, one NEW-VIEW entry, the meta row) has a
+digest. The hash is the digest of their sum modulo 2**128 (AdHash: Bellare and Micciancio, A New Paradigm for
+Collision-Free Hashing, 1997). It detects replicas that differ and damaged checkpoints, but does not resist a
+deliberate collision.
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ class StateHash:
         if content is None:
             self._sum = (self._sum - parts.pop(part, 0)) & _MASK
             return
-        after = int.from_bytes(blake2b(content, digest_size=16).digest(), "big")
-        self._sum = (self._sum + after - parts.get(part, 0)) & _MASK
-        parts[part] = after
+        digest = int.from_bytes(blake2b(content, digest_size=16).digest(), "big")
+        self._sum = (self._sum + digest - parts.get(part, 0)) & _MASK
+        parts[part] = digest
 
     def digest(self) -> bytes:
         """The 16-byte hash of all parts."""

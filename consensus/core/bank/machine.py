@@ -2,6 +2,10 @@
 
 It uses no clock and no randomness, and never waits: an entry that cannot run now has no effect. The table in
 docs/protocol.md has the rules of every entry.
+
+A transaction's *legs* are a flat tuple (account, delta, account, delta, …). Its *payer* is the first debited
+account; the outcome is stored by the payer's cluster and migrates with that account. An audit *cut* is a
+consistent snapshot across all clusters.
 """
 
 from __future__ import annotations
@@ -50,6 +54,7 @@ HASH_EVERY_SLOTS = 1_000
 LARGE_ACCOUNTS = 20_000
 """Every 20,000 accounts in the bank lengthen the hash interval by :data:`HASH_EVERY_SLOTS`."""
 LARGE_MAX = 10
+"""The hash interval is at most this many times :data:`HASH_EVERY_SLOTS`."""
 HASHES_KEPT = 32
 AUDITS_KEPT = 8
 ACCOUNT_CUTS_KEPT = 2
@@ -99,7 +104,7 @@ class Machine:
                 index += len(entry.items)
                 results.append(applied)
             else:
-                index = self._other(slot, batch.ballot, index, entry, results)
+                index = self._apply_other(slot, batch.ballot, index, entry, results)
         if slot % (HASH_EVERY_SLOTS * min(LARGE_MAX, 1 + state.accounts_total // LARGE_ACCOUNTS)) == 0:
             self.hashes[slot] = state.digest()
             if len(self.hashes) > HASHES_KEPT:
@@ -115,7 +120,7 @@ class Machine:
             expired = [(item.number, Refusal.SESSION_EXPIRED) for item in entry.items]
             return Applied(entry.session, [], [], expired, False)
         session.settle(entry.settled_below)
-        self._use(session, slot)
+        self._mark_used(session, slot)
         outcomes = session.outcomes
         prepared = state.cross.prepared
         numbers: list[int] = []
@@ -145,7 +150,7 @@ class Machine:
             index += 1
         return Applied(entry.session, numbers, answered, refused, False)
 
-    def _use(self, session: Session, slot: Slot) -> None:
+    def _mark_used(self, session: Session, slot: Slot) -> None:
         """Mark the session as used: it moves to the end of the eviction order."""
         if session.used_slot != slot:
             session.used_slot = slot
@@ -166,12 +171,12 @@ class Machine:
         payer = first_debited(legs)
         state = self.state
         accounts = state.accounts
-        held: list[Account] = []
+        leg_accounts: list[Account] = []
         missing = False
         for account_id in legs[::2]:
             account = accounts.get(account_id)
             if account is not None:
-                held.append(account)
+                leg_accounts.append(account)
             elif 1 <= account_id <= state.accounts_total:
                 return Refusal.WRONG_OWNER
             else:
@@ -185,14 +190,14 @@ class Machine:
         locks = state.cross.locks
         if locks and any(account_id in locks for account_id in legs[::2]):
             return Refusal.LOCKED
-        status = judge(accounts, held, legs, item.conditions)
+        status = judge(accounts, leg_accounts, legs, item.conditions)
         if status:
-            seen = tuple([x for a in held for x in (a.version, a.balance)])
-            return Outcome(status, slot, index, ballot, seen, (), payer)
+            values = tuple([x for a in leg_accounts for x in (a.version, a.balance)])
+            return Outcome(status, slot, index, ballot, values, (), payer)
         after: list[int] = []
         touched = state.touched_accounts
         captures = state.captures
-        for account, delta in zip(held, legs[1::2], strict=True):
+        for account, delta in zip(leg_accounts, legs[1::2], strict=True):
             if delta:
                 if captures:
                     for capture in captures:
@@ -206,7 +211,7 @@ class Machine:
     def _pay(self, legs: tuple[int, ...], slot: Slot, index: int, ballot: Ballot) -> Outcome | None:
         """Fast path of :meth:`_run` for a simple transfer; three times as fast.
 
-        Returns None if the transfer cannot commit at once; :meth:`_run` then finds the reason.
+        Returns None if the transfer cannot commit on this path; :meth:`_run` then finds the reason.
         """
         payer_id, debit, payee_id, credit = legs
         state = self.state
@@ -222,28 +227,35 @@ class Machine:
         migrating_ids = state.moves.migrating
         if migrating_ids and (payer_id in migrating_ids or payee_id in migrating_ids):
             return None
-        left = payer.balance + debit
-        got = payee.balance + credit
-        if left < 0 or got < 0 or left > BALANCE_MAX or got > BALANCE_MAX:
+        payer_balance = payer.balance + debit
+        payee_balance = payee.balance + credit
+        if (
+            payer_balance < 0
+            or payee_balance < 0
+            or payer_balance > BALANCE_MAX
+            or payee_balance > BALANCE_MAX
+        ):
             return None
-        payer.balance = left
-        payee.balance = got
+        payer.balance = payer_balance
+        payee.balance = payee_balance
         payer.version += 1
         payee.version += 1
         touched = state.touched_accounts
         touched.add(payer_id)
         touched.add(payee_id)
         return Outcome(
-            0, slot, index, ballot, (payer.version, left, payee.version, got), (),
+            0, slot, index, ballot, (payer.version, payer_balance, payee.version, payee_balance), (),
             payer_id if debit < 0 else payee_id,
         )  # fmt: skip
 
     # --- everything else ---------------------------------------------------
 
-    def _other(self, slot: Slot, ballot: Ballot, index: int, entry: Entry, results: list[Result]) -> int:
-        """Apply any other entry; returns the index after it."""
+    def _apply_other(
+        self, slot: Slot, ballot: Ballot, index: int, entry: Entry, results: list[Result]
+    ) -> int:
+        """Apply an entry other than ``Transact``. Returns the next transaction index within the slot."""
         if isinstance(entry, (CrossPrepare, PartPrepare, Decide, PartDecide, Finish)):
-            return self._cross(slot, ballot, index, entry, results)
+            return self._apply_two_phase(slot, ballot, index, entry, results)
         if isinstance(entry, MoveEntry):
             moved = self.migration.apply(slot, entry)
             if moved is not None:
@@ -252,11 +264,13 @@ class Machine:
             results.append(self._open(slot, entry.session))
         elif isinstance(entry, Abort):
             results.append(
-                self._finish(slot, ballot, index, entry.session, [entry.number], entry.reason, (entry.payer,))
+                self._abort_undecided(
+                    slot, ballot, index, entry.session, [entry.number], entry.reason, (entry.payer,)
+                )
             )
         elif isinstance(entry, Resolve):
             results.append(
-                self._finish(
+                self._abort_undecided(
                     slot,
                     ballot,
                     index,
@@ -278,14 +292,16 @@ class Machine:
             raise AssertionError(f"entry without a rule: {entry!r}")
         return index + 1
 
-    def _cross(self, slot: Slot, ballot: Ballot, index: int, entry: Entry, results: list[Result]) -> int:
-        """Apply an entry of two-phase commit (``bank.twophase``); returns the index after it."""
+    def _apply_two_phase(
+        self, slot: Slot, ballot: Ballot, index: int, entry: Entry, results: list[Result]
+    ) -> int:
+        """Apply a two-phase-commit entry. Returns the next transaction index within the slot."""
         rules = self.two_phase
         if isinstance(entry, CrossPrepare):
             session = self.state.sessions.get(entry.session)
             if session is not None:
                 session.settle(entry.settled_below)
-                self._use(session, slot)
+                self._mark_used(session, slot)
             answer, prepared, aborted = rules.cross_prepare(slot, index, ballot, entry, session)
             results.append(Applied(*answer, False))
             results.append(prepared)
@@ -335,7 +351,7 @@ class Machine:
         """Whether the account exists and this cluster does not own it."""
         return account not in self.state.accounts and 1 <= account <= self.state.accounts_total
 
-    def _finish(
+    def _abort_undecided(
         self,
         slot: Slot,
         ballot: Ballot,
@@ -349,16 +365,16 @@ class Machine:
         session = self.state.sessions.get(session_id)
         if session is None:
             return Applied(session_id, [], [], [(n, Refusal.SESSION_EXPIRED) for n in numbers], False)
-        self._use(session, slot)
+        self._mark_used(session, slot)
         answered: list[Outcome] = []
-        known: list[int] = []
+        answered_numbers: list[int] = []
         refused: list[tuple[int, Refusal]] = []
         moves = self.state.moves
         for number, payer in zip_longest(numbers, payers[: len(numbers)], fillvalue=0):
             outcome = session.outcomes.get(number)
             if outcome is None:
                 if payer in moves.migrating:
-                    # The payer's outcomes are being copied to its new owner: add none.
+                    # The payer's outcomes are being copied to its new owner, so a new one would be lost.
                     refused.append((number, Refusal.MIGRATING))
                     continue
                 if self._is_elsewhere(payer):
@@ -372,6 +388,6 @@ class Machine:
                     refused.append((number, Refusal.SESSION_EXPIRED))
                     continue
                 outcome = session.outcomes[number] = Outcome(reason, slot, index, ballot, (), (), payer)
-            known.append(number)
+            answered_numbers.append(number)
             answered.append(outcome)
-        return Applied(session_id, known, answered, refused, False)
+        return Applied(session_id, answered_numbers, answered, refused, False)

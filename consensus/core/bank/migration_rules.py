@@ -1,9 +1,11 @@
 """Effects of the migration entries at the source and at the destination of a batch.
 
-The source's log decides: MoveFlip or MoveRollback, whichever comes first, wins. The source owns the accounts
-until it applies the flip. Then no cluster may change them until the destination applies MoveActivate, which
-it logs only after a flip. So every (account, epoch) has at most one owner. In between, an audit counts the
-batch's money as recorded by the source's flip (``bank.audit``).
+A *batch* is a group of accounts that migrates together. The destination reserves it and installs a copy. Then
+the source's log decides: MoveFlip hands over ownership, MoveRollback cancels, and the first of the two wins.
+The source owns the accounts until it applies the flip. Then no cluster may change them until the destination
+applies MoveActivate, which it logs only after a flip. So an account never has two owners in one epoch (its
+count of owner changes). In between, an audit counts the batch's money as recorded by the source's flip
+(``bank.audit``).
 """
 
 from __future__ import annotations
@@ -69,7 +71,7 @@ MoveResult = BatchStarted | BatchEnded | BatchProgress
 
 
 class MigrationRules:
-    """Applies the entries 13–21 to the state of cluster ``own``."""
+    """Applies the migration entries (``Move…``) to the state of the cluster ``own``."""
 
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
@@ -101,20 +103,20 @@ class MigrationRules:
     def _prepare(self, slot: Slot, entry: MovePrepare) -> BatchStarted:
         moves = self.state.moves
         part = (entry.plan, entry.part)
-        known = moves.parts.get(part)
-        if known is not None:
-            return BatchStarted(*part, known)
-        taken: list[AccountId] = []
+        existing = moves.parts.get(part)
+        if existing is not None:
+            return BatchStarted(*part, existing)
+        movable: list[AccountId] = []
         if entry.destination != self.own:
             locks = self.state.cross.locks
-            taken.extend(
+            movable.extend(
                 account
                 for account in sorted(set(entry.accounts))
                 if account in self.state.accounts and account not in locks and account not in moves.migrating
             )
-        answer = PartAnswer(moves.next_number, tuple(taken), Phase.MIGRATING if taken else 0)
+        answer = PartAnswer(moves.next_number, tuple(movable), Phase.MIGRATING if movable else 0)
         moves.answer(part, answer)
-        if taken:
+        if movable:
             moves.take(answer.number, Leaving(part, entry.destination, answer.taken, slot))
         return BatchStarted(*part, answer)
 
@@ -168,15 +170,15 @@ class MigrationRules:
     def _merge(self, slot: Slot, moved: MovedSession, opened: bool) -> None:
         """Merge outcomes from the source into a session, so that their transactions do not run again here.
 
-        ``opened``: whether a newly added session counts as opened.
+        ``opened`` is whether a newly added session may run transactions before its client opens it here.
         """
         sessions = self.state.sessions
         session = sessions.get(moved.id)
         outcomes = unpack(moved.outcomes)
         if not outcomes:
             # Only ``settled_below`` was sent: store it if it is higher, but evict no session for it.
-            known = session is not None and session.settled_below >= moved.settled_below
-            if known or (session is None and len(sessions) >= SESSIONS_MAX):
+            up_to_date = session is not None and session.settled_below >= moved.settled_below
+            if up_to_date or (session is None and len(sessions) >= SESSIONS_MAX):
                 return
         if session is not None:
             del sessions[moved.id]
@@ -223,8 +225,8 @@ def accounts_of(state: BankState, number: int) -> list[MovedAccount]:
     """Contents of the accounts in batch ``number`` at its source, which must not be flipped yet."""
     batch = state.moves.batches[number]
     assert batch.phase == Phase.MIGRATING
-    held = [state.accounts[account] for account in batch.accounts]
-    return [MovedAccount(a.id, a.balance, a.version, a.epoch) for a in held]
+    accounts = [state.accounts[account] for account in batch.accounts]
+    return [MovedAccount(a.id, a.balance, a.version, a.epoch) for a in accounts]
 
 
 def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) -> list[list[MovedSession]]:
@@ -241,20 +243,20 @@ def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) 
     chunks: list[list[MovedSession]] = []
     room = 0
     for session in state.sessions.values():
-        paid = [(n, outcome) for n, outcome in session.outcomes.items() if outcome.payer in payers]
-        if not paid and session.settled_below and session.used_slot >= since:
+        outcomes = [(n, outcome) for n, outcome in session.outcomes.items() if outcome.payer in payers]
+        if not outcomes and session.settled_below and session.used_slot >= since:
             if room <= 0:
                 chunks.append([])
                 room = bytes_max
             chunks[-1].append(MovedSession(session.id, session.settled_below, NO_OUTCOMES))
             room -= MARK_BYTES
-        while paid:
+        while outcomes:
             if room <= 0:
                 chunks.append([])
                 room = bytes_max
             part = Session(session.id)
-            while paid and room > 0:
-                n, outcome = paid.pop()
+            while outcomes and room > 0:
+                n, outcome = outcomes.pop()
                 part.outcomes[n] = outcome
                 room -= OUTCOME_BYTES + INTEGER_BYTES * (len(outcome.legs) + len(outcome.parts))
             chunks[-1].append(MovedSession(session.id, session.settled_below, part.pack()))

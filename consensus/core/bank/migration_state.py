@@ -1,4 +1,9 @@
-"""State of migrations: outgoing and incoming batches, migrating accounts, new owners of moved accounts."""
+"""The replicated state of migrations: outgoing and incoming batches, and new owners of moved accounts.
+
+A redistribution plan consists of numbered *parts*. Each part becomes a *batch*, a group of accounts that
+migrates together. The source *flips* a batch to hand over ownership, or rolls it back. A *forward* records
+where a flipped account went, and an account's *epoch* counts its changes of owner.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +21,9 @@ PARTS_KEPT: Final = 4_096
 """Number of plan parts whose result is stored. A planner runs few at once and retries within seconds."""
 NUMBER_BYTES: Final = 8
 Part = tuple[bytes, int]
-"""Plan, and number of the part in it."""
+"""A plan's id, and the number of a part of that plan."""
 BatchId = tuple[ClusterId, int]
-"""Source cluster, and number of the batch there."""
+"""The source cluster, and the number that it gave the batch."""
 
 
 class Phase:
@@ -32,7 +37,7 @@ class Phase:
 class Leaving(msgspec.Struct, array_like=True, gc=False):
     """A batch at its source, stored until its destination has activated or dropped it.
 
-    ``money``: sum of the balances that left with the flip; 0 before.
+    ``money`` is the sum of the balances at the flip, or 0 before the flip.
     """
 
     part: Part
@@ -44,7 +49,7 @@ class Leaving(msgspec.Struct, array_like=True, gc=False):
 
 
 class Arriving(msgspec.Struct, array_like=True, gc=False):
-    """A batch at its destination. ``accounts`` are installed but not owned; empty in every other step."""
+    """A batch at its destination. ``accounts`` holds the copies in the step INSTALLED, and is else empty."""
 
     step: int
     accounts: tuple[MovedAccount, ...] = ()
@@ -53,7 +58,8 @@ class Arriving(msgspec.Struct, array_like=True, gc=False):
 class PartAnswer(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Result of a part of a plan: the batch's number, the accounts that it migrates, and its phase.
 
-    ``phase`` is 0 if none of the accounts could migrate.
+    ``taken`` lists the accounts; it omits those that were locked, migrating or not owned. ``phase`` is 0 if
+    none of the accounts could migrate.
     """
 
     number: int
@@ -69,13 +75,14 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class MigrationState:
-    """Migrations of one cluster. ``touched``: (table, key) of changed rows, for hash and checkpoint."""
+    """The migrations of one cluster. ``touched`` holds (table, key) of rows changed since the last hash."""
 
     def __init__(self) -> None:
         self.batches: dict[int, Leaving] = {}
         self.parts: dict[Part, PartAnswer] = {}
         self.incoming: dict[BatchId, Arriving] = {}
         self.moves_below: dict[ClusterId, int] = {}
+        """For each source cluster, the number below which all its batches are finished."""
         self.forwards: dict[AccountId, Forward] = {}
         self.migrating: dict[AccountId, int] = {}
         """Accounts that refuse transactions, and their batch. Derived from ``batches``."""
@@ -86,6 +93,7 @@ class MigrationState:
     # --- at the source -----------------------------------------------------------------
 
     def take(self, number: int, batch: Leaving) -> None:
+        """Start to migrate a batch. Its accounts refuse transactions from now on."""
         self.batches[number] = batch
         self.migrating.update(dict.fromkeys(batch.accounts, number))
         self.touched.add(("batches", number))
@@ -133,7 +141,7 @@ class MigrationState:
         self.touched.add(("incoming", batch_key(batch)))
 
     def pass_below(self, source: ClusterId, below: int) -> None:
-        """The source has finished every batch with a lower number: drop them here."""
+        """Drop the batches of ``source`` numbered lower than ``below``, which the source has finished."""
         if below <= self.moves_below.get(source, 0):
             return
         self.moves_below[source] = below
@@ -143,7 +151,7 @@ class MigrationState:
             self.touched.add(("incoming", batch_key(batch)))
 
     def step(self, batch: BatchId) -> int:
-        """Step of another cluster's batch here."""
+        """The :class:`Step` that an incoming batch has reached in this cluster."""
         arriving = self.incoming.get(batch)
         return Step.UNKNOWN if arriving is None else arriving.step
 

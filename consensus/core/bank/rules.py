@@ -1,4 +1,8 @@
-"""Rules of all transactions: their form, and the balances and conditions that they need."""
+"""The rules of all transactions: their form, and the balances and conditions that they need.
+
+``legs`` is a flat tuple (account, delta, account, delta, …). ``conditions`` is a flat tuple of (account,
+kind, value) triples.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ def fits(item: Item) -> bool:
 
 
 def coordinator_of(legs: tuple[int, ...], homes: tuple[ClusterId, ...]) -> ClusterId:
-    """The cluster of the first debited leg, else of the first leg. ``homes``: the cluster of each leg."""
+    """The cluster of the first debited leg, or else of the first leg. ``homes`` has each leg's cluster."""
     if len(homes) == 2:
         return homes[1] if legs[1] >= 0 > legs[3] else homes[0]
     return next((home for home, delta in zip(homes, legs[1::2], strict=True) if delta < 0), homes[0])
@@ -62,11 +66,20 @@ def judge(
     legs: tuple[int, ...],
     conditions: tuple[int, ...],
 ) -> int:
-    """COMMITTED if all balances of ``held`` suffice and all conditions hold, else the reason."""
+    """Check the balances and conditions. Returns COMMITTED, or the reason to abort.
+
+    ``held`` has the account of each leg, in leg order.
+    """
     if len(held) == 1 and not conditions:
         # Fast path: one leg of a transfer across clusters.
-        left = held[0].balance + legs[1]
-        return 0 if 0 <= left <= BALANCE_MAX else Status.INSUFFICIENT_FUNDS if left < 0 else Status.INVALID
+        new_balance = held[0].balance + legs[1]
+        return (
+            0
+            if 0 <= new_balance <= BALANCE_MAX
+            else Status.INSUFFICIENT_FUNDS
+            if new_balance < 0
+            else Status.INVALID
+        )
     for account, delta in zip(held, legs[1::2], strict=True):
         balance = account.balance + delta
         if balance < 0:

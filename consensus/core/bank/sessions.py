@@ -19,9 +19,9 @@ _outcomes = msgspec.msgpack.Decoder(dict[int, Outcome])
 class Session:
     """Outcomes of one client's transactions, by number.
 
-    ``opened``: whether the client has opened the session in this cluster. A session that exists only because
-    accounts migrated here accepts no transactions: it may have run some before an eviction dropped their
-    outcomes (ADR 25).
+    ``opened`` is whether the client has opened the session in this cluster. A session that exists only
+    because accounts migrated here accepts no transactions. It may have been evicted from this cluster
+    earlier, with its outcomes, and a retry could then run twice.
     """
 
     __slots__ = ("id", "opened", "outcomes", "settled_below", "used_slot")
@@ -44,7 +44,7 @@ class Session:
             for number in range(self.settled_below, below):
                 outcomes.pop(number, None)
         else:
-            self.outcomes = {number: kept for number, kept in outcomes.items() if number >= below}
+            self.outcomes = {number: outcome for number, outcome in outcomes.items() if number >= below}
         self.settled_below = below
 
     def accepts(self, number: int) -> bool:

@@ -1,4 +1,8 @@
-"""State of one cluster's bank at one slot; its hash, and its conversion to and from rows."""
+"""The state of one cluster's bank at one slot, its hash, and its conversion to and from rows.
+
+Rows are the format of checkpoints and state transfers. A *capture* reads the rows of one slot in pieces while
+the state continues to change. A *view* is the NEW-VIEW entry with which a leader began its term.
+"""
 
 from __future__ import annotations
 
@@ -55,19 +59,20 @@ class BankState:
         self.slot: Slot = 0
         self.accounts_total = accounts_total
         self.epoch = 0
+        """The number of account batches that have migrated into or out of this cluster."""
         self.accounts: dict[AccountId, Account] = {}
         self.sessions: dict[SessionId, Session] = {}
-        """Ordered by last use: ``used_slot`` never decreases."""
+        """The sessions, from the least to the most recently used."""
         self.views: deque[View] = deque(maxlen=VIEWS_MAX)
         self.views_total = 0
         self.audit = 0
-        """Number of the last audit cut."""
+        """Number of the last audit cut, a consistent snapshot across all clusters."""
         self.cross = TwoPhaseState()
         self.moves = MigrationState()
-        # Changed since the last hash …
+        # "Touched" means changed since the last hash.
         self.touched_accounts: set[AccountId] = set()
         self.touched_sessions: set[SessionId] = set()
-        # … and since the last checkpoint.
+        # "Dirty" means changed since the last checkpoint.
         self.dirty_accounts: set[AccountId] = set()
         self.dirty_sessions: set[SessionId] = set()
         self.dirty_views: list[View] = []
@@ -106,7 +111,7 @@ class BankState:
         """16-byte hash of the whole state."""
         put = self._hash.put
         for leaf in {account >> LEAF_BITS for account in self.touched_accounts}:
-            put(("a", leaf), self._leaf(leaf))
+            put(("a", leaf), self._leaf_bytes(leaf))
         for session_id in self.touched_sessions:
             session = self.sessions.get(session_id)
             put(("s", session_id), None if session is None else _encode(_session_row(session)))
@@ -123,10 +128,10 @@ class BankState:
         put("meta", _encode(self._meta()))
         return self._hash.digest()
 
-    def _leaf(self, leaf: int) -> bytes | None:
+    def _leaf_bytes(self, leaf: int) -> bytes | None:
         first = leaf << LEAF_BITS
-        held = filter(None, map(self.accounts.get, range(first, first + (1 << LEAF_BITS))))
-        return b"".join([_ACCOUNT.pack(a.id, a.balance, a.version, a.epoch) for a in held]) or None
+        accounts = filter(None, map(self.accounts.get, range(first, first + (1 << LEAF_BITS))))
+        return b"".join([_ACCOUNT.pack(a.id, a.balance, a.version, a.epoch) for a in accounts]) or None
 
     def _table_row(self, table: str, key: int | bytes) -> Row:
         if table in CROSS_TABLES:
@@ -179,7 +184,7 @@ class BankState:
             if row.values is None:
                 raise StateError(f"a whole state deletes nothing, but {row.table}[{row.key!r}] is a deletion")
             try:
-                _check_kinds(row)
+                _check_column_types(row)
                 _RESTORE[row.table](state, meta, row)
             except (KeyError, TypeError, ValueError, OverflowError, msgspec.DecodeError) as error:
                 raise StateError(f"row {row.table}[{row.key!r}] is damaged: {error}") from error
@@ -213,7 +218,7 @@ class StateCapture:
     """Rows of a state at exactly one slot, read while the state continues to change.
 
     An account's row is copied when it is read, or just before the account changes (:meth:`keep`), whichever
-    is first. All other rows are copied at once.
+    is first. All other rows are copied when the capture is created.
     """
 
     def __init__(self, state: BankState, everything: bool) -> None:
@@ -270,8 +275,8 @@ class StateCapture:
             self._state.captures.remove(self)
 
     def _row(self, account: AccountId) -> Row:
-        held = self._state.accounts.get(account)
-        values = None if held is None else (held.balance, held.version, held.epoch)
+        stored = self._state.accounts.get(account)
+        values = None if stored is None else (stored.balance, stored.version, stored.epoch)
         return Row("accounts", account, values)
 
 
@@ -289,12 +294,12 @@ def _view_row(view: View) -> Row:
     return Row("views", view.number, (view.slot, _encode(view.body)))
 
 
-def _check_kinds(row: Row) -> None:
+def _check_column_types(row: Row) -> None:
     """Check that key and values have their columns' types, and that integers fit 64 bits."""
     assert row.values is not None
     for value, kind in zip((row.key, *row.values), _KINDS[row.table], strict=True):
         if kind is not object and type(value) is not kind:
-            raise TypeError(f"{value!r:.40} stands where a column holds {kind.__name__}")
+            raise TypeError(f"{value!r:.40} is in a column of type {kind.__name__}")
         if kind is int and not -(1 << 63) <= value < 1 << 63:
             raise ValueError(f"{value} does not fit its column")
 

@@ -2,6 +2,10 @@
 
 Gray and Lamport, Consensus on Transaction Commit (2006), 3: each cluster acts as one reliable process, since
 its steps are log entries. Votes, decisions and acknowledgements are sent only after their entry is applied.
+
+A transaction may need several *attempts*; each is identified by the slot of its P entry at the coordinator.
+The *payer* is the first debited account, and its cluster coordinates. ``homes`` lists the cluster of each
+leg. The status ``MOVED`` cancels an attempt that met a migration, without aborting the transaction.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ from consensus.protocol.types import (
 
 
 class TwoPhase:
-    """Applies the entries 7–11 to the state of cluster ``own``."""
+    """Applies the two-phase-commit entries to the state of the cluster ``own``."""
 
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
@@ -61,11 +65,11 @@ class TwoPhase:
             tx = TxId(entry.session, item.number)
             if session is None:
                 answer.refused.append((item.number, Refusal.SESSION_EXPIRED))
-            elif (known := session.outcomes.get(item.number)) is not None:
+            elif (outcome := session.outcomes.get(item.number)) is not None:
                 answer.numbers.append(item.number)
-                answer.outcomes.append(known)
-            elif (held := self.state.cross.prepared.get(tx)) is not None:
-                if held.coordinates:
+                answer.outcomes.append(outcome)
+            elif (existing := self.state.cross.prepared.get(tx)) is not None:
+                if existing.coordinates:
                     result.prepared.append(tx)
                 else:
                     # The payer has migrated here from another coordinator, whose attempt is about to end.
@@ -98,36 +102,38 @@ class TwoPhase:
         after = self._apply_one(legs, conditions) if is_valid else None
         if after is None:
             status: int = Status.INVALID
-            held: list[Account] = []
+            leg_accounts: list[Account] = []
             if is_valid:
-                found = self._accounts_of(legs)
+                owned = self._accounts_of(legs)
                 migrating_ids = state.moves.migrating
-                if found is None or (
+                if owned is None or (
                     migrating_ids and any(account in migrating_ids for account in legs[::2])
                 ):
                     # The payer migrated after this entry was proposed. Participants have their prepares
                     # already, so cancel the attempt there; the client tries again.
-                    reason = Refusal.WRONG_OWNER if found is None else Refusal.MIGRATING
+                    reason = Refusal.WRONG_OWNER if owned is None else Refusal.MIGRATING
                     answer.refused.append((item.number, reason))
                     self._cancel(slot, tx, item, aborted)
                     return
-                held = found
-                if len(held) < len(legs) // 2:
+                leg_accounts = owned
+                if len(leg_accounts) < len(legs) // 2:
                     status = Status.UNKNOWN_ACCOUNT
-                elif _any_in(state.cross.locks, held):
+                elif _any_in(state.cross.locks, leg_accounts):
                     result.locked.append((tx.session, item))
                     return
                 else:
-                    status = judge(state.accounts, held, legs, conditions)
+                    status = judge(state.accounts, leg_accounts, legs, conditions)
             if status:
                 payer = 0 if status == Status.INVALID else first_debited(item.legs)
-                outcome = Outcome(status, slot, index, ballot, self._leg_values(item, held), (), payer)
+                outcome = Outcome(
+                    status, slot, index, ballot, self._leg_values(item, leg_accounts), (), payer
+                )
                 session.outcomes[item.number] = outcome
                 answer.numbers.append(item.number)
                 answer.outcomes.append(outcome)
                 self._cancel(slot, tx, item, aborted)
                 return
-            after = self._apply_legs(held, legs)
+            after = self._apply_legs(leg_accounts, legs)
         prepared = Prepared(
             tx.session, tx.number, self.own, slot, item.age_us, legs, after, slot, index, ballot,
             item.legs, item.homes, item.conditions,
@@ -136,17 +142,17 @@ class TwoPhase:
         result.prepared.append(tx)
 
     def _cancel(self, slot: Slot, tx: TxId, item: CrossItem, aborted: Decided) -> None:
-        """End this slot's attempt without preparing it; its participants get an abort."""
+        """Cancel this slot's attempt without preparing it; its participants get an abort."""
         unfinished = Unfinished(slot, False, others_of(item.homes, self.own))
         self.state.cross.decided(tx, unfinished)
         self.state.cross.coordinate(tx, slot)
         aborted.decided.append((tx, unfinished))
 
-    def _leg_values(self, item: CrossItem, held: list[Account]) -> tuple[int, ...]:
+    def _leg_values(self, item: CrossItem, leg_accounts: list[Account]) -> tuple[int, ...]:
         """Version and balance of each leg, for an abort; (-1, -1) for legs in other clusters."""
-        if not held:
+        if not leg_accounts:
             return ()
-        own = iter(held)
+        own = iter(leg_accounts)
         flat: list[int] = []
         for home in item.homes:
             account = next(own) if home == self.own else None
@@ -262,26 +268,26 @@ class TwoPhase:
         Returns version and balance of each local account after a commit; None if the row is not prepared.
         """
         state = self.state
-        held = self._accounts_of(row.legs)
+        leg_accounts = self._accounts_of(row.legs)
         migrating_ids = state.moves.migrating
-        if held is None or (migrating_ids and _any_in(migrating_ids, held)):
+        if leg_accounts is None or (migrating_ids and _any_in(migrating_ids, leg_accounts)):
             result.votes.append(moved_vote(state, row))
             return None
         status: int = Status.COMMITTED
-        if len(held) < len(row.legs) // 2:
+        if len(leg_accounts) < len(row.legs) // 2:
             status = Status.UNKNOWN_ACCOUNT
-        elif _any_in(state.cross.locks, held):
+        elif _any_in(state.cross.locks, leg_accounts):
             result.locked.append(row)
             return None
         else:
-            status = judge(state.accounts, held, row.legs, row.conditions)
+            status = judge(state.accounts, leg_accounts, row.legs, row.conditions)
         if status:
-            seen = tuple([x for a in held for x in (a.version, a.balance)])
+            values = tuple([x for a in leg_accounts for x in (a.version, a.balance)])
             result.votes.append(
-                VoteRow(row.session, row.number, row.attempt_slot, status, slot, index, ballot, seen)
+                VoteRow(row.session, row.number, row.attempt_slot, status, slot, index, ballot, values)
             )
             return None
-        return self._apply_legs(held, row.legs)
+        return self._apply_legs(leg_accounts, row.legs)
 
     def part_decide(self, entry: PartDecide) -> PartDecided:
         """Apply C or A at a participant. A repeated decision is only acknowledged again."""
@@ -306,24 +312,27 @@ class TwoPhase:
     # --- both ----------------------------------------------------------------------------
 
     def _accounts_of(self, legs: tuple[int, ...]) -> list[Account] | None:
-        """Accounts of the legs; None if another cluster owns one, empty if one does not exist."""
+        """The accounts of the legs.
+
+        Returns None if one belongs to another cluster, [] if one does not exist.
+        """
         state = self.state
-        held: list[Account] = []
+        leg_accounts: list[Account] = []
         missing = False
         for account_id in legs[::2]:
             account = state.accounts.get(account_id)
             if account is not None:
-                held.append(account)
+                leg_accounts.append(account)
             elif 1 <= account_id <= state.accounts_total:
                 return None
             else:
                 missing = True
-        return [] if missing else held
+        return [] if missing else leg_accounts
 
     def _apply_one(self, legs: tuple[int, ...], conditions: tuple[int, ...]) -> tuple[int, ...] | None:
         """Fast path of a prepare with one local leg, without conditions.
 
-        None if it cannot be prepared at once; the general rules then find the reason.
+        Returns the account's version and balance after a commit, or None if the general rules must decide.
         """
         state = self.state
         if len(legs) != 2 or conditions or state.captures:
@@ -344,10 +353,10 @@ class TwoPhase:
         account.balance = balance
         return (account.version + 1, balance)
 
-    def _apply_legs(self, held: list[Account], legs: tuple[int, ...]) -> tuple[int, ...]:
-        """Apply the deltas until the decision. Returns version and balance of each account after a commit."""
+    def _apply_legs(self, leg_accounts: list[Account], legs: tuple[int, ...]) -> tuple[int, ...]:
+        """Apply the deltas provisionally. Returns each account's version and balance after a commit."""
         after: list[int] = []
-        for account, delta in zip(held, legs[1::2], strict=True):
+        for account, delta in zip(leg_accounts, legs[1::2], strict=True):
             if delta:
                 self.state.before_change(account)
                 account.balance += delta
@@ -373,8 +382,8 @@ class TwoPhase:
         state.cross.release(tx, prepared)
 
 
-def _any_in(accounts: Container[AccountId], held: list[Account]) -> bool:
-    for account in held:  # noqa: SIM110  (faster than a generator for the usual single account)
+def _any_in(accounts: Container[AccountId], leg_accounts: list[Account]) -> bool:
+    for account in leg_accounts:  # noqa: SIM110  (faster than a generator for the usual single account)
         if account.id in accounts:
             return True
     return False

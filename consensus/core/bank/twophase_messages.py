@@ -1,4 +1,8 @@
-"""Rows of the two-phase-commit messages: prepares, votes, decisions."""
+"""Builds the rows of two-phase-commit messages: prepares, votes, decisions.
+
+A message carries one row per transaction. In names, ``part`` stands for a cluster's part of a transaction,
+and ``own`` for this cluster.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,10 @@ def no_vote(row: PrepareRow, status: int) -> VoteRow:
 
 
 def moved_vote(state: BankState, row: PrepareRow) -> VoteRow:
-    """The vote if an account is migrating or has left. ``legs`` names new owners: account, cluster, epoch."""
+    """The vote if an account is migrating or has left.
+
+    Its ``legs`` field holds the new owners, as flat (account, cluster, epoch) triples.
+    """
     forwards = state.moves.forwards
     hints: list[int] = []
     for account in row.legs[::2]:

@@ -36,7 +36,7 @@ class Decided(NamedTuple):
 class PartDecided(NamedTuple):
     """Result of a PartDecide: decisions to acknowledge, and accounts whose locks are released.
 
-    ``stale``: decisions that were ignored because a later attempt is prepared.
+    ``stale`` lists the decisions that were ignored because a later attempt is prepared.
     """
 
     coordinator: ClusterId

@@ -1,4 +1,4 @@
-"""Conversion of two-phase-commit state to and from rows."""
+"""Converts the two-phase-commit state (``cross``) to and from the rows of checkpoints and state transfers."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def cross_row(cross: TwoPhaseState, table: str, key: int | bytes) -> Row:
 
 
 def changed_rows(cross: TwoPhaseState) -> Iterator[Row]:
-    """:func:`cross_row` of each row that has changed since the last call."""
+    """The current row for each key that has changed since the last call."""
     changed = cross.take_changes()
     yield from [_prepared_row(cross, tx) for tx in changed.prepared]
     yield from [_undo_row(cross, account) for account in changed.undo]
@@ -50,11 +50,13 @@ def changed_rows(cross: TwoPhaseState) -> Iterator[Row]:
 
 
 def _prepared_row(cross: TwoPhaseState, tx: TxId) -> Row:
-    held = cross.prepared.get(tx)
-    if held is None:
+    prepared = cross.prepared.get(tx)
+    if prepared is None:
         return Row("prepared", tx_key(tx), None)
-    role = "coordinator" if held.coordinates else "participant"
-    return Row("prepared", tx_key(tx), (role, held.coordinator, held.attempt_slot, _encoder.encode(held)))
+    role = "coordinator" if prepared.coordinates else "participant"
+    return Row(
+        "prepared", tx_key(tx), (role, prepared.coordinator, prepared.attempt_slot, _encoder.encode(prepared))
+    )
 
 
 def _undo_row(cross: TwoPhaseState, account: AccountId) -> Row:
@@ -63,17 +65,19 @@ def _undo_row(cross: TwoPhaseState, account: AccountId) -> Row:
 
 
 def _unfinished_row(cross: TwoPhaseState, tx: TxId) -> Row:
-    held = cross.unfinished.get(tx)
-    if held is None:
+    unfinished = cross.unfinished.get(tx)
+    if unfinished is None:
         return Row("unfinished", tx_key(tx), None)
     return Row(
-        "unfinished", tx_key(tx), (held.attempt_slot, int(held.commit), ",".join(map(str, held.participants)))
+        "unfinished",
+        tx_key(tx),
+        (unfinished.attempt_slot, int(unfinished.commit), ",".join(map(str, unfinished.participants))),
     )
 
 
 def _finished_row(cross: TwoPhaseState, tx: TxId) -> Row:
-    held = cross.finished.get(tx)
-    values = None if held is None else (held.coordinator, held.attempt_slot, int(held.commit))
+    finished = cross.finished.get(tx)
+    values = None if finished is None else (finished.coordinator, finished.attempt_slot, int(finished.commit))
     return Row("finished", tx_key(tx), values)
 
 

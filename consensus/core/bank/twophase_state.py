@@ -2,6 +2,10 @@
 
 Every locked account has exactly one undo record. The lock names the prepared transaction, the undo record has
 the delta that it added to the balance. An abort subtracts the delta, so it cannot overwrite other changes.
+
+An *attempt slot* identifies one attempt at a transaction: it is the slot of the prepare entry in the
+coordinator's log. A decision is *unfinished* until all participants have acknowledged it. ``finished_below``
+is the attempt slot below which a coordinator has finished everything.
 """
 
 from __future__ import annotations
@@ -39,8 +43,8 @@ def others_of(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, 
 class Prepared(msgspec.Struct, array_like=True, gc=False):
     """A transaction between its prepare entry and its decision, in one of its clusters.
 
-    ``legs``: the legs in this cluster (account, delta, …); ``after``: their (version, balance, …) after a
-    commit.
+    ``legs`` holds the legs in this cluster as (account, delta, …). ``after`` holds (version, balance, …) of
+    these accounts after a commit.
     """
 
     session: bytes
@@ -95,7 +99,7 @@ class Changed(NamedTuple):
 
 
 class TwoPhaseState:
-    """Two-phase-commit state of one cluster. ``…_changes`` hold changed rows for hash and checkpoint."""
+    """Two-phase-commit state of one cluster. The ``…_changes`` track rows for the hash and the checkpoint."""
 
     def __init__(self) -> None:
         self.prepared: dict[TxId, Prepared] = {}
@@ -110,9 +114,10 @@ class TwoPhaseState:
         self.below_changes: Changes[ClusterId] = Changes()
         self._undo_changes: set[AccountId] = set()
         """Accounts whose undo record was deleted, apart from those that ``prepared_changes`` implies."""
-        self._by_number: dict[ClusterId, list[tuple[Slot, TxId]]] = {}
+        self._finished_heaps: dict[ClusterId, list[tuple[Slot, TxId]]] = {}
+        """For each coordinator, a heap of the transactions in ``finished``, by attempt slot."""
         self._coordinating: list[tuple[Slot, TxId]] = []
-        """Heap of coordinated transactions. It may still have some that have ended."""
+        """Heap of the transactions coordinated here, by attempt slot. Finished ones are removed lazily."""
         self._cleanup_size = OPEN_TIDIED_MIN
 
     # --- prepared ------------------------------------------------------------------
@@ -154,8 +159,8 @@ class TwoPhaseState:
         open_txs = self._coordinating
         heappush(open_txs, (attempt_slot, tx))
         if len(open_txs) >= self._cleanup_size:
-            # A leader drops ended transactions in own_finished_below, which followers never call.
-            open_txs[:] = [one for one in open_txs if self._is_open(one[1])]
+            # Only a leader calls own_finished_below, which prunes the heap, so followers must prune it here.
+            open_txs[:] = [entry for entry in open_txs if self._is_open(entry[1])]
             heapify(open_txs)
             self._cleanup_size = max(OPEN_TIDIED_MIN, 2 * len(open_txs))
 
@@ -195,7 +200,7 @@ class TwoPhaseState:
         changes = self.finished_changes
         (changes.update if tx in self.finished else changes.put)(tx)
         self.finished[tx] = finished
-        heappush(self._by_number.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
+        heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
 
     def pass_below(self, coordinator: ClusterId, below: Slot) -> None:
         """Drop the coordinator's decisions with attempt slots lower than ``below``, which it has finished."""
@@ -203,7 +208,7 @@ class TwoPhaseState:
             return
         self.finished_below[coordinator] = below
         self.below_changes.update(coordinator)
-        heap = self._by_number.get(coordinator, [])
+        heap = self._finished_heaps.get(coordinator, [])
         while heap and heap[0][0] < below:
             tx = heappop(heap)[1]
             finished = self.finished.get(tx)
@@ -219,9 +224,9 @@ class TwoPhaseState:
         prepared = self.prepared_changes.take()
         accounts, self._undo_changes = self._undo_changes, set()
         for tx in prepared:
-            held = self.prepared.get(tx)
-            if held is not None:
-                accounts.update(held.legs[::2])
+            stored = self.prepared.get(tx)
+            if stored is not None:
+                accounts.update(stored.legs[::2])
         return Changed(
             prepared,
             accounts,
@@ -244,4 +249,4 @@ class TwoPhaseState:
             + [(u.attempt_slot, tx) for tx, u in self.unfinished.items()]
         )
         for tx, finished in self.finished.items():
-            heappush(self._by_number.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
+            heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))

@@ -1,7 +1,8 @@
 """Migration at the leader of the destination cluster: logs the source's messages and reports progress.
 
-The source decides. Installed accounts become owned here only by its flip, and are dropped only by its
-rollback. The destination queries the source when the decision is overdue.
+A *batch* is a group of accounts that migrates together. The destination reserves it, then installs a copy,
+which arrives in chunks. The source decides what happens next: its *flip* makes the destination the owner, and
+its rollback drops the copy. The destination queries the source when the decision is overdue.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ OPEN_STEPS: Final = (Step.RESERVED, Step.INSTALLED)
 
 
 class Destination:
-    """Incoming batches of one leadership. ``propose`` queues an entry; False if the queue is full."""
+    """Incoming batches of one leadership. ``propose`` queues an entry, or returns False if it cannot."""
 
     def __init__(
         self,
@@ -54,8 +55,8 @@ class Destination:
         self._doubt_us = int(ctx.topology.timings.twopc_ms * 1000)
         self._in_log: dict[BatchId, int] = {}
         """Batches with an entry queued or in flight, and the chunk in it."""
-        self._behind: dict[BatchId, int] = {}
-        """Number of the first chunk, for batches where it is queued right behind the MoveReserve."""
+        self._early_chunks: dict[BatchId, int] = {}
+        """The number of each batch's first chunk, if it was queued while the MoveReserve was in flight."""
         self._doubts: dict[BatchId, int] = {}
         """When to ask the source about each batch that is neither active nor dropped."""
 
@@ -77,8 +78,8 @@ class Destination:
             self._propose_entry(batch, entry, message.chunk)
         elif step == Step.UNKNOWN and batch in self._in_log:
             # The MoveReserve is in flight. Without it this entry has no effect.
-            if batch not in self._behind and self._propose(entry):
-                self._behind[batch] = message.chunk
+            if batch not in self._early_chunks and self._propose(entry):
+                self._early_chunks[batch] = message.chunk
         else:
             self._reply(batch, step)
 
@@ -111,8 +112,8 @@ class Destination:
     def on_batch_progress(self, progress: BatchProgress) -> None:
         batch = (progress.source, progress.number)
         chunk = self._in_log.pop(batch, NO_CHUNK)
-        if batch in self._behind:
-            self._in_log[batch] = self._behind.pop(batch)
+        if batch in self._early_chunks:
+            self._in_log[batch] = self._early_chunks.pop(batch)
         if progress.step in OPEN_STEPS:
             self._doubts[batch] = self._ctx.now_us + self._doubt_us
         else:
@@ -161,7 +162,7 @@ class Destination:
 
     def clear(self) -> None:
         self._in_log.clear()
-        self._behind.clear()
+        self._early_chunks.clear()
         self._doubts.clear()
 
     # --- sending ----------------------------------------------------------------------------------------

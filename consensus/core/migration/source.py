@@ -1,4 +1,8 @@
-"""Migration at the leader of the source cluster: reserve, install, flip; rollback after a timeout.
+"""Migration at the leader of the source cluster.
+
+Each *part* of a redistribution plan becomes a *batch* of accounts. The source asks the destination to reserve
+the batch and to install a copy, which is sent in chunks. Then it logs the *flip*, which hands over ownership.
+After a timeout it logs a rollback instead.
 
 This state is volatile; decisions are in the log. A new leader restarts undecided batches with a new deadline,
 and sends flips and rollbacks to the destination again.
@@ -49,7 +53,7 @@ NODES: Final = 1 << 16
 
 
 class OutgoingBatch:
-    """A batch that is being migrated. ``chunk``: the next chunk that the destination has to apply."""
+    """A batch that is being migrated. ``chunk`` is the next chunk that the destination has to apply."""
 
     __slots__ = (
         "chunk",
@@ -68,7 +72,7 @@ class OutgoingBatch:
         self.phase = phase
         self.deadline_us = deadline_us
         self.deciding = False
-        """A flip or rollback is proposed."""
+        """Whether a flip or rollback has been proposed."""
         self.reserved = False
         self.chunks: list[Chunk] = []
         self.sessions_slot = 0
@@ -78,7 +82,7 @@ class OutgoingBatch:
 
 
 class Source:
-    """Outgoing batches of one leadership. ``propose`` queues an entry; False if the queue is full."""
+    """Outgoing batches of one leadership. ``propose`` queues an entry, or returns False if it cannot."""
 
     def __init__(
         self,
@@ -103,7 +107,7 @@ class Source:
         """How long the accounts of the last batches were unavailable, until activation or rollback."""
 
     def refusal(self, plan: bytes, part: int, destination: ClusterId, count: int) -> str | None:
-        """Why a part of a plan cannot start now, else None."""
+        """The reason why a part of a plan cannot start now, or None if it can."""
         if self._is_known((plan, part)):
             return None
         if destination not in self._ctx.topology.cluster_by_id or destination == self._ctx.cluster.id:
@@ -111,7 +115,7 @@ class Source:
         if not 0 < count <= ACCOUNTS_MAX:
             return f"a batch has 1–{ACCOUNTS_MAX} accounts, not {count}"
         if len(self._requested) + len(self._outgoing) >= OPEN_MAX:
-            return f"{OPEN_MAX} batches are under way from this cluster; ask again later"
+            return f"{OPEN_MAX} batches are migrating from this cluster; ask again later"
         return None
 
     def request(
@@ -138,7 +142,7 @@ class Source:
         self._begin(number)
 
     def on_batch_ended(self, ended: BatchEnded) -> None:
-        """A batch is flipped or rolled back: inform the destination until it has confirmed."""
+        """Report a flip or rollback to the destination, repeatedly until it confirms."""
         flipped = ended.phase == Phase.FLIPPED
         self._event("mig.flip" if flipped else "mig.abort", ended.number)
         if flipped:
@@ -234,10 +238,11 @@ class Source:
             del self._outgoing[number]
 
     def on_resolve(self, message: MoveResolve) -> None:
-        """Answer a destination in doubt. A batch that is no longer in progress here has finished.
+        """Answer a destination that asks for the decision on batches.
 
-        If this log has no such batch yet, this leader is deposed and its successor has started the batch. The
-        batch may be flipped already, so only the successor may answer.
+        A batch that has already finished here gets a rollback. If this log has no such batch yet, this leader
+        is deposed and its successor has started the batch. The batch may be flipped already, so only the
+        successor may answer.
         """
         moves = self._state().moves
         for number in message.numbers:
@@ -296,7 +301,7 @@ class Source:
             self._ctx.event(kind, **fields, accounts=list(batch.accounts))
 
     def _send(self, number: int, outgoing: OutgoingBatch, again: bool = False) -> None:
-        """Send the batch's next message. ``again``: to all nodes of the destination, since none answered."""
+        """Send the batch's next message. A retry (``again``) goes to all nodes of the destination."""
         own = self._ctx.cluster.id
         audit = self._state().audit
         outgoing.sent_us = self._ctx.now_us

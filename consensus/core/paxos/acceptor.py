@@ -1,10 +1,12 @@
 """The acceptor: promises, accepted values, and the watermark of chosen slots.
 
-Lamport, Paxos Made Simple (2001), 2.2 and 3. Two rules make it safe:
+It follows Lamport, Paxos Made Simple (2001), 2.2 and 3. The *watermark* is the slot up to which the log is
+complete and chosen. A *learner* is a node that may have lost its disk and does not vote yet. Two rules make
+the acceptor safe:
 
 * After promising ballot b it accepts nothing below b. The promises of a majority thus show the leader of b
   every value that can ever be chosen below b.
-* A promise or an acceptance is synced before its message leaves (``after``), so a crash loses none that
+* A promise or an acceptance is synced to disk before its message is sent, so a crash cannot lose a vote that
   another node has counted.
 """
 
@@ -21,7 +23,7 @@ from consensus.protocol.messages.records import AcceptedValue, ChosenValue, Prom
 from consensus.protocol.types import KEPT_PREFIX, Ballot, NodeId, Position, Slot
 
 AHEAD_SLOTS_MAX = 4_096
-"""An acceptor accepts values up to this many slots above its watermark; it fetches later ones once chosen."""
+"""How far above its watermark an acceptor accepts values. It fetches later slots once they are chosen."""
 WATERMARK_RECORD_SLOTS = 256
 """The watermark gets a journal record once it has moved this far since it was last recorded."""
 
@@ -37,13 +39,14 @@ class Acceptor:
         self.leader: NodeId = 0
         """The leader that this node follows; 0 if there is none."""
         self.proposed: dict[Slot, tuple[Ballot, bytes]] = {}
-        """Values proposed to a learner. A leader's watermark marks them as chosen; none is accepted."""
+        """Values proposed to a learner, which must not accept them but learns them once they are chosen."""
         self.durable_watermark: Slot = log.watermark
-        """The watermark to write in journal records. Frozen until an installed state is durable."""
+        """The watermark for journal records. It does not advance while :attr:`installing` is set."""
         self.installing = False
+        """Whether a state received from another node is in use but not yet in a durable checkpoint."""
         self.no_promise_before_us = 0
         """With leases, the acceptor gives no promise before this time (:meth:`defer_promises`)."""
-        self._recorded = log.watermark
+        self._recorded_watermark = log.watermark
         self.traced = TracedSlots()
 
     # --- promises ----------------------------------------------------------
@@ -51,7 +54,7 @@ class Acceptor:
     def promise(self, ballot: Ballot, **why: Any) -> Position:
         """Promise ``ballot``. Returns the journal position that must be synced before the promise is sent.
 
-        ``why``: fields of the trace event that give the reason.
+        ``why`` holds extra fields for the trace event, which give the reason.
         """
         assert ballot > self.promised, f"promise {ballot} after {self.promised}"
         self.promised = ballot
@@ -62,9 +65,8 @@ class Acceptor:
     def defer_promises(self) -> None:
         """With leases, give no promise for the minimum election timeout from now.
 
-        Called when a heartbeat is acknowledged: its leader answers lease reads based on its clock for part of
-        that time. Also called at startup, since the previous process may have acknowledged a heartbeat just
-        before it exited.
+        Called when this node acknowledges a heartbeat, because the leader's lease relies on that delay. Also
+        called at startup, since the previous process may have acknowledged a heartbeat just before it exited.
         """
         if self.ctx.lease_us:
             self.no_promise_before_us = self.ctx.now_us + self.ctx.election_min_us
@@ -109,7 +111,7 @@ class Acceptor:
             if size + len(entry.value) > CHUNK_BYTES // 2 and groups[-1]:
                 groups.append([])
                 size = 0
-            size += len(entry.value) + 32
+            size += len(entry.value) + 32  # allows for the other fields of a SlotValue
             groups[-1].append(SlotValue(slot, entry.ballot, entry.chosen, entry.value))
         answer = self.ctx.draw() if len(groups) > 1 else 0
         return [
@@ -147,29 +149,29 @@ class Acceptor:
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
         """Accept ``value`` for ``slot``. Returns the journal position to sync before the acceptance is sent.
 
-        ``traced``: see :class:`~consensus.protocol.messages.paxos.Accept`.
+        ``traced`` means that the value holds a traced transaction, so the slot is traced too.
         """
         assert ballot >= self.promised and not self.learner
         log = self.log
-        held = log.get(slot)
-        if held is not None and held.ballot == ballot and self.promised == ballot:
-            assert held.value == value, f"two values in ballot {ballot} slot {slot}"
+        existing = log.get(slot)
+        if existing is not None and existing.ballot == ballot and self.promised == ballot:
+            assert existing.value == value, f"two values in ballot {ballot} slot {slot}"
             return self.ctx.position
         if ballot > self.promised:
             self.promised = ballot
             self.ctx.event("paxos.ballot", b=list(ballot))
         log.accept(slot, ballot, value)
-        self._recorded = self.durable_watermark
+        self._recorded_watermark = self.durable_watermark
         if traced or self.ctx.traces_every_slot():
             self.traced.note(slot)
             kept = (traced and KEPT_PREFIX in value) or None
             self.ctx.event("paxos.accepted", s=slot, b=list(ballot), traced=traced or None, keep=kept)
-        return self.ctx.persist(AcceptedValue(ballot, slot, value, self._recorded), slot)
+        return self.ctx.persist(AcceptedValue(ballot, slot, value, self._recorded_watermark), slot)
 
     # --- chosen values ---------------------------------------------------------
 
     def on_watermark(self, ballot: Ballot, watermark: Slot) -> bool:
-        """The leader of ``ballot`` reports ``watermark``. Returns whether the log has every value up to it.
+        """Handle the watermark of ``ballot``'s leader. Returns whether the log has every value up to it.
 
         A value counts as chosen only if it was accepted in this ballot. A value from a lower ballot may
         differ from the chosen value, if the later Accept was lost, so it must be fetched.
@@ -180,8 +182,8 @@ class Acceptor:
             entry = log.get(slot)
             if entry is not None and (entry.chosen or entry.ballot == ballot):
                 entry.chosen = True
-            elif (seen := self.proposed.get(slot)) is not None and seen[0] == ballot:
-                self.learn(slot, ballot, seen[1])
+            elif (proposal := self.proposed.get(slot)) is not None and proposal[0] == ballot:
+                self.learn(slot, ballot, proposal[1])
             else:
                 break
             slot += 1
@@ -195,7 +197,7 @@ class Acceptor:
             self.ctx.persist(ChosenValue(ballot, slot, value), slot)
 
     def on_watermark_moved(self) -> None:
-        """The watermark advanced: record it from time to time, and drop proposed values below it."""
+        """Called when the watermark has advanced. Records it periodically, and prunes :attr:`proposed`."""
         log = self.log
         if self.traced.chosen(log.watermark) or self.ctx.traces_every_slot():
             self.ctx.event("paxos.chosen", s=log.watermark, b=list(self.promised))
@@ -204,14 +206,14 @@ class Acceptor:
         if self.installing:
             return
         self.durable_watermark = log.watermark
-        if log.watermark - self._recorded >= WATERMARK_RECORD_SLOTS:
+        if log.watermark - self._recorded_watermark >= WATERMARK_RECORD_SLOTS:
             self.record_watermark()
 
     def record_watermark(self, checkpoint: Slot = 0) -> None:
         """Record the watermark in the journal if it has advanced since the last record.
 
-        ``checkpoint``: slot of an installed state's durable checkpoint, on which the watermark depends.
+        After a state transfer, ``checkpoint`` is the slot of the checkpoint on which the watermark depends.
         """
-        if self.durable_watermark > self._recorded:
-            self._recorded = self.durable_watermark
-            self.ctx.persist(Watermark(self._recorded, checkpoint))
+        if self.durable_watermark > self._recorded_watermark:
+            self._recorded_watermark = self.durable_watermark
+            self.ctx.persist(Watermark(self._recorded_watermark, checkpoint))

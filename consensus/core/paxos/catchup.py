@@ -1,7 +1,7 @@
 """Catch-up: fetches missing chosen values from other members, and answers their fetches.
 
 Only chosen values are sent. An accepted value says nothing about the chosen one, except to a candidate that
-has the promises of a majority.
+has the promises of a majority. The *watermark* is the slot up to which a log is complete and chosen.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ FETCH_SLOTS_MAX = 1_024
 
 
 class Catchup:
-    """Sends one fetch at a time; if it stays unanswered, it goes to the next member."""
+    """Sends one fetch at a time. An unanswered fetch is repeated to the next member."""
 
     def __init__(self, ctx: Context, acceptor: Acceptor) -> None:
         self.ctx = ctx
@@ -24,19 +24,19 @@ class Catchup:
         self.target: Slot = 0
         self.source: NodeId = 0
         self.retry_us = 0
-        """When to send the fetch to the next member; 0 while none is under way."""
+        """When to send the fetch to the next member; 0 while no fetch is outstanding."""
         self.too_old = False
-        """The source has truncated the missing slots: this node needs a state transfer."""
+        """Whether the source has truncated the missing slots, so that this node needs a state transfer."""
 
     def need(self, target: Slot, source: NodeId) -> None:
-        """``source`` reports that every slot up to ``target`` is chosen: fetch the missing ones."""
+        """Fetch the missing slots up to ``target``, which ``source`` has reported as chosen."""
         self.target = max(self.target, target)
         if not self.retry_us:
             self.source = source
             self._ask()
 
     def on_timer(self) -> None:
-        """The fetch timed out: send it to the next member."""
+        """Send the fetch to the next member, after a timeout."""
         others = self.ctx.others
         index = others.index(self.source) if self.source in others else -1
         self.source = others[(index + 1) % len(others)]
@@ -61,7 +61,7 @@ class Catchup:
         for slot in range(max(message.first, log.floor + 1), last + 1):
             entry = log.get(slot)
             assert entry is not None and entry.chosen
-            size += len(entry.value) + 32
+            size += len(entry.value) + 32  # allows for the other fields of a SlotValue
             if size > CHUNK_BYTES and values:
                 break
             values.append(SlotValue(slot, entry.ballot, True, entry.value))
@@ -88,12 +88,12 @@ class Catchup:
         return True
 
     def settled(self) -> None:
-        """The watermark advanced without a fetch: stop if nothing is missing any more."""
+        """Stop fetching if nothing is missing. Called when the watermark has advanced without a fetch."""
         if self.retry_us and self.acceptor.log.watermark >= self.target:
             self.retry_us = 0
 
     def stop(self) -> None:
-        """End the catch-up, for a node that becomes leader."""
+        """Stop the catch-up. Called when this node becomes leader."""
         self.target = 0
         self.retry_us = 0
         self.too_old = False

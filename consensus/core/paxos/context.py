@@ -1,4 +1,8 @@
-"""The context that all parts of a replica share: clock, outputs, journal position, sampling, counters."""
+"""The context that all parts of a replica share: clock, outputs, journal position, sampling, counters.
+
+It also decides which transactions are traced. A transaction is *kept*, which means always traced, if its
+session id starts with ``KEPT_PREFIX``. Other transactions are traced only if they are in the sample.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ _MASK = (1 << 64) - 1
 
 
 class TxReference(Protocol):
-    """A row that names a transaction."""
+    """A row that identifies a transaction."""
 
     @property
     def session(self) -> SessionId: ...
@@ -39,7 +43,10 @@ class Context:
 
     def __init__(self, node: NodeId, topology: Topology, seed: int, wall_offset_us: int = 0) -> None:
         self.wall_offset_us = wall_offset_us
-        """Wall clock minus ``now_us``. Only stamps batches and gives the age of transactions."""
+        """The wall clock minus ``now_us``.
+
+        It is used only for batch timestamps and the age of transactions.
+        """
         self.me = node
         self.topology = topology
         self.cluster: Cluster = topology.cluster_by_node[node]
@@ -54,7 +61,7 @@ class Context:
         self.patience = Patience(self.election_max_us)
         self.limits = topology.limits
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
-        """Duration of a lease, counted from when its heartbeat was sent; 0: leases are off."""
+        """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.now_us = 0
         self.waited_us = 0
         """How long the current message has waited here. Timeouts count from its arrival."""
@@ -62,7 +69,9 @@ class Context:
         self.position: Position = 0
         self.synced: Position = 0
         self.trace_level = 0
-        """-1: no trace; 0: elections and kept transactions; 1: slots and sampled transactions, too."""
+        """At -1, nothing is traced. Level 0 traces elections and kept transactions. Level 1 adds slots and
+        sampled transactions.
+        """
         self.sample_every = 1
         """At trace level 1, every ``sample_every``-th transaction is traced, see :func:`in_sample`."""
         self.trace_all_slots = True
@@ -84,7 +93,7 @@ class Context:
     def send(
         self, to: tuple[NodeId, ...], message: Message, after: Position = 0, is_idle: bool = False
     ) -> None:
-        """Send to nodes of the cluster once the journal is synced up to ``after`` (0: at once)."""
+        """Send to nodes of the cluster once the journal is synced up to ``after`` (0: immediately)."""
         self.out.sends.append(Send(to, message, after, is_idle))
 
     def traces_every_slot(self) -> bool:
@@ -92,7 +101,7 @@ class Context:
         return self.trace_level > 0 and self.trace_all_slots
 
     def traces(self, session: SessionId) -> bool:
-        """Whether transactions of ``session`` may be traced: at trace level 1, or as kept ones."""
+        """Whether transactions of ``session`` may be traced: they are kept, or sampling is on."""
         return self.trace_level > 0 or session.startswith(KEPT_PREFIX)
 
     def traces_tx(self, session: SessionId, number: int) -> bool:
@@ -104,37 +113,38 @@ class Context:
     def sampled(self, session: SessionId, numbers: Sequence[int]) -> list[int]:
         """Indexes in ``numbers`` of the traced transactions of ``session``.
 
-        As :meth:`traces_tx`, but fast for many transactions when few of them are traced.
+        It selects the same transactions as :meth:`traces_tx`, but is faster when few of many are traced.
         """
-        rest = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
-        if session.startswith(KEPT_PREFIX) or (self.trace_level > 0 and not rest):
+        mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
+        if session.startswith(KEPT_PREFIX) or (self.trace_level > 0 and not mask):
             return list(range(len(numbers)))
         if self.trace_level <= 0:
             return []
         start = crc32(session)
         lowest = start + min(numbers, default=0)
-        if lowest & rest:
-            # The next group begins where all bits below its size are 0.
-            lowest += -lowest & (rest | (SAMPLE_RUN - 1))
+        if lowest & mask:
+            # Skip ahead to the start of the next sampled run. If that is past the last number, none is
+            # traced.
+            lowest += -lowest & (mask | (SAMPLE_RUN - 1))
         if lowest > start + max(numbers, default=-1):
             return []
-        return [i for i, n in enumerate(numbers) if not (start + n) & rest]
+        return [i for i, n in enumerate(numbers) if not (start + n) & mask]
 
     def traced_rows(self, rows: Iterable[R]) -> list[R]:
-        """Rows whose transactions are traced. As :meth:`traces_tx`, for many at once."""
-        watched = self.trace_level > 0
-        rest = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
-        wanted: list[R] = []
-        before = b""
+        """The rows whose transactions are traced. This is a bulk version of :meth:`traces_tx`."""
+        sampling = self.trace_level > 0
+        mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
+        traced: list[R] = []
+        previous_session = b""
         kept, start = False, 0
         for row in rows:
             session = row.session
-            if session != before:
-                before, kept = session, session.startswith(KEPT_PREFIX)
-                start = crc32(session) if watched else 0
-            if kept or (watched and not (start + row.number) & rest):
-                wanted.append(row)
-        return wanted
+            if session != previous_session:
+                previous_session, kept = session, session.startswith(KEPT_PREFIX)
+                start = crc32(session) if sampling else 0
+            if kept or (sampling and not (start + row.number) & mask):
+                traced.append(row)
+        return traced
 
     def event(self, kind: str, **fields: Any) -> None:
         self.out.events.append(Event(kind, fields))
@@ -145,7 +155,7 @@ class Context:
         return self.election_min_us + self.draw() % span
 
     def draw(self) -> int:
-        """The next 63-bit number of this node's random sequence."""
+        """The next 63-bit number of this node's deterministic pseudo-random sequence."""
         self._draws += 1
         return _mix(self._seed + self._draws * 0x9E3779B97F4A7C15) >> 1
 
@@ -187,4 +197,4 @@ COUNTERS = (
     "locks_acquired",
     "locks_timed_out",
 )
-"""Resettable counters of the contract; the node itself adds ``uptime_s``."""
+"""The counters that a node reports and that an operator can reset. The node itself adds ``uptime_s``."""

@@ -1,7 +1,8 @@
 """Elections: pre-vote, prepare, and recovery of values that may have been chosen.
 
-A pre-vote (Ongaro, Raft dissertation, 9.6) asks a majority whether they would promise a ballot, before any
-promise is raised. So a node that lost only its own connection to the leader does not depose it.
+A pre-vote (Ongaro, Raft dissertation, 9.6) asks the other members whether they would promise a ballot,
+without changing any promise. So a node that lost only its own connection to the leader does not depose it.
+The *watermark* is the slot up to which a node's log is complete and chosen.
 """
 
 from __future__ import annotations
@@ -52,7 +53,10 @@ class Election:
         """When the last valid message of another leader arrived."""
         self._last_leader: NodeId = 0
         self._silent_since_us = self.leader_seen_us
-        """For the trace: ``leader_seen_us``, or when this node stepped down (then ``_last_leader`` is 0)."""
+        """Since when this node has had no sign of a leader, or when it stepped down.
+
+        Used only in the trace.
+        """
         self.target: Slot = 0
         """The watermark that a candidate must reach before it leads; ``source`` has every slot up to it."""
         self.source: NodeId = 0
@@ -79,13 +83,13 @@ class Election:
         self.restart_timer()
 
     def hold(self, span_us: int) -> None:
-        """Do not campaign for ``span_us`` from now; 0 lifts the hold."""
+        """Do not campaign for ``span_us`` from now; a span of 0 resumes elections."""
         self._held_until_us = self.ctx.now_us + span_us
         self.restart_timer()
 
     @property
     def held(self) -> bool:
-        """Whether :meth:`hold` is in force."""
+        """Whether elections are suspended by :meth:`hold`."""
         return self.ctx.now_us < self._held_until_us
 
     def on_leader_message(self, leader: NodeId) -> None:
@@ -103,7 +107,7 @@ class Election:
         self.deadline_us = max(seen_us + timeout_us, self._held_until_us)
 
     def on_timer(self) -> Elected | None:
-        """The election timeout expired: campaign."""
+        """Start a campaign, because the election timeout has expired."""
         assert not self.acceptor.learner
         ctx = self.ctx
         self.acceptor.leader = 0
@@ -113,11 +117,11 @@ class Election:
         self._ballot = Ballot(max(self.acceptor.promised.round, self._round_seen) + 1, ctx.me)
         self._votes = {ctx.me}
         ctx.counters["elections_started"] += 1
-        ctx.event("timer.fire", name="election", **self._why())
+        ctx.event("timer.fire", name="election", **self._trace_fields())
         ctx.send(ctx.others, PreVote(self._ballot, self.acceptor.log.watermark))
         return self._prepare() if len(self._votes) >= ctx.majority else None
 
-    def _why(self) -> dict[str, Any]:
+    def _trace_fields(self) -> dict[str, Any]:
         """Fields for the trace: for how long there was no leader, and which other node led before."""
         if self._silent_since_us < 0:
             return {}
@@ -156,7 +160,9 @@ class Election:
         self.deadline_us = ctx.now_us + ctx.election_timeout_us()
         self._parts = {}
         self._promises = {}
-        self._own_promise = self.acceptor.promise(self._ballot, why="heartbeat_timeout", **self._why())
+        self._own_promise = self.acceptor.promise(
+            self._ballot, why="heartbeat_timeout", **self._trace_fields()
+        )
         ctx.send(ctx.others, Prepare(self._ballot, self.acceptor.log.watermark), self._own_promise)
         return None
 
@@ -198,7 +204,7 @@ class Election:
         return self.on_progress()
 
     def on_progress(self) -> Elected | None:
-        """Chosen values arrived: the election is won once the log reaches the quorum's highest watermark.
+        """Complete the election once the log reaches the quorum's highest watermark.
 
         No-ops fill gaps only above that watermark. So a candidate that is behind proposes none for slots that
         others have chosen and truncated.
@@ -227,7 +233,10 @@ class Election:
     # --- losing ------------------------------------------------------------------
 
     def on_nack(self, message: Nack) -> None:
-        """An acceptor has promised a higher ballot: campaign again later, in a higher round."""
+        """Give up the campaign if an acceptor has promised a higher ballot.
+
+        The next one uses a higher round.
+        """
         self._round_seen = max(self._round_seen, message.ballot.round)
         if self.phase is not Phase.IDLE and message.ballot > self._ballot:
             self.restart_timer()

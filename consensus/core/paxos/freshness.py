@@ -1,11 +1,15 @@
 """An upper bound for the age of a follower's state, for bounded reads.
 
-The follower numbers its heartbeat acknowledgements with marks and notes when it sent each. The leader's
-heartbeats echo the newest mark that it received. So a heartbeat that echoes a mark left the leader after the
-follower sent that acknowledgement. Once a majority has acknowledged this heartbeat, or a later one of the
-same ballot, no other leader can have had a value chosen before the heartbeat left. Hence every transaction
-whose outcome a client received before the acknowledgement was sent is at or below that watermark, no
-matter how long messages took. Only differences of this node's own clock are used.
+The follower puts a sequence number, the *mark*, on each heartbeat acknowledgement, and notes when it sent it.
+The leader's heartbeats echo the newest mark that it has received. The bound follows in three steps:
+
+1. A heartbeat that echoes a mark left the leader after the follower sent that mark.
+2. Once a majority has acknowledged this heartbeat, or a later one of the same ballot, no other leader can
+   have had a value chosen before the heartbeat left.
+3. So if a client received an outcome before the mark was sent, that transaction is at or below the
+   heartbeat's watermark (the leader's last chosen slot without gaps).
+
+This holds however long messages take, and uses only time differences on the follower's clock.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ class Freshness:
 
     Attributes:
         since_us: a state at ``slot`` or later has every transaction whose outcome clients received before
-            this time by this node's clock. None: unknown.
+            this time by this node's clock. It is None until a bound is known.
         slot: see ``since_us``.
     """
 
@@ -34,13 +38,13 @@ class Freshness:
         self.since_us: int | None = None
         self.slot: Slot = 0
         self._ctx = ctx
-        self._place = ctx.members.index(ctx.me)
+        self._member_index = ctx.members.index(ctx.me)
         self._ballot = BALLOT_NONE
         self._next_mark = ctx.first_nonce + 1
         self._sent: deque[int] = deque(maxlen=NOTED_MAX)
         """When the last marks were sent; the last element belongs to mark ``_next_mark - 1``."""
         self._beats: deque[tuple[int, int, Slot]] = deque(maxlen=NOTED_MAX)
-        """Unconfirmed heartbeats: round, when the echoed mark was sent, watermark."""
+        """Unconfirmed heartbeats, each as (round, time when the echoed mark was sent, watermark)."""
 
     def mark(self) -> int:
         """A new mark, for an acknowledgement that is sent now."""
@@ -55,7 +59,7 @@ class Freshness:
             self._ballot = beat.ballot
             self._beats.clear()
         if len(beat.echoes) == len(self._ctx.members):
-            sent_us = self._sent_us(beat.echoes[self._place])
+            sent_us = self._sent_us(beat.echoes[self._member_index])
             if sent_us is not None:
                 self._beats.append((beat.round, sent_us, beat.watermark))
         waiting: list[tuple[int, int, Slot]] = []
@@ -68,7 +72,7 @@ class Freshness:
             self._beats = deque(waiting, maxlen=NOTED_MAX)
 
     def _sent_us(self, mark: int) -> int | None:
-        """When the mark was sent; None if another process sent it, or it is no longer kept."""
+        """When the mark was sent; None if another process sent it, or it is too old to be remembered."""
         at = len(self._sent) - (self._next_mark - mark)
         return self._sent[at] if 0 <= at < len(self._sent) else None
 

@@ -1,10 +1,10 @@
 """Index queries: how a follower answers linearizable reads.
 
-The follower asks its leader which slot it must have applied first. The leader handles the query like a read
-(:mod:`consensus.core.paxos.readindex`), but answers with the slot instead of values. One query is under way
-at a time; reads that arrive meanwhile wait for the next one. A query is sent after its reads arrived, so any
-reply to it is recent enough for them, even a late or repeated one. Nonces are unique over all processes of
-the node, so replies to earlier queries do not match.
+The follower asks its leader for the *index*, the slot that it must have applied before it answers. The leader
+handles the query like a read (:mod:`consensus.core.paxos.readindex`), but answers with the slot instead of
+values. One query is outstanding at a time; reads that arrive after it was sent wait for the next one. A query
+is sent after its reads arrived, so any reply to it is recent enough for them, even a late or repeated one.
+Nonces are unique over all processes of the node, so replies to earlier queries do not match.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from consensus.protocol.messages.paxos import IndexQuery, IndexReply
 from consensus.protocol.types import NodeId, Slot
 
 FAR_US: Final = 1 << 62
+"""A time that is never reached, which stands for "no deadline"."""
 
 
 class PendingRead(NamedTuple):
@@ -35,11 +36,12 @@ class IndexQueries:
         """Number of waiting reads."""
         self._next_nonce = ctx.first_nonce + 1
         self._nonce = 0
-        """Nonce of the query under way; 0: there is none."""
+        """Nonce of the outstanding query; 0 if there is none."""
         self._sent_us = 0
         self._waiting: list[PendingRead] = []
         self._queried: list[PendingRead] = []
-        self._known: deque[tuple[Slot, list[PendingRead]]] = deque()
+        self._indexed: deque[tuple[Slot, list[PendingRead]]] = deque()
+        """Reads whose index has arrived, grouped by that index."""
         self._until_us = FAR_US
         """Lower bound of the time at which the first read expires."""
 
@@ -68,19 +70,19 @@ class IndexQueries:
             ctx.send((leader,), IndexQuery(self._nonce))
 
     def on_reply(self, message: IndexReply) -> bool:
-        """Returns whether the reply belongs to the query under way."""
+        """Returns whether the reply belongs to the outstanding query."""
         if message.nonce != self._nonce or not self._nonce:
             return False
         self._nonce = 0
-        self._known.append((message.index, self._queried))
+        self._indexed.append((message.index, self._queried))
         self._queried = []
         return True
 
     def ready(self, applied: Slot) -> list[Any]:
         """Reads whose index is applied."""
         done: list[Any] = []
-        while self._known and self._known[0][0] <= applied:
-            done.extend(pending.read for pending in self._known.popleft()[1])
+        while self._indexed and self._indexed[0][0] <= applied:
+            done.extend(pending.read for pending in self._indexed.popleft()[1])
         self.count -= len(done)
         return done
 
@@ -89,26 +91,26 @@ class IndexQueries:
         now = self._ctx.now_us
         if now < self._until_us:
             return []
-        over: list[Any] = []
-        for reads in (self._waiting, self._queried, *(reads for _, reads in self._known)):
-            over.extend(pending.read for pending in reads if pending.until_us <= now)
+        expired_reads: list[Any] = []
+        for reads in (self._waiting, self._queried, *(reads for _, reads in self._indexed)):
+            expired_reads.extend(pending.read for pending in reads if pending.until_us <= now)
             reads[:] = [pending for pending in reads if pending.until_us > now]
-        self._known = deque((index, reads) for index, reads in self._known if reads)
-        self.count -= len(over)
-        left = [self._waiting, self._queried, *(reads for _, reads in self._known)]
-        self._until_us = min((pending.until_us for reads in left for pending in reads), default=FAR_US)
-        return over
+        self._indexed = deque((index, reads) for index, reads in self._indexed if reads)
+        self.count -= len(expired_reads)
+        remaining = [self._waiting, self._queried, *(reads for _, reads in self._indexed)]
+        self._until_us = min((pending.until_us for reads in remaining for pending in reads), default=FAR_US)
+        return expired_reads
 
     def drain(self) -> list[Any]:
         """Remove and return all reads."""
-        parts = [*(reads for _, reads in self._known), self._queried, self._waiting]
-        left = [pending.read for reads in parts for pending in reads]
+        parts = [*(reads for _, reads in self._indexed), self._queried, self._waiting]
+        drained = [pending.read for reads in parts for pending in reads]
         self.count = 0
-        self._known.clear()
+        self._indexed.clear()
         self._queried, self._waiting = [], []
         self._nonce = 0
         self._until_us = FAR_US
-        return left
+        return drained
 
     def wake_us(self) -> int:
         """When the next expiry or retransmission is due."""

@@ -2,7 +2,9 @@
 
 Each slot of a ballot gets one value: only :meth:`Leader.propose` assigns slots, and a leader's ballot never
 changes (another ballot is another :class:`Leader`). A slot is chosen when a majority of the *configured*
-members have synced its acceptance. The leader's own acceptance counts once it is synced, too.
+members have synced its acceptance. The leader's own acceptance counts once it is synced, too. The *watermark*
+is the slot up to which the log is complete and chosen. Each heartbeat starts a numbered *round*, which is
+*confirmed* when a majority has acknowledged it.
 """
 
 from __future__ import annotations
@@ -76,8 +78,9 @@ class Leader:
         self.view_slot: Slot = 0
         """The slot of this leader's NEW-VIEW entry. The leader serves requests once it is applied."""
         self._own: deque[tuple[Position, Slot, int]] = deque()
+        """This node's unsynced acceptances, each as (journal position, slot, time of the proposal)."""
         self._rounds: deque[tuple[int, int, Slot]] = deque(maxlen=ROUNDS_NOTED_MAX)
-        """Unconfirmed rounds: number, when it was sent, watermark at that time."""
+        """Unconfirmed rounds, each as (number, time when it was sent, watermark at that time)."""
         self._ask_every_us = (1 if ctx.lease_us else ASK_EVERY) * ctx.heartbeat_us
         self._ask_us = ctx.now_us
         """When the next heartbeat that asks for acknowledgements is due."""
@@ -94,7 +97,7 @@ class Leader:
     def propose(self, value: bytes, work: Any = None, traced: bool = False) -> Slot:
         """Propose ``value`` for the next slot. :meth:`pop_proposal` returns ``work`` when it is applied.
 
-        ``traced``: see :class:`~consensus.protocol.messages.paxos.Accept`.
+        ``traced`` means that the value holds a traced transaction, so all nodes trace the slot.
         """
         ctx = self.ctx
         slot = self.next_slot
@@ -159,7 +162,7 @@ class Leader:
     # --- heartbeats ----------------------------------------------------------------
 
     def beat(self, ask: bool = True, urgent: bool = True) -> int:
-        """Send a heartbeat. Returns its round, which can be confirmed only with ``ask``."""
+        """Send a heartbeat and return its round. Followers acknowledge it only if ``ask`` is set."""
         ctx = self.ctx
         self.round += 1
         watermark = self.acceptor.log.watermark
@@ -182,10 +185,11 @@ class Leader:
         return self.round
 
     def _echoes(self) -> tuple[int, ...]:
-        """Marks of the newest acknowledgements, by member (see :mod:`consensus.core.paxos.freshness`).
+        """The sequence number (mark) of each member's newest acknowledgement, for bounded reads.
 
-        Empty until this leader's view is chosen: values that an earlier leader had chosen may be above the
-        watermark until then, and followers would mistake an old state for a recent one.
+        :mod:`consensus.core.paxos.freshness` explains their use. The result is empty until this leader's
+        NEW-VIEW entry is chosen. Before that, values chosen under an earlier leader may lie above the
+        watermark, and followers would mistake an old state for a recent one.
         """
         if self.acceptor.log.watermark < self.view_slot:
             return ()
@@ -193,7 +197,7 @@ class Leader:
         return tuple([peers[member].mark if member in peers else 0 for member in self.ctx.members])
 
     def _confirm(self, round: int) -> None:
-        """A majority acknowledged ``round``: no other node led when it was sent."""
+        """Record that a majority acknowledged ``round``, which proves that this node led when it was sent."""
         self.confirmed = round
         rounds = self._rounds
         while rounds and rounds[0][0] <= round:
@@ -233,7 +237,7 @@ class Leader:
 
     @property
     def lease_until_us(self) -> int:
-        """End of the lease by this node's clock: no other leader can be elected before; 0: no lease.
+        """The end of the lease by this node's clock, or 0. No other leader can be elected before then.
 
         A majority acknowledged a heartbeat, and gives no promise for the minimum election timeout after that.
         The lease is shorter, and counts from the earlier time at which the heartbeat was sent.
@@ -245,8 +249,8 @@ class Leader:
     def on_timer(self, is_late: bool = False) -> bool:
         """Send what is due. Returns False if this leader must step down.
 
-        ``is_late``: this process was stalled. Answers may be waiting in its socket buffers, so it steps down
-        at the next timer at the earliest.
+        ``is_late`` means that this process was stalled. Answers may be waiting in its socket buffers, so it
+        does not step down before the next timer.
         """
         ctx = self.ctx
         now = ctx.now_us
@@ -255,8 +259,8 @@ class Leader:
         if upkeep:
             self._upkeep_us = now + ASK_EVERY * ctx.heartbeat_us
             self._step_down_deferred = is_late and not self._step_down_deferred
-            if not self._step_down_deferred and (lost := self._reason_to_step_down()):
-                ctx.event("timer.fire", name=lost)
+            if not self._step_down_deferred and (reason := self._reason_to_step_down()):
+                ctx.event("timer.fire", name=reason)
                 return False
         if now >= self.heartbeat_us:
             due = now >= self._ask_us
@@ -273,12 +277,12 @@ class Leader:
         return True
 
     def _reason_to_step_down(self) -> str:
-        """The event that ends this leadership; empty while it may go on."""
+        """Why this leader must step down, as a name for the trace; empty if it may continue."""
         now = self.ctx.now_us
-        patience_us = self.ctx.election_max_us + self.ctx.patience.extra_us(now)
-        if not self._majority_seen_within(patience_us):
+        timeout_us = self.ctx.election_max_us + self.ctx.patience.extra_us(now)
+        if not self._majority_seen_within(timeout_us):
             return "majority_lost"
-        return "disk_stalled" if self._own and now - self._own[0][2] > patience_us else ""
+        return "disk_stalled" if self._own and now - self._own[0][2] > timeout_us else ""
 
     def _majority_seen_within(self, span_us: int) -> bool:
         """Whether messages of a majority, this node included, arrived within ``span_us``."""

@@ -1,17 +1,17 @@
 """Recovery of a node that lost its disk. It may have lost a promise, so it must not vote at first.
 
-The danger is that it sent a promise or an acceptance, lost it, and now votes for another majority. As a
-learner it does not vote until three conditions hold:
+The danger is that it sent a promise or an acceptance, forgot it, and now casts a conflicting vote. So it runs
+as a *learner*, which follows the log but does not vote until three conditions hold:
 
-1. *Every* other member has answered its query, those whose disks are intact are a majority of the cluster,
-   and it has adopted the highest promise among the answers. If this node's lost promise of some ballot can
-   still be counted, then the candidate of that ballot has promised it, too, and names it in its answer. (In a
-   cluster of five, answers of a majority are not enough: the candidate's may be missing.)
-2. A leader at or above that promise has had a round confirmed by a majority without this node, and the round
-   started after the leader answered this node's query.
-3. The node has every chosen value up to the highest slot that this leader had proposed by then. Whatever it
-   may have accepted before the loss lies at or below that slot, and is decided. (A heartbeat from before the
-   loss could name a lower slot.)
+1. *Every* other member has answered its query, the members with intact disks are a majority of the cluster,
+   and it has adopted the highest promise among the answers. If a candidate can still count a promise that
+   this node forgot, that candidate has promised the same ballot and reports it in its answer. (In a cluster
+   of five, answers from a majority are not enough, because the candidate's answer may be missing.)
+2. A leader at or above that promise has had a heartbeat acknowledged by a majority without this node, and
+   sent that heartbeat after the leader answered this node's query.
+3. The node has every chosen value up to the highest slot that this leader had proposed by then. This slot is
+   the *goal*. Anything that the node accepted before the loss lies at or below that slot, and is decided. (A
+   heartbeat from before the loss could name a lower slot.)
 
 Each process picks a new random nonce for its queries, so answers to an earlier process do not count.
 """
@@ -52,7 +52,7 @@ class Learner:
         self._adopted = False
         self._goal: Slot | None = None
         self.checkpoint_damaged = checkpoint_damaged
-        """The checkpoint on disk is damaged; one at or after the goal will replace it."""
+        """Whether the checkpoint on disk is damaged. A new one at or after the goal will replace it."""
 
     def start(self) -> None:
         """Start the recovery; called once, when the process starts."""
@@ -63,7 +63,7 @@ class Learner:
             self.retry_us = 0
 
     def on_timer(self) -> None:
-        """Query all other members, until a leader has named the slot to catch up to."""
+        """Query all other members, until a leader has reported the slot to catch up to."""
         if self._goal is not None:
             self.retry_us = 0
             return
@@ -72,9 +72,9 @@ class Learner:
         self.ctx.send(self.ctx.others, LearnerQuery(self._nonce))
 
     def on_query(self, sender: NodeId, message: LearnerQuery, leading_round: int) -> None:
-        """Answer a learner, once this node's promise and the learner's life are synced.
+        """Answer a learner, once this node's promise and the learner's generation number are synced.
 
-        ``leading_round``: 0 unless this node leads.
+        ``leading_round`` is this node's last heartbeat round if it leads, and otherwise 0.
         """
         acceptor = self.acceptor
         reply = LearnerReply(

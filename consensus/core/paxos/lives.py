@@ -1,7 +1,7 @@
 """Member lives (generation numbers), which fence off the old process after a member is replaced.
 
 A machine that is lost for good gets a replacement: an empty node with the same id and a higher *life*, which
-joins as a learner. Meanwhile the old process may still run, or return later with its disk, and its votes must
+joins as a learner. The old process may still run, or return later with its disk, and its votes must
 not count in addition to those of the replacement. So a node records the life durably before it answers the
 learner, and from then on ignores messages of lower lives. A learner votes only after every other member has
 answered it (see ``learner``), so none of them counts the old process by then.
@@ -17,7 +17,7 @@ from consensus.protocol.types import NodeId
 
 
 class Lives:
-    """The highest life of each member that this node knows of, its own included. 0: never replaced."""
+    """The highest known life of each member, including this node. A member that was never replaced has 0."""
 
     def __init__(self, ctx: Context, known: Mapping[NodeId, int]) -> None:
         self.ctx = ctx
@@ -28,7 +28,7 @@ class Lives:
         return self.known.get(self.ctx.me, 0)
 
     def admits(self, sender: NodeId, life: int) -> bool:
-        """Whether messages of this life of ``sender`` count; records a higher life than the known one."""
+        """Whether to accept messages from this life of ``sender``. A new highest life is recorded."""
         known = self.known.get(sender, 0)
         if life > known:
             self.known[sender] = life
@@ -36,7 +36,7 @@ class Lives:
         return life >= known
 
     def adopt(self, others: Mapping[NodeId, int]) -> bool:
-        """Merge the lives reported by another member. False if this node itself has been replaced."""
+        """Merge the lives reported by another member. Returns False if this node has been replaced."""
         own = self.own
         if others.get(self.ctx.me, 0) > own:
             return False

@@ -1,7 +1,8 @@
 """One node's copy of the replicated log: accepted and chosen values by slot.
 
-Invariants: every slot in ``floor < slot <= watermark`` is present and chosen; a chosen value never changes;
-``watermark`` and ``floor`` never decrease.
+Slots up to the ``floor`` have been truncated. The ``watermark`` is the slot up to which the log is complete
+and chosen. Invariants: every slot in ``floor < slot <= watermark`` is present and chosen; a chosen value
+never changes; ``watermark`` and ``floor`` never decrease.
 """
 
 from __future__ import annotations
@@ -86,7 +87,7 @@ class Log:
         self.floor = max(self.floor, floor)
 
     def retained_from(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
-        """The floor that keeps at most ``slots_max`` slots and ``bytes_max`` bytes up to ``slot``."""
+        """The floor that retains at most ``slots_max`` slots and ``bytes_max`` bytes, ending at ``slot``."""
         floor = slot
         size = 0
         while floor > self.floor and slot - floor < slots_max:

@@ -1,4 +1,4 @@
-"""Longer timeouts while the machine is busy.
+"""Adaptive timeouts, which grow while the machine is busy. *Patience* is the extra time.
 
 A follower expects a message from the leader every heartbeat interval. Any lateness shows the current delay
 caused by the machine or the network. Timeouts grow by twice the longest delay of the last minute, so a leader
@@ -30,7 +30,7 @@ class Patience:
         self._until_us = 0
 
     def note(self, now_us: int, late_us: int) -> None:
-        """A message arrived ``late_us`` after it was due."""
+        """Record that a message arrived ``late_us`` after it was due."""
         if not 0 < late_us <= self._max_extra_us:
             return
         self.extra_us(now_us)  # starts a new window if one is due

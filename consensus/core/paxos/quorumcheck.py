@@ -1,8 +1,8 @@
 """Detects that a leaderless node cannot reach a majority, so that clients need not wait for a leader.
 
-Clients wait for an election, which takes a few hundred milliseconds. Without a majority there will be no
-leader, so the node reports that instead. Every member that is up and reachable answers a campaign, whether or
-not it grants its vote.
+Normally, clients wait for an election, which takes a few hundred milliseconds. Without a majority there will
+be no leader, so the node reports that instead. Every member that is up and reachable answers a campaign,
+whether or not it grants its vote.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ ELECTIONS: Final = 3
 
 
 class QuorumCheck:
-    """Tracks reachable members. ``answered``: members that sent any message since the last campaign."""
+    """Tracks reachable members. ``answered`` holds those that sent a message since the last campaign."""
 
     def __init__(self, ctx: Context) -> None:
         self.answered: set[NodeId] = set()
@@ -27,12 +27,12 @@ class QuorumCheck:
         self._members: tuple[NodeId, ...] = ()
 
     def reset(self) -> None:
-        """Start over: there is a leader, or this process was paused."""
+        """Start over. Called when there is a leader, or after this process was paused."""
         self._since_us = None
         self._members = ()
 
     def campaign(self) -> None:
-        """A campaign starts: evaluate the answers to the last one."""
+        """Evaluate the answers to the previous campaign. Called when a new one starts."""
         ctx = self._ctx
         members = {ctx.me, *self.answered}
         self.answered.clear()

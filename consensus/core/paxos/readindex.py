@@ -1,8 +1,9 @@
 """Linearizable reads without a log entry (Ongaro, Raft dissertation, 6.4).
 
-On arrival a read notes the chosen watermark as its index and joins the next heartbeat round, one that starts
-*later*. It is answered once a majority has acknowledged that round or a later one, and the index is applied.
-Then this node has applied everything that any leader had chosen before the round started.
+When a read arrives, its *index* is the leader's watermark, the slot up to which the log is chosen. The read
+then joins a heartbeat round that starts *after* its arrival. It is answered once a majority has acknowledged
+that round or a later one, and the index is applied. Then this node has applied everything that any leader had
+chosen before the round started.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ class ReadIndex:
 
     @property
     def round_open(self) -> bool:
-        """Whether a round with reads is under way. New reads wait for the next one."""
+        """Whether a round with reads is outstanding. New reads wait for the next one."""
         return bool(self._rounds)
 
     def start(self, number: int) -> None:
-        """Heartbeat round ``number`` starts: all waiting reads join it."""
+        """Assign all waiting reads to heartbeat round ``number``, which starts now."""
         if self.waiting:
             self._rounds.append((number, self.waiting))
             self.waiting = []
@@ -48,8 +49,8 @@ class ReadIndex:
 
     def drain(self) -> list[Any]:
         """Remove and return all reads, when the leadership ends."""
-        left = [read for _, reads in self._rounds for _, read in reads]
-        left.extend(read for _, read in self.waiting)
+        drained = [read for _, reads in self._rounds for _, read in reads]
+        drained.extend(read for _, read in self.waiting)
         self._rounds.clear()
         self.waiting = []
-        return left
+        return drained

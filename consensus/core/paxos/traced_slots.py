@@ -7,7 +7,7 @@ from typing import Final
 from consensus.protocol.types import Slot
 
 TRACED_MAX: Final = 256
-"""The set is cleared at this size: a state transfer skips slots, which are then never applied here."""
+"""The size at which the set is cleared. Otherwise, slots skipped by a state transfer would stay forever."""
 
 
 class TracedSlots:
@@ -16,7 +16,7 @@ class TracedSlots:
     def __init__(self) -> None:
         self._slots: set[Slot] = set()
         self._unchosen: Slot = 0
-        """The highest traced slot that is not chosen yet; 0: none."""
+        """The highest traced slot that is not chosen yet; 0 if there is none."""
 
     def note(self, slot: Slot) -> None:
         """Trace ``slot``, which was just accepted."""
@@ -27,10 +27,10 @@ class TracedSlots:
 
     def chosen(self, watermark: Slot) -> bool:
         """Whether a traced slot may have become chosen, now that the watermark has advanced."""
-        wanted = self._unchosen > 0
+        had_unchosen = self._unchosen > 0
         if watermark >= self._unchosen:
             self._unchosen = 0
-        return wanted
+        return had_unchosen
 
     def applied(self, slot: Slot) -> bool:
         """Stop tracing ``slot``, which was just applied. Returns whether it was traced."""

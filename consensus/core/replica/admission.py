@@ -2,6 +2,10 @@
 
 Only an applied entry gives a transaction its outcome. A refusal has no effect and is not stored, so the
 client may retry under the same TxId.
+
+A transaction is identified by its session and its *number*. A number is *open* here while it is waiting,
+queued or proposed. A transaction's *payer* is its first debited account, and its *homes* are the clusters of
+its legs.
 """
 
 from __future__ import annotations
@@ -89,8 +93,8 @@ class Admission:
             self._refuse(connection, message.session, [i.number for i in message.items], Refusal.OVERLOADED)
             return
         open_numbers = self._open.setdefault(message.session, set())
-        fresh: list[Item] = []
-        known: list[int] = []
+        runnable: list[Item] = []
+        with_outcome: list[int] = []
         refused: dict[Refusal, list[int]] = {}
         foreign: list[AccountId] = []
         # Transactions of an unknown session are proposed: only the log can show that it does not exist. This
@@ -106,11 +110,15 @@ class Admission:
             if number in open_numbers:
                 continue
             if number in outcomes:
-                known.append(number)
+                with_outcome.append(number)
             elif not below <= number < below + OPEN_NUMBERS_MAX:
                 reason = Refusal.SESSION_EXPIRED if number < below else Refusal.OVERLOADED
                 refused.setdefault(reason, []).append(number)
-            elif prepared and (held := prepared.get(TxId(message.session, number))) and held.coordinates:
+            elif (
+                prepared
+                and (prepared_tx := prepared.get(TxId(message.session, number)))
+                and prepared_tx.coordinates
+            ):
                 # An earlier leader prepared it: the reply follows from its decision, without a new entry.
                 open_numbers.add(number)
             elif (
@@ -120,21 +128,22 @@ class Admission:
                 and accounts.keys() >= set(item.legs[::2])
             ):
                 open_numbers.add(number)
-                fresh.append(item)
+                runnable.append(item)
             else:
-                reason_ = self._enqueue(state, message, item, fresh)
-                if reason_ is None:
+                refusal = self._enqueue(state, message, item, runnable)
+                if refusal is None:
                     open_numbers.add(number)
                     unlocked = unlocked and self.waiting.idle()
                 else:
-                    refused.setdefault(reason_, []).append(number)
-                    if reason_ == Refusal.WRONG_OWNER:
+                    refused.setdefault(refusal, []).append(number)
+                    if refusal == Refusal.WRONG_OWNER:
                         foreign += item.legs[::2]
-        if fresh:
-            self._queue_all(message, fresh)
-        if known:
+        if runnable:
+            self._queue_all(message, runnable)
+        if with_outcome:
             self._reply(
-                connection, Replies(message.session, known, [outcomes[n] for n in known], state.epoch)
+                connection,
+                Replies(message.session, with_outcome, [outcomes[n] for n in with_outcome], state.epoch),
             )
         for reason, numbers in refused.items():
             hints = self.shards.hints(foreign) if reason == Refusal.WRONG_OWNER else ()
@@ -149,18 +158,18 @@ class Admission:
         """Queue transactions of this cluster that need no lock, and trace those in the sample."""
         self.queue.add_transactions(Group(message.session, message.settled_below, items, self.ctx.now_us))
         if self.ctx.traces(message.session):
-            for place in self.ctx.sampled(message.session, [item.number for item in items]):
-                self._trace(message.session, items[place])
+            for index in self.ctx.sampled(message.session, [item.number for item in items]):
+                self._trace(message.session, items[index])
 
-    def _enqueue(self, state: BankState, message: Submit, item: Item, fresh: list[Item]) -> Refusal | None:
-        """Queue a transaction: for this cluster alone or as coordinator, at once or behind a lock.
+    def _enqueue(self, state: BankState, message: Submit, item: Item, runnable: list[Item]) -> Refusal | None:
+        """Route a transaction into the proposal queue or a lock queue. Returns a refusal, or None.
 
-        Returns why it is refused, else None. Transactions that can run at once are added to ``fresh``.
+        A single-cluster transaction that needs no wait is added to ``runnable``, which the caller queues.
         """
-        idle = moves_nothing(item.legs, item.conditions)
-        if idle or not well_formed(item.legs, item.conditions):
+        is_noop = moves_nothing(item.legs, item.conditions)
+        if is_noop or not well_formed(item.legs, item.conditions):
             # The applied entry gives the outcome ``invalid``, as for a transaction without legs.
-            fresh.append(item if fits(item) and not idle else Item(item.number, ()))
+            runnable.append(item if fits(item) and not is_noop else Item(item.number, ()))
             return None
         tx = TxId(message.session, item.number)
         cross: CrossItem | None = None
@@ -180,7 +189,7 @@ class Admission:
         wait = ItemWait(item, cross, message.settled_below, self.ctx.now_us)
         if self.waiting.free(accounts):
             if cross is None:
-                fresh.append(item)
+                runnable.append(item)
             else:
                 self._admit(tx, accounts, wait)
             return None
@@ -219,7 +228,7 @@ class Admission:
         self._admit(waiter.tx, waiter.accounts, waiter.payload)
 
     def timed_out(self, waiter: Waiter) -> None:
-        """The lock wait expired: abort the transaction through the log."""
+        """Abort a transaction through the log, because its lock wait has expired."""
         self._give_up(waiter.tx, waiter.payload.item)
 
     def _give_up(self, tx: TxId, item: Item) -> None:
@@ -236,12 +245,12 @@ class Admission:
         """Requeue a transaction whose entry was blocked by a lock and had no effect."""
         if isinstance(item, CrossItem):
             item = Item(item.number, item.legs, item.conditions, item.age_us)
-        fresh: list[Item] = []
+        runnable: list[Item] = []
         message = Submit(session, 0, [])
-        if self._enqueue(state, message, item, fresh) is not None:
+        if self._enqueue(state, message, item, runnable) is not None:
             self._give_up(TxId(session, item.number), item)
-        elif fresh:
-            self.queue.add_transactions(Group(session, 0, fresh, self.ctx.now_us))
+        elif runnable:
+            self.queue.add_transactions(Group(session, 0, runnable, self.ctx.now_us))
 
     def open(self, state: BankState, connection: int, message: Open) -> None:
         if len(message.session) != SESSION_BYTES:
@@ -266,26 +275,31 @@ class Admission:
             self._refuse(connection, message.session, message.numbers, Refusal.UNSUPPORTED)
             return
         self.attach(connection, message.session)
-        most = min(RESOLVE_MAX, resolve_numbers_max(self.ctx.limits.batch_bytes))
-        for first in range(0, len(message.numbers), most):
-            numbers = message.numbers[first : first + most]
-            payers = message.payers[first : first + most]
+        per_entry = min(RESOLVE_MAX, resolve_numbers_max(self.ctx.limits.batch_bytes))
+        for first in range(0, len(message.numbers), per_entry):
+            numbers = message.numbers[first : first + per_entry]
+            payers = message.payers[first : first + per_entry]
             self._resolve(state, connection, message.session, dict(zip_longest(numbers, payers, fillvalue=0)))
 
     def _resolve(
         self, state: BankState, connection: int, session_id: SessionId, numbers: dict[int, AccountId]
     ) -> None:
-        """``numbers``: payer by transaction number, 0 where it is unknown."""
+        """Resolve one chunk. ``numbers`` maps each transaction number to its payer, or to 0 if unknown."""
         open_numbers = self._open.get(session_id, set())
         session = state.sessions.get(session_id)
         outcomes = session.outcomes if session is not None else {}
-        known = [n for n in numbers if n in outcomes]
-        rest = [n for n in numbers if n not in outcomes and n not in open_numbers]
+        with_outcome = [n for n in numbers if n in outcomes]
+        to_abort = [n for n in numbers if n not in outcomes and n not in open_numbers]
         pending = [n for n in numbers if n not in outcomes and n in open_numbers]
-        if known:
-            self._reply(connection, Replies(session_id, known, [outcomes[n] for n in known], state.epoch))
-        if rest and not self.queue.add_control(Resolve(session_id, rest, tuple([numbers[n] for n in rest]))):
-            pending.extend(rest)
+        if with_outcome:
+            self._reply(
+                connection,
+                Replies(session_id, with_outcome, [outcomes[n] for n in with_outcome], state.epoch),
+            )
+        if to_abort and not self.queue.add_control(
+            Resolve(session_id, to_abort, tuple([numbers[n] for n in to_abort]))
+        ):
+            pending.extend(to_abort)
         if pending:
             self._refuse(connection, session_id, pending, Refusal.IN_DOUBT)
 
@@ -333,8 +347,8 @@ class Admission:
     ) -> None:
         """Reply to the client with an applied entry's outcomes and refusals.
 
-        ``items``: the entry's transactions, if this leader proposed it. ``payers``: payers of transactions
-        that a Resolve entry covers.
+        ``items`` has the entry's transactions by number, if available; those blocked by a lock are requeued.
+        ``payers`` has the payers of the transactions in a Resolve entry.
         """
         session = applied.session
         connection = self._connections.get(session)
@@ -355,8 +369,8 @@ class Admission:
             if connection is not None:
                 hints: tuple[int, ...] = ()
                 if reason == Refusal.WRONG_OWNER and items is not None:
-                    if (asked := items.get(number)) is not None:
-                        hints = self.shards.hints(asked.legs[::2])
+                    if (item := items.get(number)) is not None:
+                        hints = self.shards.hints(item.legs[::2])
                     else:
                         # A Resolve may name thousands of transactions: keep each refusal short.
                         hints = self.shards.hints((payers.get(number, 0),), further=0)
@@ -378,7 +392,7 @@ class Admission:
         counters["transactions_committed"] += len(applied.numbers) - failed
 
     def clear(self, leader: NodeId) -> None:
-        """The leadership ended: refuse requests that were not proposed; the next leader answers others."""
+        """Refuse the requests that were not proposed, on step-down. The next leader answers the others."""
         lost = self.queue.clear()
         lost.extend(
             (waiter.tx.session, [waiter.tx.number])

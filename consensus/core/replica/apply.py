@@ -26,7 +26,7 @@ class Work(NamedTuple):
 
 
 class Applier:
-    """Moves the state machine up to the watermark."""
+    """Advances the state machine to the watermark, the slot up to which the log is complete and chosen."""
 
     def __init__(self, replica: Parts) -> None:
         self._replica = replica
@@ -63,11 +63,11 @@ class Applier:
             trace_applied(replica, slot, batch, results)
             if leader is not None:
                 if work is not None:
-                    self._time(work)
+                    self._record_latency(work)
                 self._results.handle(batch, results)
-        self._after(leader is not None)
+        self._after_apply(leader is not None)
 
-    def _after(self, leads: bool) -> None:
+    def _after_apply(self, leads: bool) -> None:
         replica = self._replica
         if replica.reads.pending:
             leader = replica.leader if leads else None
@@ -92,7 +92,7 @@ class Applier:
         if replica.learner.has_reached(replica.machine.state.slot):
             self._begin_checkpoint(everything=True)
 
-    def _time(self, work: Work) -> None:
+    def _record_latency(self, work: Work) -> None:
         counters = self._replica.ctx.counters
         now = self._replica.ctx.now_us
         for group in work.groups:
@@ -111,7 +111,7 @@ class Applier:
         self._bytes_since = 0
 
     def checkpoint_done(self, slot: Slot) -> None:
-        """The checkpoint is durable: truncate the log below it, except for slots that followers may lack."""
+        """Truncate the log below a newly durable checkpoint, except for slots that followers may lack."""
         replica = self._replica
         assert slot == self._checkpointing, f"checkpoint of slot {slot} done, {self._checkpointing} was begun"
         self._checkpointing = 0

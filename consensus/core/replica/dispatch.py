@@ -1,4 +1,8 @@
-"""Routes messages from other nodes to the parts of the replica."""
+"""Routes messages from other nodes to the parts of the replica.
+
+The *watermark* is the slot up to which a log is complete and chosen. A *learner* is a node that may have lost
+its disk and does not vote yet. A leader is *established* once it has applied its NEW-VIEW entry.
+"""
 
 from __future__ import annotations
 
@@ -106,7 +110,7 @@ def migration_handlers(replica: Leadership) -> dict[type, Callable[[NodeId, Any]
 
 
 class Dispatch:
-    """Handlers ``(sender, message)``. A leader's message counts only if the sender is its ballot's node."""
+    """Handlers of Paxos messages. A leader's message counts only if its sender owns the ballot."""
 
     def __init__(self, replica: Leadership) -> None:
         self._r = replica
@@ -146,7 +150,7 @@ class Dispatch:
             self._watermark(sender, message.ballot, message.watermark)
 
     def _adopt(self, sender: NodeId, ballot: Ballot) -> bool:
-        """Follow the leader of ``ballot``; refuse it if this node has promised a higher one."""
+        """Follow the leader of ``ballot``, or send a Nack if a higher one is promised. True if following."""
         r = self._r
         if ballot.node != sender:
             return False
@@ -265,7 +269,7 @@ class Dispatch:
         self._r.learner.on_reply(sender, message)
 
     def _progress(self) -> None:
-        """The watermark advanced: continue reads, the election and a learner's recovery."""
+        """Continue reads, the election and a learner's recovery after the watermark has advanced."""
         r = self._r
         if r.reads.pending and r.leader is None:
             r.reads.answer(r.machine.state, 0)
@@ -355,7 +359,7 @@ class TwoPhaseDispatch(GroupDispatch):
             self._r.coordinator.on_acks(message)
 
     def on_pending(self, sender: NodeId, message: TxPending) -> None:
-        """The transaction is undecided: the participant asks again when its timer expires."""
+        """Note only the sender as leader. The participant asks for the decision again on its timer."""
         if self._r.established:
             self._r.groups.note_leader(message.coordinator, sender)
 

@@ -71,8 +71,8 @@ def accounts(
     """
     state = replica.machine.state
     if ids is not None:
-        held = [a for a in map(state.accounts.get, ids[:ACCOUNTS_MAX]) if a is not None]
-        return {"applied": state.slot, "accounts": [_row(state, a) for a in held], "next": None}
+        accounts_found = [a for a in map(state.accounts.get, ids[:ACCOUNTS_MAX]) if a is not None]
+        return {"applied": state.slot, "accounts": [_row(state, a) for a in accounts_found], "next": None}
     limit = max(1, min(limit, ACCOUNTS_MAX))
     if changed:
         order = sorted(a.id for a in state.accounts.values() if a.version and a.id > after)
@@ -105,19 +105,19 @@ def summary(replica: Replica, first: AccountId, last: AccountId) -> dict[str, An
 
 def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
     """Slots above ``after`` that the log still holds, with their decoded entries."""
-    held = replica.acceptor.log
+    paxos_log = replica.acceptor.log
     limit = max(1, min(limit, LOG_MAX))
     rows: list[dict[str, Any]] = []
-    slot = max(after, held.floor)
-    while slot < held.last and len(rows) < limit:
+    slot = max(after, paxos_log.floor)
+    while slot < paxos_log.last and len(rows) < limit:
         slot += 1
-        entry = held.get(slot)
+        entry = paxos_log.get(slot)
         if entry is None:
             continue
         applied = slot <= replica.machine.state.slot
         state = "applied" if applied else "chosen" if entry.chosen else "accepted"
         rows.append({"slot": slot, "ballot": list(entry.ballot), "state": state, **_batch(entry.value)})
-    return {"floor": held.floor, "entries": rows, "next": slot if slot < held.last else None}
+    return {"floor": paxos_log.floor, "entries": rows, "next": slot if slot < paxos_log.last else None}
 
 
 def _batch(value: bytes) -> dict[str, Any]:
@@ -133,7 +133,7 @@ def _batch(value: bytes) -> dict[str, Any]:
 
 
 def views(replica: Replica) -> dict[str, Any]:
-    """The last 1,000 NEW-VIEW entries of this incarnation."""
+    """The last 1,000 NEW-VIEW entries since the bank was last reset."""
     return {
         "views": [
             {
@@ -154,10 +154,10 @@ def views(replica: Replica) -> dict[str, Any]:
 
 
 def hash_at(replica: Replica, slot: Slot = 0) -> dict[str, Any]:
-    """State hash at ``slot``, None if it is not kept; with slot 0, at the applied slot."""
+    """The state hash at ``slot``, or at the applied slot if ``slot`` is 0. It is None if not stored."""
     if slot:
-        kept = replica.machine.hashes.get(slot)
-        return {"slot": slot, "hash": None if kept is None else kept.hex()}
+        digest = replica.machine.hashes.get(slot)
+        return {"slot": slot, "hash": None if digest is None else digest.hex()}
     return {"slot": replica.machine.state.slot, "hash": replica.machine.state.digest().hex()}
 
 
@@ -176,7 +176,7 @@ def locks(replica: Replica) -> dict[str, Any]:
 
 
 def wal(replica: Replica) -> dict[str, Any]:
-    """The undo log: for each locked account, the delta that an abort would take back."""
+    """The undo log: for each locked account, the delta that an abort would reverse."""
     cross = replica.machine.state.cross
     return {
         "records": [
@@ -201,11 +201,11 @@ def wal(replica: Replica) -> dict[str, Any]:
 
 
 def ends(replica: Replica, txs: list[str]) -> dict[str, Any]:
-    """Outcomes of transactions across clusters in this replica's applied state.
+    """Outcomes of cross-cluster transactions in this replica's applied state.
 
-    ``finished``: transactions in which this cluster was a participant, newest first, if they are still
-    stored. ``known``: the transactions in ``txs`` that this cluster coordinated and decided; ``number`` is
-    the attempt slot until all participants have acknowledged the decision, then None.
+    * ``finished``: transactions in which this cluster was a participant, newest first, if still stored.
+    * ``known``: the transactions in ``txs`` that this cluster coordinated and decided. Their ``number`` is
+      the slot of the prepare entry, or None once all participants have acknowledged the decision.
     """
     state = replica.machine.state
     cross = state.cross
@@ -216,11 +216,11 @@ def ends(replica: Replica, txs: list[str]) -> dict[str, Any]:
     known = []
     for text in txs[:ENDS_MAX]:
         tx = parse_tx_id(text)
-        open_one = cross.unfinished.get(tx)
+        unfinished = cross.unfinished.get(tx)
         session = state.sessions.get(tx.session)
         outcome = None if session is None else session.outcomes.get(tx.number)
-        if open_one is not None:
-            known.append({"tx": text, "number": open_one.attempt_slot, "commit": open_one.commit})
+        if unfinished is not None:
+            known.append({"tx": text, "number": unfinished.attempt_slot, "commit": unfinished.commit})
         elif outcome is not None:
             known.append({"tx": text, "number": None, "commit": not outcome.status})
     return {"applied": state.slot, "finished": finished, "known": known}

@@ -1,4 +1,8 @@
-"""Read-only views of a replica's migrations, as JSON-like data."""
+"""Read-only views of a replica's migrations, as JSON-like data.
+
+Each *part* of a redistribution plan becomes a *batch* of accounts that migrate together. A batch is *taken*
+while it migrates, and *flipped* once the source has handed over ownership.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +33,9 @@ MAP_MAX: Final = 2_000
 def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
     """Progress of one part of a plan at this source, according to the applied state.
 
-    ``phase`` is "unknown" before its entry is applied. ``over``: the destination has activated or dropped the
-    batch. ``out_ms``: how long its accounts were unavailable; None if another leader started the batch.
+    ``phase`` is "unknown" before its entry is applied. ``over`` is whether the destination has activated or
+    dropped the batch. ``out_ms`` is how long its accounts were unavailable, or None if another leader started
+    the batch.
     """
     moves = replica.machine.state.moves
     answer = moves.parts.get((plan, number))
@@ -73,7 +78,10 @@ def batches(replica: Replica) -> dict[str, Any]:
 
 
 def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
-    """A page of this node's shard map, as rows (account, cluster, epoch); ``next`` is the next ``after``."""
+    """A page of this node's shard map as (account, cluster, epoch) rows.
+
+    Pass ``next`` as ``after`` for more.
+    """
     rows = replica.shards.rows(after, limit)
-    following = rows[-1][0] if len(rows) == limit else None
-    return {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": following}
+    next_after = rows[-1][0] if len(rows) == limit else None
+    return {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": next_after}

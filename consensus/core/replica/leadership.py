@@ -1,4 +1,8 @@
-"""The leadership of a replica, from election to step-down, and its replies to clients."""
+"""The leadership of a replica, from election to step-down, and its replies to clients.
+
+A new leader proposes the recovered values again, followed by a NEW-VIEW entry. Once that entry is applied,
+its term (*view*) is *established*, and it serves requests.
+"""
 
 from __future__ import annotations
 
@@ -49,14 +53,14 @@ class Leadership(Parts):
         self._clients: set[int] = set()
 
     def on_elected(self, won: Elected | None) -> None:
-        """A majority promised: re-propose values that may have been chosen, then a NEW-VIEW entry."""
+        """If the election is won, re-propose the values that may have been chosen, then a NEW-VIEW entry."""
         if won is None or won.ballot != self.acceptor.promised:
             return
         self.ctx.counters["elections_won"] += 1
         log = self.acceptor.log
         slots: list[ViewSlot] = []
-        carried = sorted(won.values)[:TRACED_SLOTS_MAX]
-        leader = self._lead(won.ballot, quorum=list(won.quorum), again=carried or None)
+        reproposed = sorted(won.values)[:TRACED_SLOTS_MAX]
+        leader = self._lead(won.ballot, quorum=list(won.quorum), again=reproposed or None)
         first = leader.next_slot
         last = max(won.values, default=first - 1)
         leader.announce(first, last)
@@ -150,8 +154,8 @@ class Leadership(Parts):
         if not self.established:
             self._establish()
         while self._released:
-            left, self._released = self._released, []
-            self.resume_waiters(left)
+            released, self._released = self._released, []
+            self.resume_waiters(released)
         queue = self.queue
         while queue.pending and len(leader.in_flight) < self.ctx.limits.window_slots:
             waited = self.ctx.now_us - queue.oldest_us >= self._batch_delay_us
@@ -177,7 +181,7 @@ class Leadership(Parts):
                     self.coordinator.begin(entry.session, item, slot)
 
     def _establish(self) -> None:
-        """The view is applied: resume open transactions and migrations, then serve buffered requests."""
+        """Resume open transactions and migrations, then serve buffered requests, once NEW-VIEW is applied."""
         self.established = True
         self.coordinator.adopt()
         self.participant.adopt()

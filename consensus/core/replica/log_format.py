@@ -1,6 +1,6 @@
 """Log entries as REST and the shell print them.
 
-Programs rely on these names, so they stay when classes and attributes are renamed.
+Programs rely on these names, so they must not change when classes and attributes are renamed.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ class Parts:
 
     Attributes:
         leader: this node's leadership; None while it does not lead.
-        established: whether this leadership has applied its view and resumed open transactions.
+        established: whether this leadership has applied its NEW-VIEW entry and resumed open transactions.
         checkpoint: slot of the last durable checkpoint.
         damage: a description of the damage that recovery found; empty if there is none.
     """
@@ -91,7 +91,7 @@ class Parts:
         self.destination = Destination(*shared)
         self.waiting.on_give_way = self._on_give_way
         self._released: list[AccountId] = []
-        """Accounts of transactions that left the lock queues in this step: others may be first now."""
+        """Accounts whose lock queues lost a waiter in this step, so that another waiter may now be first."""
         self.reads = Reads(self.ctx, lambda: self.leader, self.shards)
         self.transfer = Transfer(self.ctx)
         self.snapshot = Snapshot()
@@ -120,7 +120,7 @@ class Parts:
         self.queue.add_decide(row, self.ctx.now_us)
 
     def _advance(self) -> None:
-        """Propose a further slot: with an empty entry if nothing else is queued."""
+        """Make the log advance by one slot, with an empty entry if nothing else is queued."""
         if not self.queue.pending:
             self.queue.add_control(Finish([]))
 

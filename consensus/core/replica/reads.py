@@ -1,19 +1,20 @@
-"""Reads: which replica may answer, when, and from which state.
+"""Decides which replica may answer a read, when, and from which state.
 
-* linearizable: the leader, after a heartbeat round that started later than the read (``paxos.readindex``); a
-  follower, once it has applied the slots that the leader names (``paxos.indexquery``).
-* lease: the leader, at once while its lease holds; else as linearizable.
-* bounded: any replica whose state is provably recent enough (``paxos.freshness``).
-* ryw: any replica whose versions are at least those that the client has seen.
-* eventual: any replica, at once.
+* linearizable: The leader answers after a majority has acknowledged a heartbeat sent after the read arrived
+  (``paxos.readindex``). A follower answers once it has applied the slot that the leader gives it
+  (``paxos.indexquery``).
+* lease: The leader answers immediately while its lease holds. Otherwise the read is linearizable.
+* bounded: Any replica answers whose state is provably recent enough (``paxos.freshness``).
+* ryw (read your writes): Any replica answers whose versions are at least those that the client has seen.
+* eventual: Any replica answers immediately.
 
-A leader that cannot meet a weaker level answers as for linearizable. If a ryw read's version is missing even
-then, the bank has lost it: it was restored from an older backup.
+A leader that cannot meet a weaker level treats the read as linearizable. If a version that a ryw read
+requires is missing even then, the bank has lost it, because it was restored from an older backup.
 
-Every level returns committed balances only. A linearizable read of an account that another coordinator's
-transaction has locked waits for the decision, since that coordinator's client may already have it. At the
-leader, lease and bounded reads wait as well; a follower refuses a bounded one, and the client asks the
-leader.
+Every level returns committed balances only. An account is *in doubt* while another coordinator's transaction
+has it locked. A linearizable read of such an account waits for the decision, since that coordinator's client
+may already have the outcome. At the leader, lease and bounded reads wait as well. A follower refuses a
+bounded read, and the client then asks the leader.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ class Reads:
     def on_read(
         self, state: BankState, connection: int, message: Read, leads: bool, leader: NodeId, watermark: Slot
     ) -> None:
-        """Answer, queue, or refuse each read of a frame. ``watermark`` is the chosen watermark."""
+        """Answer, queue, or refuse each read of a frame. The log is chosen up to slot ``watermark``."""
         results: list[ReadResult] = []
         leased: list[ReadResult] = []
         waiting: list[tuple[ReadItem, int]] = []
@@ -142,7 +143,7 @@ class Reads:
         self.index.add(watermark, WaitingQuery(sender, message.nonce, watermark))
 
     def on_index(self, message: IndexReply, state: BankState, leader: NodeId) -> None:
-        """The leader's index arrived: answer the reads that it covers, and send the next query."""
+        """Answer the reads that the leader's index covers, and send the next query."""
         if self.queries.on_reply(message):
             self.queries.send_query(leader)
             self.answer(state, 0)
@@ -152,8 +153,8 @@ class Reads:
     def _refusal(self, state: BankState, item: ReadItem) -> int:
         for account in item.accounts:
             if account not in state.accounts:
-                known = 1 <= account <= state.accounts_total
-                return Refusal.WRONG_OWNER if known else -Status.UNKNOWN_ACCOUNT
+                exists = 1 <= account <= state.accounts_total
+                return Refusal.WRONG_OWNER if exists else -Status.UNKNOWN_ACCOUNT
         return 0
 
     def _satisfies_level(self, state: BankState, item: ReadItem, leads: bool) -> bool:
@@ -164,8 +165,8 @@ class Reads:
         if level != Level.BOUNDED:
             return level == Level.EVENTUAL
         leader = self._leadership() if leads else None
-        known = self.freshness if leader is None else leader
-        return known.within(item.bound * 1000, state.slot) and not self._in_doubt(state, item)
+        age_bound = self.freshness if leader is None else leader
+        return age_bound.within(item.bound * 1000, state.slot) and not self._in_doubt(state, item)
 
     def _covered_by_lease(self, state: BankState, item: ReadItem) -> bool:
         """Whether this is a lease read that the leader's lease covers."""
@@ -202,8 +203,11 @@ class Reads:
         self._held_until_us = min(self._held_until_us, held.until_us)
 
     def answer(self, state: BankState, confirmed: int) -> None:
-        """Answer reads that may be answered. ``confirmed``: last round that a majority acknowledged."""
-        found: dict[int, list[ReadResult]] = {}
+        """Answer the reads that are ready.
+
+        ``confirmed`` is the last heartbeat round acknowledged by a majority.
+        """
+        answers: dict[int, list[ReadResult]] = {}
         for entry in self.index.ready(confirmed, state.slot):
             if isinstance(entry, WaitingQuery):
                 self._waiting -= 1
@@ -213,12 +217,12 @@ class Reads:
                 continue
             self._waiting -= len(entry.items)
             for item, until_us in entry.items:
-                self._evaluate(state, entry.connection, item, until_us, found)
+                self._evaluate(state, entry.connection, item, until_us, answers)
         for connection, item, until_us in self.queries.ready(state.slot):
-            self._evaluate(state, connection, item, until_us, found)
+            self._evaluate(state, connection, item, until_us, answers)
         if self._held:
-            self._release(state, found)
-        for connection, results in found.items():
+            self._release(state, answers)
+        for connection, results in answers.items():
             self._reply(connection, results, state)
 
     def _evaluate(
@@ -227,7 +231,7 @@ class Reads:
         connection: int,
         item: ReadItem,
         until_us: int,
-        found: dict[int, list[ReadResult]],
+        answers: dict[int, list[ReadResult]],
     ) -> None:
         reason = self._refusal(state, item)
         if reason:
@@ -235,25 +239,25 @@ class Reads:
         elif self._in_doubt(state, item):
             self._hold(connection, HeldRead(until_us, item, Refusal.IN_DOUBT))
         else:
-            self._answer_read(state, connection, item, found)
+            self._answer_read(state, connection, item, answers)
 
     def _answer_read(
-        self, state: BankState, connection: int, item: ReadItem, found: dict[int, list[ReadResult]]
+        self, state: BankState, connection: int, item: ReadItem, answers: dict[int, list[ReadResult]]
     ) -> None:
         """Answer a read whose wait is over. A version that is missing even now is lost."""
         if _has_versions(state, item):
-            found.setdefault(connection, []).append(evaluate(state, item))
+            answers.setdefault(connection, []).append(evaluate(state, item))
         else:
             self._refuse(connection, [item.request], Refusal.VERSION_UNKNOWN, self.ctx.me)
 
-    def _release(self, state: BankState, found: dict[int, list[ReadResult]]) -> None:
+    def _release(self, state: BankState, answers: dict[int, list[ReadResult]]) -> None:
         """Answer held reads whose accounts are decided or whose versions are applied."""
         done: list[tuple[int, int]] = []
         for key, held in self._held.items():
             if reason := self._refusal(state, held.item):
                 self._refuse(key[0], [held.item.request], reason, self.ctx.me, held.item.accounts)
             elif self._is_answerable(state, held):
-                self._answer_read(state, key[0], held.item, found)
+                self._answer_read(state, key[0], held.item, answers)
             else:
                 continue
             done.append(key)
@@ -274,8 +278,8 @@ class Reads:
         self.queries.send_query(leader)
         if self.ctx.now_us < self._held_until_us:
             return
-        over = [(key, held) for key, held in self._held.items() if held.until_us <= self.ctx.now_us]
-        for key, held in over:
+        expired = [(key, held) for key, held in self._held.items() if held.until_us <= self.ctx.now_us]
+        for key, held in expired:
             del self._held[key]
             self._refuse(key[0], [held.item.request], held.reason, leader)
         self._held_until_us = min((held.until_us for held in self._held.values()), default=FAR_US)
@@ -285,15 +289,15 @@ class Reads:
         return min(self._held_until_us if self._held else FAR_US, self.queries.wake_us())
 
     def clear(self, leader: NodeId) -> None:
-        """A leadership started or ended: refuse all waiting reads."""
-        left: list[tuple[int, int]] = [*self._held]
+        """Refuse all waiting reads. Called when this node starts or stops leading."""
+        to_refuse: list[tuple[int, int]] = [*self._held]
         self._held.clear()
         for entry in self.index.drain():
             if isinstance(entry, WaitingReads):
-                left.extend((entry.connection, item.request) for item, _ in entry.items)
-        left.extend((connection, item.request) for connection, item, _ in self.queries.drain())
+                to_refuse.extend((entry.connection, item.request) for item, _ in entry.items)
+        to_refuse.extend((connection, item.request) for connection, item, _ in self.queries.drain())
         by_connection: dict[int, list[int]] = {}
-        for connection, request in left:
+        for connection, request in to_refuse:
             by_connection.setdefault(connection, []).append(request)
         for connection, requests in by_connection.items():
             self._refuse(connection, requests, Refusal.NOT_LEADER, leader)
@@ -320,7 +324,7 @@ class Reads:
 
 
 def _has_versions(state: BankState, item: ReadItem) -> bool:
-    """Whether no account is older than the version that a ryw read names."""
+    """Whether no account is older than the version that a ryw read requires."""
     pairs = zip(item.accounts, item.versions, strict=False) if item.level == Level.RYW else ()
     return all(state.accounts[account].version >= version for account, version in pairs)
 

@@ -1,4 +1,8 @@
-"""Rebuilds state, log and promise of a replica from checkpoint and journal."""
+"""Rebuilds a replica's state, log and promise from its checkpoint and journal.
+
+The *watermark* is the slot up to which the log is complete and chosen. If data is damaged, the node becomes a
+*learner*, which does not vote until it has caught up.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ class Rebuilt(NamedTuple):
     damage: str
     """A description of the damage found; empty if there is none."""
     lives: dict[NodeId, int]
-    """The lives of the members that were replaced."""
+    """The generation number of each member that was replaced."""
 
 
 def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebuilt:
@@ -44,7 +48,7 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
     log = Log(state.slot)
     promised = BALLOT_NONE
     watermark = 0
-    needed = 0
+    required_checkpoint = 0
     lives: dict[NodeId, int] = {}
     for record in recovered.records:
         if isinstance(record, AcceptedValue):
@@ -59,7 +63,7 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
             promised = max(promised, record.ballot)
         elif isinstance(record, Watermark):
             watermark = max(watermark, record.slot)
-            needed = max(needed, record.checkpoint)
+            required_checkpoint = max(required_checkpoint, record.checkpoint)
         elif isinstance(record, SegmentHead):
             promised = max(promised, record.promised)
             watermark = max(watermark, record.watermark)
@@ -69,8 +73,10 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
             lives[record.node] = record.life
         elif isinstance(record, LearnerMark):
             learner = record.learner or bool(damage) or recovered.learner
-    if state.slot < needed and not damage:
-        damage = f"the checkpoint is at slot {state.slot}, but the journal builds on one at {needed}"
+    if state.slot < required_checkpoint and not damage:
+        damage = (
+            f"the checkpoint is at slot {state.slot}, but the journal builds on one at {required_checkpoint}"
+        )
         learner = True
     if not damage:
         mark_chosen(log, watermark)

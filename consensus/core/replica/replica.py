@@ -34,12 +34,17 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 
 FRESH_GRACE_US: Final = 3_000_000
-"""Startup grace period in a new incarnation. Followers wait this much longer before they campaign, and the
-first leader waits this much longer before it steps down."""
+"""Startup grace period in a new or reset bank. Followers wait this much longer before they campaign, and the
+first leader waits this much longer before it steps down.
+"""
 
 
 class Replica(Leadership):
-    """One replica. ``trace_level`` 0: trace elections and kept transactions; 1: slots and a sample, too."""
+    """One replica.
+
+    At ``trace_level`` 0 it traces elections and transactions that are marked for tracing. Level 1 adds slots
+    and a sample of the other transactions.
+    """
 
     def __init__(
         self, node: NodeId, topology: Topology, recovered: Recovered, seed: int, wall_offset_us: int = 0
@@ -47,7 +52,9 @@ class Replica(Leadership):
         super().__init__(node, topology, recovered, seed, wall_offset_us)
         self.frozen = False
         self.wake_at_us = 0
-        """The caller steps with :class:`Wake` at this time, or in this turn of its loop if it has passed."""
+        """When the caller must step with :class:`Wake`. If that time has passed, it must do so in the current
+        event-loop iteration.
+        """
         self._started = False
         self._request_wake = False
         self._foreign = foreign_handlers(self)
@@ -102,7 +109,7 @@ class Replica(Leadership):
     def sample(self, every: int, slots: bool = True) -> None:
         """Trace every ``every``-th transaction (:func:`~consensus.core.paxos.context.in_sample`).
 
-        ``slots``: trace every slot, too; else only slots that hold a traced transaction.
+        With ``slots``, every slot is traced. Otherwise only slots that hold a traced transaction are.
         """
         self.ctx.sample_every = every
         self.ctx.trace_all_slots = slots
@@ -205,10 +212,10 @@ class Replica(Leadership):
             self.election.hold(input.span_us)
 
     def _input_group(self, input: InputGroup) -> None:
-        """Process all inputs of a loop turn. Requests are proposed at its end, without a further wake."""
+        """Process all inputs of one event-loop iteration. This same step then proposes the requests."""
         inputs = self._inputs
-        for one in input.inputs:
-            inputs[type(one)](one)
+        for item in input.inputs:
+            inputs[type(item)](item)
         self._request_wake = False
 
     # --- other nodes, the disk -----------------------------------------------------------
@@ -244,7 +251,7 @@ class Replica(Leadership):
     # --- clients ---------------------------------------------------------------------------
 
     def _requests(self, input: Requests) -> None:
-        """Queue requests. The wake at the end of this loop turn proposes them together."""
+        """Queue requests. They are proposed together at the end of this event-loop iteration."""
         if self.frozen:
             return
         self._clients.add(input.connection)
@@ -260,7 +267,7 @@ class Replica(Leadership):
             self.queue.request_audit(input.number)
 
     def _move(self, input: Move) -> None:
-        """Start a part of a plan, unless it is refused. The result appears in the applied state."""
+        """Start to migrate accounts, unless that is refused. The result appears in the applied state."""
         if self.established:
             self.source.request(input.plan, input.part, input.destination, input.accounts)
 

@@ -56,10 +56,10 @@ class Results:
             r.resume_waiters(freed)
 
     def _unclaim(self, batch: Batch, freed: list[AccountId]) -> None:
-        """Release lock claims of applied prepare entries: the state holds their locks now, if they took any.
+        """Release the leader's provisional lock claims for prepare entries that are now applied.
 
-        Where the entry did not prepare a transaction, the coordinator drops it and cancels it at the
-        participants.
+        Any locks that these entries acquired are in the replicated state now. If an entry did not prepare a
+        transaction, the coordinator drops it and cancels it at the participants.
         """
         waiting = self._r.waiting
         coordinator = self._r.coordinator
@@ -69,8 +69,8 @@ class Results:
                 for item in entry.items:
                     tx = TxId(entry.session, item.number)
                     waiting.unclaim(item.legs[::2], tx)
-                    held = prepared.get(tx)
-                    if held is None or not held.coordinates:
+                    prepared_tx = prepared.get(tx)
+                    if prepared_tx is None or not prepared_tx.coordinates:
                         coordinator.drop(tx)
                         coordinator.cancel(tx, item)
                     freed.extend(item.legs[::2])
@@ -91,7 +91,7 @@ def _items(batch: Batch, session: SessionId) -> dict[int, Item]:
 
 
 def _payers(batch: Batch, session: SessionId) -> dict[int, AccountId]:
-    """Payers of the transactions of ``session`` that a batch resolves, by number."""
+    """The paying account of each transaction of ``session`` that a batch resolves, by number."""
     return {
         number: payer
         for entry in batch.entries

@@ -1,9 +1,10 @@
 """The state of this cluster just before an audit cut, for a backup of the whole bank.
 
-States of several clusters are consistent if none contains an effect whose cause another one lacks. Messages
-between clusters carry the sender's last audit cut, and a cluster logs that cut before it handles the message
-(``core/bank/audit.py``). So the states just before the slots of the same cut are consistent. Messages between
-them are missing, like messages that a network lost, and are sent again.
+An audit *cut* is a numbered marker in every cluster's log. States of several clusters are consistent if none
+contains an effect whose cause another one lacks. Messages between clusters carry the sender's last audit cut,
+and a cluster logs that cut before it handles the message (``core/bank/audit.py``). So the states just before
+the slots of the same cut are consistent. Messages in flight are not in the backup; after a restore they are
+resent, as if the network had lost them.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ class Snapshot:
 
     def __init__(self) -> None:
         self.number = 0
-        """The cut to wait for or to hand out; 0: none."""
+        """The cut to wait for or to hand out; 0 if there is none."""
         self._expected_us = 0
         self._sending: Sending | None = None
 
@@ -45,7 +46,10 @@ class Snapshot:
             self._drop()
 
     def chunk(self, index: int, now_us: int) -> StateChunk | None:
-        """Chunk ``index``, counted from 0, or the previous chunk again. None: there is no capture (yet)."""
+        """Chunk ``index``, which must be the next or the last one read.
+
+        Returns None if it is not available.
+        """
         sending = self._sending
         if sending is None:
             return None

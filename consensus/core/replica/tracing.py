@@ -1,4 +1,7 @@
-"""Trace events of applied slots and their transactions."""
+"""Trace events of applied slots and their transactions.
+
+A transaction is traced if it is in the sample, or if it is *kept*, which its session id marks.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ def trace_applied(replica: Parts, slot: Slot, batch: entries.Batch, results: lis
 
 
 def _contents(batch: entries.Batch) -> dict[str, Any]:
-    """``has``: names of the slot's entries; ``count``: number of transactions in them."""
+    """The trace fields of a slot: the names of its entries (``has``) and its number of transactions."""
     has: dict[str, None] = {}
     count = 0
     for entry in batch.entries:
@@ -87,17 +90,17 @@ def _trace_result(replica: Parts, slot: Slot, result: Result) -> None:
         ctx.outcomes_applied += len(result.acks)
         for row in ctx.traced_rows(result.acks):
             tx = TxId(row.session, row.number)
-            known = replica.machine.state.cross.finished.get(tx)
-            outcome = "committed" if known is not None and known.commit else "aborted"
+            finished = replica.machine.state.cross.finished.get(tx)
+            outcome = "committed" if finished is not None and finished.commit else "aborted"
             ctx.event("tx.apply", tx=str(tx), s=slot, outcome=outcome)
 
 
 def _trace_outcomes(replica: Parts, slot: Slot, applied: Applied) -> None:
     """Report transactions of the sample and every abort. The worker limits how many aborts it sends."""
     numbers, outcomes = applied.numbers, applied.outcomes
-    wanted = replica.ctx.sampled(applied.session, numbers)
+    sampled = replica.ctx.sampled(applied.session, numbers)
     aborted = [i for i, outcome in enumerate(outcomes) if outcome.status]
-    for i in sorted({*wanted, *aborted}) if aborted else wanted:
+    for i in sorted({*sampled, *aborted}) if aborted else sampled:
         tx, status = str(TxId(applied.session, numbers[i])), outcomes[i].status
         name = "aborted" if status else "committed"
         why = Status(status).name.lower() if status else None

@@ -58,7 +58,7 @@ class StateReader:
         self._stream = bytearray()
 
     def add(self, data: bytes) -> None:
-        """Raises ValueError: the data is damaged."""
+        """Add the next chunk. Raises ValueError if the data is damaged."""
         self.chunks += 1
         stream = self._stream
         stream += data
@@ -70,7 +70,7 @@ class StateReader:
         """The state, after the last chunk.
 
         Raises:
-            StateError: the stream is incomplete, or the state does not have its hash.
+            StateError: the stream is incomplete, or the state does not match its hash.
         """
         if self._stream:
             raise StateError("the stream ends inside a block")
@@ -83,7 +83,7 @@ class Transfer:
     def __init__(self, ctx: Context) -> None:
         self.ctx = ctx
         self.retry_us = 0
-        """When to request the next chunk again; 0 while no transfer is received."""
+        """When to request the next chunk again; 0 while this node is not receiving a transfer."""
         self._sending: dict[NodeId, Sending] = {}
         self._source: NodeId = 0
         self._slot: Slot = 0
@@ -116,7 +116,7 @@ class Transfer:
         self.begin(others[(index + 1) % len(others)])
 
     def _start_over(self) -> None:
-        """Restart. A repeated restart waits first, or two nodes without a state would loop on requests."""
+        """Restart the transfer. A second restart waits first, to avoid a busy loop of refused requests."""
         if not self._restarted:
             self.begin(self._source)
             self._restarted = True

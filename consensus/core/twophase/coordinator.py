@@ -3,6 +3,8 @@
 This state is volatile; the log has the durable part (P for prepare, then C for commit or A for abort). A new
 leader rebuilds it from the applied state: it resends unacknowledged decisions, and the prepares of undecided
 transactions with a new deadline.
+
+The *attempt slot*, which is the slot of the P entry, identifies one attempt at a transaction.
 """
 
 from __future__ import annotations
@@ -94,6 +96,7 @@ class Coordinator:
         self._due_us = 0
         """No retransmission or abort is due before this time."""
         self._prepares: dict[tuple[ClusterId, bool], list[PrepareRow]] = {}
+        """Rows for :meth:`flush`, by (cluster, whether to send to all members). So is ``_decisions``."""
         self._decisions: dict[tuple[ClusterId, bool], list[DecisionRow]] = {}
 
     def is_open(self, tx: TxId) -> bool:
@@ -102,7 +105,7 @@ class Coordinator:
     # --- phase one -------------------------------------------------------------------
 
     def begin(self, session: SessionId, item: CrossItem, attempt_slot: Slot) -> None:
-        """This cluster's P is proposed for ``attempt_slot``: send the prepares in parallel."""
+        """Send the prepares as soon as this cluster's P is proposed, without waiting until it is chosen."""
         tx = TxId(session, item.number)
         rows = part_rows(session, item, attempt_slot, self._ctx.cluster.id)
         now = self._ctx.now_us
@@ -112,7 +115,7 @@ class Coordinator:
         self._ctx.counters["twopc_coordinator"] += 1
 
     def on_prepared(self, tx: TxId) -> None:
-        """This cluster's P is applied, and its locks are held."""
+        """Called when this cluster's P is applied and its locks are held."""
         prepared = self._state().cross.prepared.get(tx)
         if prepared is None:
             return
@@ -131,8 +134,9 @@ class Coordinator:
     def cancel(self, tx: TxId, item: CrossItem) -> None:
         """Send an abort to the participants of an attempt whose P has just been applied without effect.
 
-        It is sent once: a participant that misses it keeps its locks until it asks. If the entry itself ended
-        the attempt, :meth:`on_decided` sends its decision until it is acknowledged.
+        The abort is sent only once. A participant that misses it keeps its locks until it asks for the
+        decision. If applying the P stored a decision, nothing is sent here, because :meth:`on_decided` sends
+        that decision until it is acknowledged.
         """
         state = self._state()
         attempt_slot = state.slot
@@ -184,13 +188,13 @@ class Coordinator:
     # --- phase two -------------------------------------------------------------------
 
     def on_decided(self, decided: list[tuple[TxId, Unfinished]]) -> None:
-        """Decisions are applied: send them to the participants."""
-        wanted = set(self._ctx.traced_rows([tx for tx, _ in decided]))
+        """Send decisions that have just been applied to the participants."""
+        traced = set(self._ctx.traced_rows([tx for tx, _ in decided]))
         commits = 0
         for tx, unfinished in decided:
             self._open.pop(tx, None)
             commits += unfinished.commit
-            if tx in wanted:
+            if tx in traced:
                 outcome = "committed" if unfinished.commit else "aborted"
                 self._ctx.event("tx.decide", tx=str(tx), s=self._state().slot, outcome=outcome)
             self._send_decision(tx, unfinished)
@@ -241,12 +245,12 @@ class Coordinator:
         if now < self._due_us:
             return
         resend_us = self._ctx.resend_us
-        # Transactions that start later are due later.
+        # A transaction that starts after now is not due before this time.
         due_us = now + resend_us
-        late: list[TxId] = []
+        timed_out: list[TxId] = []
         for tx, open_ in self._open.items():
             if now >= open_.deadline_us and open_.prepared is not None:
-                late.append(tx)
+                timed_out.append(tx)
                 continue
             if now - open_.sent_us >= resend_us:
                 open_.sent_us = now
@@ -256,7 +260,7 @@ class Coordinator:
             due_us = min(due_us, open_.sent_us + resend_us)
             if open_.prepared is not None:
                 due_us = min(due_us, open_.deadline_us)
-        for tx in late:
+        for tx in timed_out:
             status = Status.PARTICIPANT_UNAVAILABLE
             self._propose(tx, DecideRow(tx.session, tx.number, status, _legs(self._open[tx], commit=False)))
         for unacked in self._unacked.values():
@@ -312,7 +316,7 @@ def _before(legs: tuple[int, ...], after: tuple[int, ...]) -> list[tuple[int, in
 def _legs(open_: OpenTx, commit: bool) -> tuple[int, ...]:
     """Version and balance of every leg, in order: after a commit, or before the prepare for an abort.
 
-    :data:`UNKNOWN_LEG` where no vote reported them.
+    A leg that no vote has reported gets :data:`UNKNOWN_LEG`.
     """
     prepared = open_.prepared
     assert prepared is not None
@@ -326,8 +330,10 @@ def _legs(open_: OpenTx, commit: bool) -> tuple[int, ...]:
     for cluster, vote in open_.votes.items():
         if vote.status == MOVED:
             continue
-        yes = not vote.status and not commit
-        values[cluster] = iter(_before(open_.rows[cluster].legs, vote.legs) if yes else _pairs(vote.legs))
+        undo_needed = not vote.status and not commit
+        values[cluster] = iter(
+            _before(open_.rows[cluster].legs, vote.legs) if undo_needed else _pairs(vote.legs)
+        )
     own = prepared.after
     values[prepared.coordinator] = iter(_pairs(own) if commit else _before(prepared.legs, own))
     flat: list[int] = []

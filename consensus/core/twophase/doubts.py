@@ -1,11 +1,13 @@
-"""The coordinator's answers to participants in doubt about an attempt.
+"""Answers participants that are *in doubt*: they have prepared a transaction and lack its decision.
 
-An attempt's number is the slot of its prepare entry, and only that slot can prepare it. So once the log is
-applied up to there, the state shows whether the transaction is prepared, its decision is not acknowledged
-yet, or the attempt is over. If a participant still asks about an attempt that is over, its prepare was late
-(delayed, or sent by a deposed leader), or the prepare entry had no effect. The participant then aborts its
-part. Even a leader that has been deposed without noticing answers this correctly, since applied entries are
-final. The *transaction* may still commit in a later attempt.
+An attempt at a transaction is identified by the slot of the coordinator's prepare entry, and only that slot
+can prepare it. Once the log is applied up to that slot, the state shows one of three cases: the transaction
+is still prepared, it has a decision that is not fully acknowledged, or the attempt is over.
+
+If a participant asks about an attempt that is over, either its prepare was late (delayed, or sent by a
+deposed leader), or the prepare entry had no effect. The participant then aborts its part. Even a leader that
+has been deposed without noticing answers this correctly, since applied entries are final. The *transaction*
+may still commit in a later attempt.
 """
 
 from __future__ import annotations

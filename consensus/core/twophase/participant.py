@@ -1,7 +1,9 @@
 """Two-phase commit at the leader of a participating cluster: votes, acknowledgements, decision queries.
 
 A yes vote is sent only after its entry is applied, so every later leader gives the same vote. A participant
-never decides by timeout: it asks the coordinating cluster until it gets the decision.
+never decides by timeout: it asks the coordinating cluster until it gets the decision. A prepared transaction
+without a decision is *in doubt*. An *attempt slot* identifies one attempt at a transaction. Lock conflicts
+follow the wait-die rule: an older transaction waits, and a younger one gets a no vote.
 """
 
 from __future__ import annotations
@@ -71,7 +73,7 @@ class Participant:
         """No decision query is due before this time."""
         self._votes: dict[ClusterId, list[VoteRow]] = {}
         self._acks: dict[ClusterId, list[TxRow]] = {}
-        self._asks: dict[ClusterId, list[TxRow]] = {}
+        self._queries: dict[ClusterId, list[TxRow]] = {}
 
     # --- prepares --------------------------------------------------------------------
 
@@ -142,7 +144,7 @@ class Participant:
         self._vote_no(wait.coordinator, wait.row, Status.LOCK_TIMEOUT)
 
     def give_way(self, wait: PartWait) -> None:
-        """Vote no: an older transaction got a lock that this one waits for."""
+        """Vote no, because an older transaction got a lock that this one waits for."""
         self._vote_no(wait.coordinator, wait.row, Status.LOCK_CONFLICT)
 
     def _vote_no(self, coordinator: ClusterId, row: PrepareRow, status: int) -> None:
@@ -152,7 +154,10 @@ class Participant:
             self._trace(vote)
 
     def on_prepared(self, result: PartPrepared) -> None:
-        """A prepare entry is applied: send its votes. Rows blocked by a lock are retried."""
+        """Send the votes of a prepare entry that has just been applied.
+
+        Rows blocked by a lock are retried.
+        """
         acquired = 0
         ask_us = self._ctx.now_us + self._doubt_us
         for vote in result.votes:
@@ -190,32 +195,32 @@ class Participant:
         Returns the accounts of transactions that were still waiting for locks.
         """
         cross = self._state().cross
-        left: list[AccountId] = []
+        released: list[AccountId] = []
         self._queue.note_finished_below(message.coordinator, message.finished_below)
         for row in message.rows:
             tx = TxId(row.session, row.number)
             waiter = self._waiting.waiters.get(tx)
             if waiter is not None and isinstance(waiter.payload, PartWait):
                 self._waiting.leave(waiter)
-                left.extend(waiter.accounts)
+                released.extend(waiter.accounts)
             if tx in self._deciding:
                 continue
             if tx not in cross.prepared and tx not in self._proposed:
-                known = tx in cross.finished or row.attempt_slot < cross.finished_below.get(
+                already_applied = tx in cross.finished or row.attempt_slot < cross.finished_below.get(
                     message.coordinator, 0
                 )
-                if known:
+                if already_applied:
                     self._ack(message.coordinator, row)
                     continue
             self._deciding.add(tx)
             self._queue.add_part_decide(message.coordinator, row, self._ctx.now_us)
-        return left
+        return released
 
     def _ack(self, coordinator: ClusterId, row: DecisionRow) -> None:
         self._acks.setdefault(coordinator, []).append(TxRow(row.session, row.number, row.attempt_slot))
 
     def on_decided(self, result: PartDecided) -> None:
-        """Decisions are applied: acknowledge them.
+        """Acknowledge decisions that have just been applied.
 
         A transaction that is still prepared belongs to another coordinator's attempt, since its payer has
         moved. It stays in doubt.
@@ -245,18 +250,18 @@ class Participant:
         if now < self._due_us:
             return
         prepared = self._state().cross.prepared
-        # Queries about transactions that are prepared or adopted later are due later.
+        # A transaction that is prepared or adopted after now is not due before this time.
         due_us = now + min(self._ctx.resend_us, self._doubt_us)
         for tx, ask_us in self._doubts.items():
             if now < ask_us:
                 due_us = min(due_us, ask_us)
                 continue
-            held = prepared.get(tx)
-            if held is None:
+            prepared_tx = prepared.get(tx)
+            if prepared_tx is None:
                 continue
             self._doubts[tx] = now + self._ctx.resend_us
-            self._asks.setdefault(held.coordinator, []).append(
-                TxRow(tx.session, tx.number, held.attempt_slot)
+            self._queries.setdefault(prepared_tx.coordinator, []).append(
+                TxRow(tx.session, tx.number, prepared_tx.attempt_slot)
             )
         self._due_us = due_us
 
@@ -266,7 +271,7 @@ class Participant:
 
     def flush(self) -> None:
         """Send the votes, acknowledgements and decision queries of this step."""
-        if not (self._votes or self._acks or self._asks):
+        if not (self._votes or self._acks or self._queries):
             return
         own = self._ctx.cluster.id
         audit = self._state().audit
@@ -276,14 +281,14 @@ class Participant:
         for coordinator, acks in self._acks.items():
             for i in range(0, len(acks), ROWS_MAX):
                 self._groups.send(coordinator, TxAck(own, acks[i : i + ROWS_MAX], audit))
-        for coordinator, queries in self._asks.items():
+        for coordinator, queries in self._queries.items():
             for i in range(0, len(queries), ROWS_MAX):
                 self._groups.send(
                     coordinator, TxResolve(own, queries[i : i + ROWS_MAX], audit), everyone=True
                 )
         self._votes = {}
         self._acks = {}
-        self._asks = {}
+        self._queries = {}
 
     def clear(self) -> None:
         self._proposed.clear()
@@ -292,4 +297,4 @@ class Participant:
         self._due_us = 0
         self._votes.clear()
         self._acks.clear()
-        self._asks.clear()
+        self._queries.clear()

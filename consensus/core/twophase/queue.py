@@ -42,7 +42,7 @@ LATER_SHARE: Final = 4
 
 
 def resolve_numbers_max(batch_bytes: int) -> int:
-    """How many transactions a Resolve entry may name. A longer one would not fit into any batch."""
+    """The maximum number of transactions in a Resolve entry. A longer one would not fit into any batch."""
     return max(1, ((batch_bytes - ROW_BYTES) // INTEGER_BYTES - 3) // 3)
 
 
@@ -59,7 +59,7 @@ class Group:
 
 
 class Room:
-    """The rows and bytes that a batch has left."""
+    """The remaining capacity of a batch, in rows and bytes."""
 
     __slots__ = ("bytes", "rows")
 
@@ -78,14 +78,14 @@ class Room:
 
     def set_aside(self, integers: int, limits: Limits) -> Room:
         """Reserve a share of the batch that fits a row with ``integers`` integers, and return it."""
-        kept = Room(limits)
-        kept.rows = min(self.rows // 2, max(1, limits.batch_transactions // LATER_SHARE))
-        kept.bytes = min(
+        reserved = Room(limits)
+        reserved.rows = min(self.rows // 2, max(1, limits.batch_transactions // LATER_SHARE))
+        reserved.bytes = min(
             self.bytes, max(ROW_BYTES + INTEGER_BYTES * integers, limits.batch_bytes // LATER_SHARE)
         )
-        self.rows -= kept.rows
-        self.bytes -= kept.bytes
-        return kept
+        self.rows -= reserved.rows
+        self.bytes -= reserved.bytes
+        return reserved
 
 
 class ProposalQueue:
@@ -144,9 +144,10 @@ class ProposalQueue:
         self._finishes.append(row)
 
     def add_control(self, entry: Entry) -> bool:
-        """Queue a control entry, unless an equal one waits. False if the queue is full.
+        """Queue a control entry, unless an equal one is queued. Returns False if the queue is full.
 
-        Unanswered requests are repeated. With an entry for each, a log that is behind would never catch up.
+        Senders repeat unanswered requests. If each repetition added an entry, a log that is behind would
+        never catch up.
         """
         key = codec.encode(entry)
         if key not in self._control:
@@ -195,23 +196,23 @@ class ProposalQueue:
             entries.append(Audit(self._audit))
             self._audit = 0
         self._take_decisions(room, entries)
-        kept = (
-            room.set_aside(self._largest_later(), self._limits)
+        reserved = (
+            room.set_aside(self._largest_after_transactions(), self._limits)
             if self._cross or self._parts or self._control
             else None
         )
         groups = self._take_groups(room, entries)
-        if kept is not None:
-            room.rows += kept.rows
-            room.bytes += kept.bytes
+        if reserved is not None:
+            room.rows += reserved.rows
+            room.bytes += reserved.bytes
         self._take_prepares(room, entries)
-        taken = []
+        batched_keys = []
         for key, entry in self._control.items():
             if not room.take(_integers(entry)):
                 break
-            taken.append(key)
+            batched_keys.append(key)
             entries.append(entry)
-        for key in taken:
+        for key in batched_keys:
             del self._control[key]
         finishes: list[TxRow] = []
         while self._finishes and room.take(3):
@@ -221,7 +222,7 @@ class ProposalQueue:
         self.oldest_us = now_us if self.queued else 0
         return entries, groups
 
-    def _largest_later(self) -> int:
+    def _largest_after_transactions(self) -> int:
         """Size in integers of the largest entry that is next in line after the transactions."""
         sizes = [_integers(next(iter(self._control.values())))] if self._control else []
         if self._cross:
@@ -242,11 +243,11 @@ class ProposalQueue:
             coordinator, row = self._part_decides.popleft()
             rows.setdefault(coordinator, []).append(row)
             self.queued -= 1
-        for coordinator, taken in rows.items():
-            entries.append(PartDecide(coordinator, self._finished_below.get(coordinator, 0), taken))
+        for coordinator, decisions in rows.items():
+            entries.append(PartDecide(coordinator, self._finished_below.get(coordinator, 0), decisions))
 
     def _take_groups(self, room: Room, entries: list[Entry]) -> list[Group]:
-        taken: list[Group] = []
+        groups: list[Group] = []
         while self._groups:
             group = self._groups[0]
             items = group.items
@@ -261,9 +262,9 @@ class ProposalQueue:
                 self._groups[0] = Group(group.session, group.settled_below, items[count:], group.arrived_us)
                 group.items = items[:count]
             entries.append(Transact(group.session, group.settled_below, group.items))
-            taken.append(group)
+            groups.append(group)
             self.queued -= count
-        return taken
+        return groups
 
     def _take_prepares(self, room: Room, entries: list[Entry]) -> None:
         cross: dict[SessionId, tuple[int, list[CrossItem]]] = {}

@@ -4,10 +4,10 @@ An account is locked by a prepared transaction (replicated state), or claimed by
 leader has queued or proposed (``claims``). Other transactions wait in a queue per account until all their
 accounts are free and they are first in each queue, or until the lock wait expires.
 
-Queues are ordered by age: the arrival of a transaction's first attempt. A prepare from another coordinator
-holds locks there while it waits here. To avoid deadlock it gives way (aborts) if it is behind an older
-transaction, which might later wait for it (wait-die; Rosenkrantz, Stearns and Lewis, System Level Concurrency
-Control for Distributed Database Systems, 1978).
+Queues are ordered by age: the arrival of a transaction's first attempt. A transaction from another
+coordinator holds locks in that cluster while it waits here. To avoid deadlock, it *gives way* (aborts) if it
+is behind an older transaction, which might later wait for it (wait-die; Rosenkrantz, Stearns and Lewis,
+System Level Concurrency Control for Distributed Database Systems, 1978).
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ _place = attrgetter("place")
 class Waiter:
     """A transaction that waits for locks.
 
-    ``age`` is None within one cluster, where a transaction holds no locks while it waits. ``holds``: it holds
-    locks in another cluster. ``place`` orders the queues.
+    ``age`` is None for a single-cluster transaction, which holds no locks while it waits. ``holds`` is
+    whether the transaction holds locks in another cluster. ``place`` is its sort key in the queues.
     """
 
     __slots__ = ("accounts", "age", "deadline_us", "holds", "payload", "place", "tx")
@@ -90,14 +90,14 @@ class Waiting:
 
         Younger transactions that wait for these locks and hold others elsewhere give way.
         """
-        late: dict[TxId, Waiter] = {}
+        younger: dict[TxId, Waiter] = {}
         for account in accounts:
             assert account not in self.claims
             self.claims[account] = age
             for waiter in self._queues.get(account, ()):
                 if waiter.holds and waiter.place > age:
-                    late[waiter.tx] = waiter
-        for waiter in late.values():
+                    younger[waiter.tx] = waiter
+        for waiter in younger.values():
             self.leave(waiter)
             self.on_give_way(waiter)
 
@@ -109,7 +109,7 @@ class Waiting:
                 del self.claims[account]
 
     def enter(self, waiter: Waiter) -> bool:
-        """Add a waiter. False if there are too many, or one with the same TxId (a client used it twice)."""
+        """Add a waiter. Returns False if there are too many, or if one has the same TxId."""
         if len(self.waiters) >= WAITERS_MAX or waiter.tx in self.waiters:
             return False
         self.waiters[waiter.tx] = waiter
@@ -141,14 +141,14 @@ class Waiting:
 
     def expired(self, now_us: int) -> list[Waiter]:
         """Remove and return waiters whose lock wait has expired."""
-        late: list[Waiter] = []
+        timed_out: list[Waiter] = []
         for waiter in self.waiters.values():
             if waiter.deadline_us > now_us:
                 break
-            late.append(waiter)
-        for waiter in late:
+            timed_out.append(waiter)
+        for waiter in timed_out:
             self.leave(waiter)
-        return late
+        return timed_out
 
     def leave(self, waiter: Waiter) -> None:
         del self.waiters[waiter.tx]
@@ -164,8 +164,8 @@ class Waiting:
 
     def clear(self) -> list[Waiter]:
         """Drop claims and queues. Returns the waiters."""
-        left = list(self.waiters.values())
+        waiters = list(self.waiters.values())
         self.waiters.clear()
         self._queues.clear()
         self.claims.clear()
-        return left
+        return waiters
