@@ -1,8 +1,9 @@
-"""Encodes and decodes frames and batches. Every input gives messages or a :class:`CodecError`.
+"""Encodes and decodes frames and batches. Invalid input always raises :class:`CodecError`.
 
-A frame is one binary websocket message: ``[incarnation, [message, …], lamport]``. ``lamport`` is the sender's
-logical clock (Lamport 1978); senders without one leave it out. Each message is encoded only once, even if it
-goes to several peers or waits for a sync; frames concatenate the encoded bytes.
+A frame is one binary websocket message: ``[incarnation, [message, …], lamport]``. ``incarnation`` increases
+with each reset of the bank. ``lamport`` is the sender's logical clock (Lamport 1978); senders without one
+leave it out. A batch is the value of one log slot. Each message is encoded only once, even if it goes to
+several peers or waits for a sync; frames concatenate the encoded bytes.
 """
 
 from __future__ import annotations
@@ -55,7 +56,11 @@ def encode(message: Message) -> bytes:
 
 
 def frame(incarnation: int, encoded: Iterable[bytes], count: int, lamport: int = 0) -> bytes:
-    """Join ``count`` encoded messages to a frame. ``lamport``: the sender's clock; 0 if it has none."""
+    """Join ``count`` encoded messages into a frame.
+
+    ``lamport`` is the sender's clock, or 0 if it has none.
+    """
+    # MessagePack: 0x92 and 0x93 start arrays of two and three items, 0xdd one with a 32-bit length.
     header = (b"\x93" if lamport else b"\x92") + _encoder.encode(incarnation)
     messages = b"\xdd" + count.to_bytes(4, "big") + b"".join(encoded)
     return header + messages + _encoder.encode(lamport) if lamport else header + messages
@@ -79,10 +84,10 @@ def decode_stamped(data: bytes) -> tuple[int, list[AnyMessage], int]:
     if len(data) > FRAME_BYTES_MAX:
         raise CodecError(f"frame of {len(data)} bytes is over the limit of {FRAME_BYTES_MAX}")
     try:
-        found = _frame.decode(data)
+        decoded = _frame.decode(data)
     except _UNDECODABLE as error:
         raise CodecError(f"not a frame: {error}") from error
-    incarnation, messages, lamport = found.incarnation, found.messages, found.lamport
+    incarnation, messages, lamport = decoded.incarnation, decoded.messages, decoded.lamport
     if incarnation < 0 or not 0 <= lamport < LAMPORT_MAX or len(messages) > MESSAGES_MAX:
         raise CodecError(f"frame with incarnation {incarnation}, {len(messages)} messages, clock {lamport}")
     return incarnation, messages, lamport

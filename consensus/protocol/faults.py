@@ -15,7 +15,7 @@ PROCESS, NODE, LINK, DISK, CLOCK = "process", "node", "link", "disk", "clock"
 SITE, NETWORK = "site", "network"
 """Fault targets. A ``node`` fault leaves the process running; ``site`` is the site's process or database."""
 BY_HAND, SCENARIO, VERIFY, SIMULATION = "by hand", "scenario", "verify", "simulation"
-"""Where a fault can be caused. By hand: on the pages, over REST and by operator commands."""
+"""The ways to cause a fault. "By hand" means on the site's pages, over REST or by operator commands."""
 SPAN_MS_MAX: Final = 60_000.0
 SKEW_MS_MAX: Final = 3_600_000.0
 
@@ -28,7 +28,7 @@ def _argument(
     Args:
         label: the button that causes the fault.
         about: what happens, as a sentence.
-        state: describes the faulty link; shown after "link 1 → 2"; ``{}`` stands for the value.
+        state: the description of the faulty link, shown after "link 1 → 2". ``{}`` stands for the value.
         usual: the value that forms suggest and ``verify`` uses.
         most: upper bound. 1 marks a fraction, which is displayed and entered as a percentage.
     """
@@ -61,12 +61,12 @@ class LinkFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def __str__(self) -> str:
         """The state of the link: ``delayed by 20 ms, loses 25 % of messages``; ``healed`` without a fault."""
-        given = [
+        descriptions = [
             argument.state.format(f"{getattr(self, argument.name) * argument.scale:g}")
             for argument in LINK_ARGUMENTS
             if getattr(self, argument.name)
         ]
-        return "cut" if self.cut else ", ".join(given) or "healed"
+        return "cut" if self.cut else ", ".join(descriptions) or "healed"
 
 
 class Argument(NamedTuple):
@@ -78,7 +78,7 @@ class Argument(NamedTuple):
     state: str
     usual: float
     most: float | None
-    """None: the argument is true or false."""
+    """The upper bound, or None for a boolean argument."""
 
     @property
     def scale(self) -> int:
@@ -87,10 +87,12 @@ class Argument(NamedTuple):
 
     @property
     def shown_usual(self) -> str:
+        """The suggested value, in the unit that forms display."""
         return f"{self.usual * self.scale:g}"
 
     @property
     def shown_most(self) -> str:
+        """The upper bound, in the unit that forms display."""
         return f"{(self.most or 0) * self.scale:g}"
 
     @property
@@ -100,11 +102,11 @@ class Argument(NamedTuple):
 
 
 def _arguments() -> tuple[Argument, ...]:
-    found = []
+    arguments = []
     for name, hint in get_type_hints(LinkFault, include_extras=True).items():
         (meta,) = hint.__metadata__
-        found.append(Argument(name, meta.title, meta.description, **meta.extra, most=meta.le))
-    return tuple(found)
+        arguments.append(Argument(name, meta.title, meta.description, **meta.extra, most=meta.le))
+    return tuple(arguments)
 
 
 LINK_ARGUMENTS: Final = _arguments()
@@ -141,8 +143,8 @@ FAULTS: Final = (
     Fault("crash", PROCESS, (SIMULATION,), "A node loses power, and with it what its disk had not synced."),
     Fault("crash_leader", PROCESS, (SIMULATION,), "The leader of the node's cluster loses power."),
     Fault("crash_all", PROCESS, (SIMULATION,), "All nodes of the node's cluster lose power."),
-    Fault("pause", PROCESS, (BY_HAND, VERIFY, SIMULATION), "SIGSTOP; `resume` lets it run on.", "resume"),
-    Fault("pause_leader", PROCESS, (SIMULATION,), "The leader of the node's cluster stands still."),
+    Fault("pause", PROCESS, (BY_HAND, VERIFY, SIMULATION), "SIGSTOP; `resume` continues it.", "resume"),
+    Fault("pause_leader", PROCESS, (SIMULATION,), "The leader of the node's cluster is paused."),
     Fault(
         "fail",
         NODE,
@@ -164,18 +166,18 @@ FAULTS: Final = (
     Fault("cut_one_way", LINK, (SIMULATION,), "No message passes from `node` to `other`."),
     Fault("isolate", LINK, (SIMULATION,), "No message passes between a node and the rest of its cluster."),
     Fault("isolate_leader", LINK, (SIMULATION,), "No message passes between a leader and its followers."),
-    Fault("deaf", LINK, (SIMULATION,), "No message of its cluster reaches a node; its own arrive."),
+    Fault("deaf", LINK, (SIMULATION,), "A node receives nothing from its cluster, but can still send."),
     Fault("slow_link", LINK, (SIMULATION,), "Messages from `node` to `other` arrive later."),
     Fault("lossy_link", LINK, (SIMULATION,), "Some messages from `node` to `other` do not arrive."),
     Fault("clock", CLOCK, (VERIFY,), "A node's wall clock is wrong by up to five seconds."),
     Fault("disk", DISK, (VERIFY,), "A node's disk stalls, fails or is full."),
     Fault("slow_disk", DISK, (SIMULATION,), "A disk takes up to 120 times as long."),
-    Fault("stuck_disk_leader", DISK, (SIMULATION,), "The disk of a leader does not end a sync."),
+    Fault("stuck_disk_leader", DISK, (SIMULATION,), "A sync on the leader's disk hangs."),
     Fault("lose_disk", DISK, (SIMULATION,), "A node crashes, and its disk is empty afterwards."),
     Fault("flip_bit", DISK, (SIMULATION,), "A node crashes, and a bit of its journal is wrong afterwards."),
     Fault("damage_checkpoint", DISK, (SIMULATION,), "A node crashes, and its checkpoint is damaged."),
     Fault("reset_connections", LINK, (SIMULATION,), "All connections of clients to a node break."),
-    Fault("site", SITE, (VERIFY,), "The site's process is killed, or stands still."),
+    Fault("site", SITE, (VERIFY,), "The site's process is killed or paused."),
     Fault("database", SITE, (VERIFY,), "The site's database is locked, or cannot write to its disk."),
     Fault("network", NETWORK, (VERIFY,), "The kernel drops packets: all, or those of a cluster or a node."),
 )

@@ -10,13 +10,15 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 FURTHER: Final = 200
+"""The number of other moved accounts that :meth:`ShardMap.hints` appends by default."""
 
 
 class ShardMap:
     """Owner of each account, for a node, a client or a planner.
 
-    An account belongs to the cluster whose range holds it until it moves. Its epoch counts its moves: if two
-    claims about an account conflict, the higher epoch wins, so claims may arrive in any order.
+    An account belongs to the cluster whose range holds it until it moves. Its epoch counts its moves: a
+    *claim* (account, cluster, epoch) states who owns it after that move. The higher epoch wins, so claims may
+    arrive in any order.
 
     Attributes:
         epochs: epoch of each account that is known to have moved; read-only outside this class.
@@ -44,8 +46,8 @@ class ShardMap:
         moved = self._moved.get(account)
         if moved is not None:
             return moved
-        place = bisect_right(self._firsts, account) - 1
-        return self._homes[place] if place >= 0 and account <= self._lasts[place] else None
+        index = bisect_right(self._firsts, account) - 1
+        return self._homes[index] if index >= 0 and account <= self._lasts[index] else None
 
     def destinations(self) -> set[ClusterId]:
         """The clusters that own an account which has moved."""
@@ -56,7 +58,10 @@ class ShardMap:
         return self.epochs.get(account, 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
-        """Apply a claim: ``cluster`` owns ``account`` since its ``epoch``-th move. True if that is new."""
+        """Record that ``cluster`` owns ``account`` since its ``epoch``-th move.
+
+        Returns whether that is new.
+        """
         if epoch <= self.epochs.get(account, 0) or cluster not in self._clusters:
             return False
         if account not in self._moved:
@@ -66,7 +71,7 @@ class ShardMap:
         return True
 
     def update_all(self, owners: tuple[int, ...]) -> bool:
-        """Apply flat triples account, cluster, epoch. True if any changed the map."""
+        """Apply a flat tuple of (account, cluster, epoch) claims. Returns whether the map changed."""
         changed = False
         for account, cluster, epoch in zip(owners[::3], owners[1::3], owners[2::3], strict=False):
             changed = self.update(account, cluster, epoch) or changed
@@ -93,7 +98,7 @@ class ShardMap:
         return [(account, self._moved[account], self.epochs[account]) for account in accounts]
 
     def clear(self) -> None:
-        """Forget all moves, for a new incarnation of the bank."""
+        """Forget all moves, after a reset of the bank."""
         self._moved.clear()
         self.epochs.clear()
         self._order.clear()

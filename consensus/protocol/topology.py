@@ -20,7 +20,7 @@ class Node(msgspec.Struct, frozen=True):
     tls: str = ""
     """The folder of the certificates for connections to it; empty for plain sockets."""
     life: int = 0
-    """Counts how often this node was replaced by one on another machine, or with another disk."""
+    """The node's generation number: how often it was replaced by one on another machine or disk."""
 
     @property
     def bind(self) -> str:
@@ -50,7 +50,7 @@ class Cluster(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def first_leader(self) -> NodeId:
-        """The node that leads a new incarnation without an election."""
+        """The node that leads a new or reset bank without an election."""
         return self.nodes[0].id
 
 
@@ -64,9 +64,9 @@ class Timings(msgspec.Struct, frozen=True):
     batch_delay_ms: float = 5
     """While a slot is in flight, the next is proposed only once its batch is full or has waited this long."""
     commit_delay_ms: float = 15
-    """How long a leader without further proposals waits before it sends the watermark to followers.
+    """How long a leader without further proposals waits before it tells followers which slots are chosen.
 
-    The next proposal or heartbeat carries the watermark at no extra cost.
+    The next proposal or heartbeat carries this information at no extra cost.
     """
     lock_wait_ms: float = 100
     twopc_ms: float = 500

@@ -43,7 +43,7 @@ def validate(topology: Topology) -> None:
 
 def warnings(topology: Topology) -> list[str]:
     """Valid settings that are usually mistakes, one line each."""
-    found = [
+    messages = [
         f"clusters[{index}].nodes: {len(cluster.nodes)} nodes survive no more failures than "
         f"{len(cluster.nodes) - 1} would, since a majority is {len(cluster.nodes) // 2 + 1}"
         for index, cluster in enumerate(topology.clusters)
@@ -53,11 +53,11 @@ def warnings(topology: Topology) -> list[str]:
         for index, cluster in enumerate(topology.clusters):
             host, count = Counter(node.host for node in cluster.nodes).most_common(1)[0]
             if len(cluster.nodes) > 1 and len(cluster.nodes) - count < majority(len(cluster.nodes)):
-                found.append(
+                messages.append(
                     f"clusters[{index}].nodes: {count} of {len(cluster.nodes)} are on {host}, "
                     "so the cluster stops without that host"
                 )
-    return found
+    return messages
 
 
 def _check_ids(topology: Topology) -> None:
@@ -110,7 +110,7 @@ def _unique(seen: dict[_Value, str], value: _Value, key: str) -> None:
 def _check_ranges(topology: Topology) -> None:
     """The ranges, put in order, must cover 1..N without overlap or gap."""
     expected = 1
-    before = "accounts start at 1"
+    previous = "accounts start at 1"
     in_order = sorted(
         enumerate(topology.clusters), key=lambda item: (item[1].first_account, item[1].last_account)
     )
@@ -124,10 +124,10 @@ def _check_ranges(topology: Topology) -> None:
             continue
         if first != expected:
             what = "overlaps the accounts of" if first < expected else "leaves a gap after"
-            detail = before if expected == 1 else f"{what} {before}"
+            detail = previous if expected == 1 else f"{what} {previous}"
             raise TopologyError(f"{key}.first_account: must be {expected}, not {first}: {detail}")
         expected = last + 1
-        before = f"{key}, which ends at {last}"
+        previous = f"{key}, which ends at {last}"
     if expected == 1:
         raise TopologyError("clusters: own no account at all; set first_account and last_account")
     if expected - 1 > ACCOUNTS_MAX:

@@ -161,11 +161,11 @@ def _settings(kind: type[_Settings], keys: dict[str, Key], value: Any, key: str)
         return kind()
     fields = _mapping(value, key, optional=tuple(keys))
     check = _integer if keys is table.LIMITS else _number
-    read: dict[str, Any] = {
+    values: dict[str, Any] = {
         name: check(given, f"{key}.{name}", keys[name].least, keys[name].most)
         for name, given in fields.items()
     }
-    return kind(**read)
+    return kind(**values)
 
 
 def _mapping(
@@ -242,15 +242,17 @@ def generate(
     if base_port + total - 1 > PORT_MAX:
         raise TopologyError(f"base_port: {total} nodes from port {base_port} on would pass port {PORT_MAX}")
     share, remainder = divmod(accounts, clusters)
-    made: list[Cluster] = []
+    generated: list[Cluster] = []
     first = 1
     for index in range(clusters):
         last = first + share - 1 + (1 if index < remainder else 0)
         ids = range(index * nodes, (index + 1) * nodes)
-        made.append(Cluster(index + 1, tuple(Node(i + 1, host, base_port + i) for i in ids), first, last))
+        generated.append(
+            Cluster(index + 1, tuple(Node(i + 1, host, base_port + i) for i in ids), first, last)
+        )
         first = last + 1
     timings = Timings(election_min_ms=200, election_max_ms=400) if total > MANY_NODES else Timings()
-    topology = Topology(tuple(made), balance, timings)
+    topology = Topology(tuple(generated), balance, timings)
     validate(topology)
     return topology
 
@@ -316,9 +318,9 @@ def dump(topology: Topology) -> str:
         ),
     ):
         lines += ["", f"# {title}", f"{name}:"]
-        for key, about in keys.items():
+        for key, spec in keys.items():
             value = getattr(settings, key)
-            lines += [f"  # {about.comment}", f"  {key}: {int(value) if value == int(value) else value}"]
+            lines += [f"  # {spec.comment}", f"  {key}: {int(value) if value == int(value) else value}"]
     return "\n".join(lines) + "\n"
 
 

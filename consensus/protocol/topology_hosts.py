@@ -16,8 +16,9 @@ from consensus.protocol.topology_keys import BASE_PORT, TopologyError
 from consensus.protocol.types import NodeId
 
 EVERYWHERE: Final = "0.0.0.0"
+"""The address that listens on all interfaces."""
 TLS_FOLDER: Final = "tls"
-"""The folder of the certificates, beside the topology file."""
+"""The folder of the certificates, next to the topology file."""
 
 
 def generate_hosts(
@@ -34,11 +35,11 @@ def generate_hosts(
 ) -> Topology:
     """A topology over ``hosts``, for a bank that the command ``init`` forms.
 
-    The first leaders are on different hosts, too. Each node has a unique port, so two names may refer to the
-    same host.
+    The nodes of each cluster are spread over the hosts, and so are the clusters' initial leaders. Each node
+    has a unique port, so two names may refer to the same host.
 
     Args:
-        hosts: names or addresses that nodes, sites and clients reach the hosts at.
+        hosts: the names or addresses at which nodes, sites and clients reach the hosts.
         clusters, nodes, accounts, balance, base_port: as for :func:`generate`.
         listen: the address that nodes listen on. By default a node listens on its host's address, and on all
             addresses if the host has a name: many systems resolve their own name to a loopback address.
@@ -54,7 +55,8 @@ def generate_hosts(
         if host in hosts[:index]:
             raise TopologyError(f"hosts: {host} is named twice")
     plain = generate(clusters, nodes, accounts, balance, hosts[0], base_port)
-    # ``period`` clusters in a row start on different hosts; each later group is shifted by one host.
+    # The first nodes of ``period`` consecutive clusters are on different hosts. After that the pattern would
+    # repeat, so each later group of clusters is shifted by one host.
     period = len(hosts) // math.gcd(nodes, len(hosts))
     placed = []
     for index, cluster in enumerate(plain.clusters):
@@ -73,10 +75,10 @@ def generate_hosts(
 
 def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:
     """The nodes that run on each host."""
-    found: dict[str, list[NodeId]] = {}
+    by_host: dict[str, list[NodeId]] = {}
     for node in topology.nodes.values():
-        found.setdefault(node.host, []).append(node.id)
-    return found
+        by_host.setdefault(node.host, []).append(node.id)
+    return by_host
 
 
 def fingerprint(topology: Topology) -> str:

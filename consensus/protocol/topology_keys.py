@@ -1,4 +1,4 @@
-"""The keys of a topology file: the comment that is written beside each, and its bounds."""
+"""The keys of a topology file, each with its bounds and the comment that generated files have for it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from consensus.protocol.codec import FRAME_BYTES_MAX
 from consensus.protocol.types import BALANCE_MAX
 
 ACCOUNTS_MAX: Final = 10_000_000
-"""Each node keeps every account of its cluster in memory; about 200 bytes each."""
+"""The limit exists because each node keeps its cluster's accounts in memory, at about 200 bytes each."""
 FILE_BYTES_MAX: Final = 1 << 20
 ID_MAX: Final = 65_535
 PORT_MAX: Final = 65_535

@@ -9,7 +9,7 @@ NodeId = int
 ClusterId = int
 AccountId = int
 Slot = int
-"""Position in a cluster's log. Slot 0 is the genesis state; the first entry is slot 1."""
+"""Position in a cluster's log. Slot 0 is the initial state; the first entry is slot 1."""
 Position = int
 """Number of journal records appended by this process. A message waits until its position is synced."""
 SessionId = bytes
@@ -23,11 +23,11 @@ LEGS_MIN: Final = 2
 LEGS_MAX: Final = 16
 SESSION_BYTES: Final = 16
 KEPT_PREFIX: Final = b"keep"
-"""First bytes of sessions whose transactions every node traces in full, for later inspection."""
+"""The session id prefix of *kept* transactions, which every node traces in full for later inspection."""
 AMBIENT_PREFIX: Final = b"ambi"
-"""First bytes of sessions of the site's background transfers, which keep an idle bank moving."""
+"""The session id prefix of the background transfers that the site generates so that a bank is not idle."""
 OPEN_NUMBERS_MAX: Final = 16_384
-"""Transaction numbers that a session may use at or above its ``settled_below``."""
+"""How many transaction numbers a session may use from its lowest unsettled one (``settled_below``) on."""
 SESSIONS_MAX: Final = 100_000
 """Maximum sessions per cluster; opening one more evicts the least recently used."""
 
@@ -82,15 +82,16 @@ def transfer_legs(
 ) -> tuple[int, int, int, int]:
     """Legs of a transfer, in which one account pays another a positive amount. All interfaces use this.
 
-    ``last_account``: the highest account; with 0, the bank itself checks whether the accounts exist.
+    ``last_account`` is the highest account id. If it is 0, the check that the accounts exist is left to the
+    bank.
 
     Raises:
         TransferError: a value is wrong.
     """
     for field, account in (("sender", sender), ("receiver", receiver)):
         if type(account) is not int or not (1 <= account <= last_account or not last_account):
-            wanted = f"an account 1..{last_account}" if last_account else "the number of an account"
-            raise TransferError(field, f"must be {wanted}, not {account!r:.40}")
+            expected = f"an account 1..{last_account}" if last_account else "the number of an account"
+            raise TransferError(field, f"must be {expected}, not {account!r:.40}")
     if type(amount) is not int or not 1 <= amount <= AMOUNT_MAX:
         raise TransferError("amount", f"must be a whole number 1..{AMOUNT_MAX}, not {amount!r:.40}")
     if sender == receiver:
@@ -100,7 +101,7 @@ def transfer_legs(
 
 
 def payer_of(legs: Sequence[int]) -> AccountId:
-    """The account of the first debited leg, else of the first leg; 0 without legs.
+    """The *payer*: the account of the first debited leg, or else of the first leg; 0 without legs.
 
     Its owner coordinates the transaction and stores the outcome.
     """

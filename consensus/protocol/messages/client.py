@@ -1,4 +1,8 @@
-"""Messages between a client and a node (numbers 80–119)."""
+"""Messages between a client and a node (numbers 80–119).
+
+A transaction is identified by its client's ``session`` and a ``number``. A *leg* is one account and the
+change to its balance. An account's *epoch* counts its changes of owner.
+"""
 
 from __future__ import annotations
 
@@ -52,13 +56,14 @@ class Level(IntEnum):
 class Outcome(Message):
     """Result of an applied transaction. It is stored in the session and never changes.
 
-    ``legs`` is flat: version and balance of each leg's account, in leg order. These are the new values for a
-    commit, and the unchanged ones for an abort. It is empty if an account is unknown. ``index`` is the
-    position among the transactions of the slot, and ``ballot`` is the ballot in which the batch was first
-    proposed. For a transaction across clusters, slot, index and ballot are those of the coordinator's
-    decision, and ``parts`` is a flat list with each participant's prepare entry: cluster, slot, index, round
-    and node of the ballot. ``payer`` is the account of the first debited leg (0: unknown). Its owner stores
-    the outcome, which moves with the account.
+    * ``slot``, ``index``, ``ballot``: the transaction's slot, its position in that slot, and the ballot in
+      which the slot's value was first proposed. Across clusters, they refer to the coordinator's decision.
+    * ``legs``: version and balance of each leg's account, flattened in leg order. These are the new values
+      for a commit, and the unchanged ones for an abort. It is empty if an account is unknown.
+    * ``parts``: the position of each participant's prepare entry, flattened as cluster, slot, index, ballot
+      round, ballot node.
+    * ``payer``: the account of the first debited leg, or 0 if unknown. Its owner stores the outcome, which
+      migrates with the account.
     """
 
     status: int
@@ -85,7 +90,7 @@ class Opened(Message, tag=81):
 
 
 class Submit(Message, tag=82):
-    """Transactions to run. ``settled_below``: the client has the outcome of every lower number."""
+    """Transactions to run. The client has the outcome of every number below ``settled_below``."""
 
     session: SessionId
     settled_below: int
@@ -104,7 +109,7 @@ class Replies(Message, tag=83):
 class Refused(Message, tag=84):
     """The node refused transactions ``numbers``; if empty, all open ones of the session.
 
-    ``owners``: flat triples account, cluster, epoch of moved accounts, from the node's shard map.
+    ``owners`` holds flat (account, cluster, epoch) triples for moved accounts, from the node's shard map.
     """
 
     session: SessionId
@@ -118,9 +123,10 @@ class Refused(Message, tag=84):
 class ReadItem(Message):
     """One read of one or more accounts of this cluster.
 
-    ``bound``: for BOUNDED, the maximum age in ms. ``versions``: for RYW, the minimum version of each account,
-    in the same order; a version that the account never had is refused as VERSION_UNKNOWN. ``wait_ms``: how
-    long the node may wait before it answers (0: as long as two-phase commit waits for votes).
+    * ``bound``: for BOUNDED, the maximum age in ms.
+    * ``versions``: for RYW (read your writes), the minimum version of each account, in the same order. A
+      version that the account never had is refused as VERSION_UNKNOWN.
+    * ``wait_ms``: how long the node may wait before it answers. With 0, it uses the two-phase-commit timeout.
     """
 
     request: int
@@ -149,7 +155,7 @@ class ReadReplies(Message, tag=86):
 
 
 class ReadRefused(Message, tag=87):
-    """The node refused reads. ``reason``: a :class:`Refusal`, or a negated :class:`Status` (final)."""
+    """The node refused reads. ``reason`` is a :class:`Refusal`, or a negated :class:`Status` if final."""
 
     requests: list[int]
     reason: int
@@ -160,7 +166,8 @@ class ReadRefused(Message, tag=87):
 class ResolveRequest(Message, tag=88):
     """Abort these transactions unless they have an outcome, and report the outcomes.
 
-    ``payers``: the account of the first debited leg of each; 0 or missing: unknown. Its owner must be asked.
+    ``payers`` has the first debited account of each transaction; 0 or a missing value means unknown. The
+    request must go to the cluster that owns that account.
     """
 
     session: SessionId
@@ -173,10 +180,10 @@ class WhoLeads(Message, tag=90):
 
 
 class Leads(Message, tag=91):
-    """The leader of a cluster; 0: none known. Nodes also send it to their clients when the leader changes.
+    """The leader of a cluster, or 0 if unknown. Nodes also send it to their clients when the leader changes.
 
-    ``minority``: the node and the members it can reach, if they have been fewer than a majority for longer
-    than an election takes; else empty.
+    ``minority`` is normally empty. If the node has been unable to reach a majority for longer than an
+    election takes, it lists the node and the members that it does reach.
     """
 
     cluster: ClusterId

@@ -1,6 +1,7 @@
 """Handshake, operator commands and telemetry (numbers 120–159).
 
-They are rare, so their bodies are plain JSON-like documents.
+They are rare, so their bodies are plain JSON-like documents. An *incarnation* is the period between two
+resets of the bank. A node's *life* is its generation number, which increases when its machine is replaced.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 2
 FEATURE_LEVEL = 2
-"""The features of this release (ADR 83). 1: the first release; 2: lives, backups and added clusters."""
+"""The feature set that this release supports, for banks that run mixed releases.
+
+Level 1 is the first release. Level 2 adds node replacement (lives), backups and added clusters.
+"""
 
 
 class Role(StrEnum):
@@ -38,9 +42,9 @@ class Place(Message):
 class Hello(Message, tag=120):
     """First message of the process that opened the connection. The HTTP handshake carries the secret.
 
-    ``lease``: whether a peer has leases on; None: unknown. ``place``: the sender's life and address, if it is
-    a replacement.
-    ``feature_level``: the sending node's level, see :data:`FEATURE_LEVEL`.
+    * ``lease``: whether the sending node has leases enabled, or None if it does not say.
+    * ``place``: the sender's life and address, if it is a replacement.
+    * ``feature_level``: the sending node's :data:`FEATURE_LEVEL`.
     """
 
     version: int
@@ -56,9 +60,9 @@ class Hello(Message, tag=120):
 class Welcome(Message, tag=121):
     """Answer to an accepted hello.
 
-    ``takes_pongs``: whether the node reads idle messages in pongs. Nodes of the first release do not.
-    ``places``: where replaced members are now. A later Welcome may name more.
-    ``added``: the members of clusters that began without accounts, which a client's topology may lack.
+    * ``takes_pongs``: whether the node accepts heartbeats inside websocket pongs. The first release does not.
+    * ``places``: the current addresses of replaced members. A later Welcome may list more.
+    * ``added``: the members of clusters that began without accounts, which a client's topology may lack.
     """
 
     version: int

@@ -2,6 +2,10 @@
 
 A slot's value is an encoded :class:`Batch`. A batch without entries is a no-op. The meaning of an entry
 number is fixed forever (docs/protocol.md, "Log entries"): a changed entry gets a new number.
+
+The ``Move…`` entries migrate a numbered *batch* of accounts, which is unrelated to :class:`Batch`. The
+destination reserves and installs it, the source *flips* it to hand over ownership, and the destination
+activates it. In these entries, the source has finished all its batches numbered lower than ``below``.
 """
 
 from __future__ import annotations
@@ -23,7 +27,7 @@ class Item(Message):
     legs: tuple[int, ...]
     conditions: tuple[int, ...] = ()
     age_us: int = 0
-    """Arrival of the client's first attempt, if earlier ones lost a lock conflict; 0: now."""
+    """For a retry after a lock conflict, the wall-clock time of the first attempt; otherwise 0."""
 
 
 class Condition:
@@ -54,7 +58,7 @@ class Abort(Message, tag=3):
     number: int
     reason: int
     payer: AccountId = 0
-    """Account of the first debited leg; 0: unknown."""
+    """The account of the first debited leg, or 0 if unknown."""
 
 
 class ViewSlot(Message):
@@ -67,7 +71,10 @@ class ViewSlot(Message):
 
 
 class NewView(Message, tag=4):
-    """First entry of a new leader: the slots that it took over. Stored for the views page and PrintView."""
+    """First entry of a new leader, which lists the slots that it took over.
+
+    It is stored for the site's page of views and for the course's ``PrintView`` command.
+    """
 
     ballot: Ballot
     watermark: Slot
@@ -84,7 +91,7 @@ class EvictSessions(Message, tag=5):
 class Resolve(Message, tag=6):
     """Store ``aborted(coordinator_timeout)`` for transactions without an outcome.
 
-    ``payers`` as in ``messages.client.ResolveRequest``.
+    ``payers`` has the first debited account of each transaction; 0 or a missing value means unknown.
     """
 
     session: SessionId
@@ -93,7 +100,7 @@ class Resolve(Message, tag=6):
 
 
 class CrossItem(Message):
-    """A transaction across clusters, at its coordinator. ``homes``: the cluster of each leg."""
+    """A transaction across clusters, at its coordinator. ``homes`` has the cluster of each leg."""
 
     number: int
     age_us: int
@@ -119,7 +126,7 @@ class PartPrepare(Message, tag=8):
 
 
 class DecideRow(Message):
-    """Decision on one transaction: status 0 commits. ``legs`` and ``parts`` as in the ``Outcome``."""
+    """The decision on one transaction; status 0 commits. ``legs`` and ``parts`` go into its ``Outcome``."""
 
     session: SessionId
     number: int
@@ -149,13 +156,13 @@ class Finish(Message, tag=11):
 
 
 class Audit(Message, tag=12):
-    """Audit cut ``number``: every replica reports its state at this slot."""
+    """The marker of audit cut ``number``, a snapshot across clusters. Replicas report their state here."""
 
     number: int
 
 
 class MovePrepare(Message, tag=13):
-    """At the source: start migrating the ``accounts`` that are owned here and free, as one batch.
+    """At the source: start migrating the ``accounts`` that are owned here and not in use, as one batch.
 
     (``plan``, ``part``) identifies the request: a repeated one returns the existing batch.
     """
@@ -178,7 +185,7 @@ class MoveInstall(Message, tag=21):
     """At the destination: install a chunk of sessions with outcomes; the last chunk also has the accounts.
 
     The destination does not own the accounts yet. Until the last chunk the batch stays reserved. A session
-    added by this entry does not count as opened (ADR 25).
+    added by this entry accepts no transactions until its client opens it here.
     """
 
     source: ClusterId

@@ -1,8 +1,12 @@
 """Migration of accounts between clusters (numbers 60–79).
 
-(Source cluster, ``number``) identifies a batch of accounts; each source numbers its batches 1, 2, 3, … in its
-log. ``below``: the source has finished every batch with a lower number, and the destination may delete them.
-``audit`` as in ``messages.txn``.
+Accounts migrate in *batches*. The destination reserves a batch and installs a copy. The source then *flips*
+it, which hands over ownership, or rolls it back. After a flip, the destination activates it.
+
+* ``source`` and ``number`` identify a batch. Each source numbers its batches 1, 2, 3, … in its log.
+* ``below``: the source has finished every batch with a lower number, so the destination may forget them.
+* ``audit``: the number of the sender's last audit cut (a snapshot across clusters). A receiver that has not
+  made this cut makes it before it handles the message.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ class MovedAccount(Message):
 
 
 class MovedSession(Message):
-    """Outcomes of transactions whose payer is in the batch, packed as in a session's row.
+    """Outcomes of transactions whose paying account is in the batch, packed as in a session's row.
 
     They move with the payer, so that a client's retry finds them at the new owner.
     """
@@ -44,7 +48,7 @@ class MoveReserve(Message, tag=60):
 class MoveInstall(Message, tag=61):
     """From the source's leader: a chunk of the batch; the last one has the accounts.
 
-    The accounts refuse transactions at the source meanwhile.
+    The accounts refuse transactions at the source during the migration.
     """
 
     source: ClusterId
@@ -105,7 +109,7 @@ class MoveResolve(Message, tag=66):
 
 
 class MapNews(Message, tag=67):
-    """New owners of accounts, as flat triples account, cluster, epoch. The higher epoch wins."""
+    """New owners of accounts, as flat (account, cluster, epoch) triples. The higher epoch wins."""
 
     cluster: ClusterId
     rows: tuple[int, ...]

@@ -1,4 +1,7 @@
-"""Messages inside a cluster (numbers 1–39). Names follow Lamport's; see docs/protocol.md."""
+"""Messages inside a cluster (numbers 1–39). Names follow Lamport's; see docs/protocol.md.
+
+A node's ``watermark`` is the slot up to which its log is complete and known to be chosen.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ class PreVote(Message, tag=1):
 
 
 class PreVoteReply(Message, tag=2):
-    """Answer to a pre-vote. ``promised``: the ballot that a refused candidate has to exceed."""
+    """Answer to a pre-vote. ``promised`` is the ballot that a refused candidate has to exceed."""
 
     ballot: Ballot
     granted: bool
@@ -40,12 +43,13 @@ class Prepare(Message, tag=3):
 
 
 class Promise(Message, tag=4):
-    """Phase 1b, in ``parts`` messages of bounded size.
+    """Phase 1b, split into ``parts`` messages of bounded size.
 
-    ``entries``: all values above the acceptor's ``watermark``, and chosen ones between the candidate's
-    watermark and its own, as far as its log has them. The log is truncated up to slot ``checkpoint``.
-    ``answer`` identifies the parts that belong together: a repeated Prepare may get a second answer with
-    other slots.
+    * ``entries``: all values above the acceptor's ``watermark``. It also has the chosen values between the
+      candidate's watermark and the acceptor's, as far as the log still holds them.
+    * ``checkpoint``: the slot up to which the acceptor's log is truncated.
+    * ``answer``: identifies the parts that belong together. A repeated Prepare may get a second answer with
+      other slots.
     """
 
     ballot: Ballot
@@ -70,9 +74,9 @@ class NewViewNotice(Message, tag=5):
 
 
 class Accept(Message, tag=6):
-    """Phase 2a. ``watermark`` as in :class:`Commit`.
+    """Phase 2a. It also announces that every slot up to ``watermark`` is chosen.
 
-    ``traced``: the slot holds a transaction that is kept or in the sample, so all nodes trace it.
+    ``traced`` means that the slot holds a traced transaction, so all nodes trace the slot.
     """
 
     ballot: Ballot
@@ -105,10 +109,12 @@ class Nack(Message, tag=9):
 class Heartbeat(Message, tag=10):
     """The leader's heartbeat, with a round number.
 
-    ``confirmed``: the highest round that a majority has acknowledged; ``last``: the highest slot that the
-    leader has proposed. Followers acknowledge the heartbeat only if ``ask`` is set. ``echoes``: mark of the
-    newest acknowledgement from each member, in the cluster's order (0: none); empty until the leader's view
-    is chosen. ``urgent``: reads wait for the acknowledgement.
+    * ``confirmed``: the highest round that a majority has acknowledged.
+    * ``last``: the highest slot that the leader has proposed.
+    * ``ask``: whether followers must acknowledge this heartbeat.
+    * ``echoes``: the ``mark`` of each member's newest acknowledgement (0 if none), in the cluster's order. It
+      is empty until the leader's NEW-VIEW entry is chosen.
+    * ``urgent``: whether reads depend on the acknowledgement, so that it must not be deferred.
     """
 
     ballot: Ballot
@@ -124,7 +130,8 @@ class Heartbeat(Message, tag=10):
 class HeartbeatAck(Message, tag=11):
     """Acknowledges ``round``. ``watermark`` and ``applied`` are the follower's.
 
-    ``mark`` is unique among all acknowledgements of the node, including those of its earlier processes.
+    ``mark`` is a sequence number that the leader echoes, from which the follower bounds the age of its state.
+    It is unique among all acknowledgements of the node, including those of its earlier processes.
     """
 
     ballot: Ballot
@@ -144,8 +151,8 @@ class Fetch(Message, tag=12):
 class Chosen(Message, tag=13):
     """Answer to a fetch: chosen values in slot order.
 
-    The sender's log is truncated up to ``checkpoint``. If it lacks the first slot, the receiver needs its
-    state.
+    The sender's log is truncated up to ``checkpoint``. If that includes the first requested slot, the
+    receiver needs a state transfer.
     """
 
     watermark: Slot
@@ -179,10 +186,11 @@ class LearnerQuery(Message, tag=16):
 
 
 class LearnerReply(Message, tag=17):
-    """The sender's promise. ``learner``: it lost its disk, too, so its answer does not count.
+    """The answer to a :class:`LearnerQuery`, with the sender's promise.
 
-    ``round``: the last heartbeat round that it started as leader of ``promised``; 0 if it does not lead.
-    ``lives``: the lives of replaced members, which the learner may have lost.
+    * ``learner``: whether the sender has lost its disk too, so that its answer does not count.
+    * ``round``: the sender's last heartbeat round as leader of ``promised``, or 0 if it does not lead.
+    * ``lives``: the generation numbers of replaced members, which the querying node may have lost.
     """
 
     nonce: int
@@ -202,7 +210,7 @@ class IndexQuery(Message, tag=18):
 
 
 class IndexReply(Message, tag=19):
-    """``index``: the leader's watermark when the query arrived. Sent after confirming its leadership."""
+    """The leader's watermark when the query arrived, sent once a majority has confirmed its leadership."""
 
     nonce: int
     index: Slot
@@ -251,4 +259,4 @@ TRACE_NAMES: dict[type[Message], str] = {
     IndexQuery: "heartbeat",
     IndexReply: "heartbeat",
 }
-"""Message type to ``m`` of the trace schema's ``msg.*`` events."""
+"""The name of each message type in the trace, used as the field ``m`` of ``msg.*`` events."""

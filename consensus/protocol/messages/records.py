@@ -1,6 +1,7 @@
 """Journal records, which a node recovers from after a crash.
 
-A record's position is the number of records appended since the process started.
+A record's position is the number of records appended since the process started. The *watermark* is the slot
+up to which the node's log is complete and known to be chosen.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 class SegmentHead(Message, tag=1):
     """First record of each segment: repeats the state still needed from older, deleted segments.
 
-    ``lives``: the life of each member that was replaced.
+    ``lives`` has the generation number of each member that was replaced.
     """
 
     incarnation: int
@@ -53,9 +54,9 @@ class ChosenValue(Message, tag=4):
 class Watermark(Message, tag=5):
     """The log has every slot up to ``slot``, and they are chosen. No message waits for this record.
 
-    ``checkpoint`` above 0: the node has installed another node's state, whose checkpoint at or above that
-    slot is durable. If that checkpoint is lost, the watermark is invalid: lower slots may hold values
-    that were accepted but never chosen.
+    A non-zero ``checkpoint`` means that the node has installed another node's state, and has a durable
+    checkpoint at or above that slot. If that checkpoint is lost, the watermark is invalid: lower slots may
+    hold values that were accepted but never chosen.
     """
 
     slot: Slot
@@ -69,7 +70,7 @@ class LearnerMark(Message, tag=6):
 
 
 class MemberLife(Message, tag=7):
-    """A member was replaced: messages of its lower lives no longer count. Written only once that happens."""
+    """A member was replaced. Its messages with a generation number below ``life`` are ignored."""
 
     node: NodeId
     life: int

@@ -1,9 +1,11 @@
-"""Two-phase commit between clusters (numbers 40–59). Each message carries many transactions.
+"""Two-phase commit between clusters (numbers 40–59). Each message has one row per transaction.
 
-``attempt_slot`` identifies an attempt at a transaction: it is the slot of the prepare entry in the
-coordinator's log. ``finished_below``: all participants have acknowledged every decision of the sender with a
-lower attempt slot. ``audit``: number of the sender's last audit cut; a receiver that has not made this cut
-makes it before it handles the message.
+* ``attempt_slot`` identifies an attempt at a transaction. It is the slot of the prepare entry in the
+  coordinator's log.
+* ``finished_below`` means that all participants have acknowledged every decision of the sender with a lower
+  attempt slot.
+* ``audit`` is the number of the sender's last audit cut (a snapshot across clusters). A receiver that has not
+  made this cut makes it before it handles the message.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from consensus.protocol.types import Ballot, ClusterId, SessionId, Slot
 class PrepareRow(Message):
     """The legs and conditions of a transaction that concern the addressed cluster.
 
-    ``age_us``: when the transaction first arrived at a coordinator, for wait-die.
+    ``age_us`` is when the transaction first arrived at a coordinator. The older one wins a lock conflict.
     """
 
     session: SessionId
@@ -44,9 +46,10 @@ the client retries under the same TxId, and the next attempt goes to the new own
 
 
 class VoteRow(Message):
-    """A participant's vote: ``status`` 0 is yes, else the reason for no.
+    """A participant's vote: ``status`` is 0 for yes, and otherwise the reason for no.
 
-    ``legs``: version and balance of each local leg; for a yes vote, the values after a commit.
+    ``legs`` has the version and balance of each local account. For a yes vote, these are the values after a
+    commit.
     """
 
     session: SessionId
