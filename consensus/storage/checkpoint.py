@@ -4,8 +4,9 @@ Other programs may open the file with ``sqlite3`` while the node runs (see :mod:
 ``synchronous=FULL`` makes the commit durable. The connection is open only while a checkpoint is written;
 closing it merges the WAL into the file.
 
-Each statement inserts many rows: every call into SQLite releases and reacquires the GIL, and with a call per
-row the event loop would lose time to thousands of these switches.
+A *capture* is the replica's state at one slot, which is read in pieces. Each statement inserts many rows,
+because every call into SQLite releases and reacquires the GIL, and with a call per row the event loop would
+lose time to thousands of these switches.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ _log = logging.getLogger(__name__)
 
 FORMAT: Final = 1
 """``PRAGMA user_version`` of the files that this version reads and writes."""
-APPLICATION_ID: Final = 0x5042414E
+APPLICATION_ID: Final = 0x5042414E  # "PBAN" in ASCII
 PIECE_ROWS: Final = 2_000
-"""Maximum number of rows read from a capture per turn of the loop."""
+"""Maximum number of rows read from a capture in one event-loop iteration."""
 _STATEMENT_ROWS: Final = 500
 _LOCK_WAIT_S: Final = database_file.LOCK_WAIT_S
 _LOCK_RETRY_S: Final = 0.05
@@ -56,7 +57,7 @@ class CheckpointDamaged(Exception):
 
 
 class CheckpointWriter:
-    """Writes captures on a thread, one at a time. Its methods and callbacks run on the loop's thread.
+    """Writes captures on a thread, one at a time. Its methods and callbacks run on the event loop.
 
     Args:
         path: the SQLite file; created if it does not exist.
@@ -87,7 +88,7 @@ class CheckpointWriter:
         return self._capture is not None
 
     def begin(self, capture: Capture) -> None:
-        """Start to write ``capture``. Its rows are read in pieces, one per turn of the loop."""
+        """Start to write ``capture``. The event loop reads its rows in pieces."""
         assert self._capture is None, "one checkpoint at a time"
         self._capture = capture
         self._pieces = SimpleQueue()
@@ -106,7 +107,7 @@ class CheckpointWriter:
             self._thread = thread
 
     def stop(self, timeout_s: float) -> bool:
-        """Abandon a checkpoint in progress and wait for the thread. False if it does not end in time."""
+        """Abandon a checkpoint in progress and wait for the thread. Returns False after a timeout."""
         self._stopping.set()
         self._capture = None
         self._pieces.put(None)
@@ -148,7 +149,7 @@ class CheckpointWriter:
     def _begin(self) -> sqlite3.Connection | None:
         """Open the file and begin the transaction, waiting while another program has it locked.
 
-        Returns None if :meth:`stop` was called meanwhile.
+        Returns None if :meth:`stop` was called during the wait.
         """
         warned = False
         while not self._stopping.is_set():
@@ -165,7 +166,7 @@ class CheckpointWriter:
                 if not warned:
                     _log.warning("another program keeps %s locked: the checkpoint waits for it", self._path)
                     warned = True
-                self._stopping.wait(_LOCK_RETRY_S)  # SQLite reports some locks at once, without its timeout
+                self._stopping.wait(_LOCK_RETRY_S)  # for some locks, SQLite ignores its busy timeout
             else:
                 return database
         return None
@@ -173,7 +174,7 @@ class CheckpointWriter:
     def _write(
         self, database: sqlite3.Connection, replace: bool, pieces: SimpleQueue[list[Row] | None]
     ) -> bool:
-        """Write all rows and commit. False if :meth:`stop` was called before that."""
+        """Write all rows and commit. Returns False if :meth:`stop` was called first."""
         _make_tables(database)
         if replace:
             for table in TABLES:
@@ -244,7 +245,7 @@ def slot_in(rows: list[Row]) -> Slot:
 
 
 def set_aside(path: Path) -> None:
-    """Rename a damaged file, so that it can be examined. An earlier one is replaced."""
+    """Rename a damaged file, so that it can be examined. This replaces an earlier damaged file."""
     for file in (path, database_file.standby(path)):
         for suffix in ("", "-wal", "-shm"):
             old = file.with_name(file.name + suffix)
@@ -260,18 +261,18 @@ def write_rows(database: sqlite3.Connection, rows: list[Row]) -> None:
         columns = _COLUMNS[table]
         pending = list(group)
         for start in range(0, len(pending), _STATEMENT_ROWS):
-            some = pending[start : start + _STATEMENT_ROWS]
+            chunk = pending[start : start + _STATEMENT_ROWS]
             values: list[Any] = []
             if deletes:
-                marks = ",".join(["?"] * len(some))
-                values = [row.key for row in some]
-                database.execute(f"DELETE FROM {table} WHERE {columns[0]} IN ({marks})", values)
+                placeholders = ",".join(["?"] * len(chunk))
+                values = [row.key for row in chunk]
+                database.execute(f"DELETE FROM {table} WHERE {columns[0]} IN ({placeholders})", values)
                 continue
-            for row in some:
+            for row in chunk:
                 values.append(row.key)
                 values.extend(row.values or ())
-            marks = ",".join([f"({','.join('?' * len(columns))})"] * len(some))
-            database.execute(f"INSERT OR REPLACE INTO {table} VALUES {marks}", values)
+            placeholders = ",".join([f"({','.join('?' * len(columns))})"] * len(chunk))
+            database.execute(f"INSERT OR REPLACE INTO {table} VALUES {placeholders}", values)
 
 
 def _rows(database: sqlite3.Connection) -> Iterator[Row]:

@@ -20,7 +20,7 @@ from consensus.storage.files import Files
 
 LOCK_WAIT_S: Final = 1.0
 _COPY_PAGES: Final = 2_000
-"""Pages copied between two checks for a stop."""
+"""The number of pages that are copied between two checks of whether the node is stopping."""
 _BUSY: Final = frozenset((sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_PROTOCOL))
 _NO_SHARED_MEMORY: Final = frozenset(
     {
@@ -98,10 +98,10 @@ def make_room(database: sqlite3.Connection, path: Path, stopping: Callable[[], b
     standby_path = standby(path)
     try:
         if standby_path.exists():
-            with closing(connect(path, wait_s=0)) as first:
-                if _empty_wal(first):
-                    _copy(database, first, stopping)
-                    _empty_wal(first)
+            with closing(connect(path, wait_s=0)) as primary:
+                if _empty_wal(primary):
+                    _copy(database, primary, stopping)
+                    _empty_wal(primary)
                     _remove(standby_path)
         elif not _empty_wal(database) and _size(path, "-wal") > _size(path):
             _log.warning("a program keeps reading %s: newer checkpoints go to %s", path, standby_path.name)
@@ -112,7 +112,7 @@ def make_room(database: sqlite3.Connection, path: Path, stopping: Callable[[], b
 
 
 def _empty_wal(database: sqlite3.Connection) -> bool:
-    """Merge the WAL into the file. False if a reader prevents it."""
+    """Merge the WAL into the file. Returns False if a reader prevents it."""
     database.execute("PRAGMA busy_timeout=0")
     busy: int = database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
     return not busy
@@ -120,12 +120,12 @@ def _empty_wal(database: sqlite3.Connection) -> bool:
 
 def _move(database: sqlite3.Connection, standby_path: Path, stopping: Callable[[], bool]) -> None:
     """Copy the newest checkpoint to ``standby_path``, through a temporary file and a rename."""
-    draft = standby_path.with_name(standby_path.name + ".new")
-    for leftover in (draft, standby_path):
+    temporary = standby_path.with_name(standby_path.name + ".new")
+    for leftover in (temporary, standby_path):
         _remove(leftover)
-    with closing(sqlite3.connect(draft, isolation_level=None)) as copy:
+    with closing(sqlite3.connect(temporary, isolation_level=None)) as copy:
         _copy(database, copy, stopping)
-    draft.replace(standby_path)
+    temporary.replace(standby_path)
     Files().sync_folder(standby_path.parent)
 
 

@@ -38,7 +38,8 @@ _fdatasync: Final = getattr(os, "fdatasync", os.fsync)  # macOS has only fsync
 def run_in_thread(work: Callable[[], None], name: str) -> threading.Thread | None:
     """Run ``work`` on a new thread, or on this one if the system allows no further thread.
 
-    Containers limit the total number of processes and threads. Returns None if the work is done already.
+    Containers limit the total number of processes and threads. Returns the new thread, or None if the work
+    ran on this one.
     """
     thread = threading.Thread(target=work, name=name, daemon=True)
     try:
@@ -152,12 +153,12 @@ class Files:
 
     def replace_file(self, path: Path, data: bytes) -> None:
         """Replace the content of a small file atomically and durably."""
-        draft = path.with_name(path.name + ".new")
-        fd = self.open(draft)
+        temporary = path.with_name(path.name + ".new")
+        fd = self.open(temporary)
         try:
             self.write(fd, data, 0)
             self.sync(fd)
         finally:
             self.close(fd)
-        self.rename(draft, path)
+        self.rename(temporary, path)
         self.sync_folder(path.parent)

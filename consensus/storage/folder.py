@@ -9,8 +9,10 @@ Layout::
       incarnation-0/may-begin               this node has never voted, and may vote once the bank is formed
       restored-<n>/checkpoint.sqlite3       the state in which incarnation <n> begins, from a backup
 
-A new incarnation is written durably under a temporary name. One rename activates it, before the node acts in
-it. The highest incarnation is the active one; earlier ones are removed.
+An *incarnation* is the period between two resets of the bank. A *learner* is a node that may have lost data
+and does not vote until it has caught up. A new incarnation is written durably under a temporary name. One
+rename activates it, before the node acts in it. The highest incarnation is the active one; earlier ones are
+removed.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ class Opened(NamedTuple):
     """A description of the data loss that makes the node a learner; empty if there is none."""
 
     def life_of(self, node: NodeId) -> int:
-        """The highest life of ``node`` that the journal names."""
+        """The highest generation number of ``node`` in the journal; 0 if it was never replaced."""
         return self.journal.tracked.lives.get(node, 0)
 
 
@@ -75,7 +77,7 @@ class NodeFolder:
         self.path = data / f"node-{node}"
         self.files = files or Files()
         self._node = node
-        self._first = first
+        self._first_ballot = first
         self._size = max(segment_bytes, segments.SEGMENT_BYTES_MIN)
         try:
             self.path.mkdir(parents=True, exist_ok=True)
@@ -83,12 +85,12 @@ class NodeFolder:
         except OSError as error:
             raise storage_error("opening", self.path, error) from error
         try:
-            self._take()
+            self._acquire_lock()
         except BaseException:
             os.close(self._lock)
             raise
 
-    def _take(self) -> None:
+    def _acquire_lock(self) -> None:
         """Lock the folder, and write this process's id into the lock file for error messages."""
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -162,20 +164,20 @@ class NodeFolder:
             incarnation: its number, higher than the active one.
             learner: start as a learner, because the node may have voted in this incarnation before and lost
                 the record of that.
-            lives: the lives of replaced members; they outlast incarnations.
+            lives: the generation numbers of replaced members, which survive a reset.
 
         Raises:
             StorageError: the disk fails.
         """
         files, restored = self.files, self._restored(incarnation)
-        draft = restored if restored.exists() and not learner else self.path / "incarnation.new"
+        staging = restored if restored.exists() and not learner else self.path / "incarnation.new"
         try:
-            if draft != restored and draft.exists():
-                shutil.rmtree(draft)  # the process crashed while it wrote this
-            head = Tracked(BALLOT_NONE if learner else self._first, 0, learner, lives or {})
-            segments.create(files, draft / "journal", self._node, incarnation, head, self._size)
-            files.sync_folder(draft)
-            files.rename(draft, self._folder(incarnation))
+            if staging != restored and staging.exists():
+                shutil.rmtree(staging)  # the process crashed while it wrote this
+            head = Tracked(BALLOT_NONE if learner else self._first_ballot, 0, learner, lives or {})
+            segments.create(files, staging / "journal", self._node, incarnation, head, self._size)
+            files.sync_folder(staging)
+            files.rename(staging, self._folder(incarnation))
             files.sync_folder(self.path)
             opened = self._open(incarnation)
             self._drop_restored()
@@ -192,11 +194,11 @@ class NodeFolder:
         """
         try:
             self._drop_restored()
-            draft = self.path / "restored.new"
-            draft.mkdir()
-            checkpoint.create(draft / "checkpoint.sqlite3", rows)
-            self.files.sync_folder(draft)
-            self.files.rename(draft, self._restored(incarnation))
+            staging = self.path / "restored.new"
+            staging.mkdir()
+            checkpoint.create(staging / "checkpoint.sqlite3", rows)
+            self.files.sync_folder(staging)
+            self.files.rename(staging, self._restored(incarnation))
             self.files.sync_folder(self.path)
         except OSError as error:
             raise storage_error("restoring into", self.path, error) from error
@@ -205,8 +207,8 @@ class NodeFolder:
         return self.path / f"restored-{incarnation}"
 
     def _drop_restored(self) -> None:
-        for found in self.path.glob("restored*"):
-            shutil.rmtree(found)
+        for path in self.path.glob("restored*"):
+            shutil.rmtree(path)
 
     def _open(self, incarnation: int) -> Opened:
         for number in self._incarnations():
@@ -223,9 +225,11 @@ class NodeFolder:
             lost = f"the checkpoint is damaged: {error}"
             checkpoint.set_aside(checkpoint_path)
         slot = checkpoint.slot_in(rows)
-        found = segments.recover(self.files, journal_folder, self._node, incarnation, self._size, slot, lost)
-        recovered = Recovered(incarnation, False, found.tracked.learner, rows, found.records)
-        return Opened(recovered, journal_folder, found, checkpoint_path, found.loss)
+        journal = segments.recover(
+            self.files, journal_folder, self._node, incarnation, self._size, slot, lost
+        )
+        recovered = Recovered(incarnation, False, journal.tracked.learner, rows, journal.records)
+        return Opened(recovered, journal_folder, journal, checkpoint_path, journal.loss)
 
     def _discard(self, incarnation: int) -> None:
         """Remove an earlier incarnation. If that fails, the next start tries again.

@@ -11,11 +11,10 @@ A segment is a header and records, in a file that was filled with zeros when it 
 All integers are little-endian. Both checks are seeded with the CRC of the segment's header, so that bytes of
 another segment, even of one with the same number, are never read as a record.
 
-Recovery must distinguish a torn tail (the last write did not finish) from damage.
-It relies on two facts: the disk writes each sector of 512 bytes completely or not at all, in any order; and
-one write is in progress at a time. So a sector that the last write has not reached is zero from the write's
-start.
-Records start at multiples of 8, so the first eight bytes of a record are in one sector: either they are
+Recovery must distinguish a torn tail (the last write did not finish) from damage. It relies on two facts: the
+disk writes each sector of 512 bytes completely or not at all, in any order; and one write is in progress at a
+time. So in a sector that the last write did not reach, all bytes after the start of that write are still
+zero. Records start at multiples of 8, so the first eight bytes of a record are in one sector: either they are
 intact, with a length that its check confirms, or the rest of that sector is zero.
 """
 
@@ -120,9 +119,9 @@ def encode_record(record: Record, seed: int) -> bytes:
     body = _TYPES[type(record)] + _encode(record)
     length = len(body)
     assert length <= RECORD_BYTES_MAX, f"a record of {length} bytes is over the limit of {RECORD_BYTES_MAX}"
-    first = crc32c(_WORD.pack(length), seed)
+    length_crc = crc32c(_WORD.pack(length), seed)
     body += _PADDING[-length % _ALIGN]
-    return _WORDS.pack(length | (first & _CHECK_MASK) << _LENGTH_BITS, crc32c(body, first)) + body
+    return _WORDS.pack(length | (length_crc & _CHECK_MASK) << _LENGTH_BITS, crc32c(body, length_crc)) + body
 
 
 def slot_of(record: Record) -> Slot:
@@ -142,11 +141,11 @@ def scan_segment(data: bytes) -> Scan:
     records: list[Record] = []
     offset = HEADER_BYTES
     while True:
-        found = _read(data, offset, seed)
-        if isinstance(found, _Stop):
-            verdict, reason = _judge(data, offset, found)
+        result = _read(data, offset, seed)
+        if isinstance(result, _Stop):
+            verdict, reason = _classify_stop(data, offset, result)
             return Scan(verdict, records, offset, reason and f"{reason} at byte {offset}", identity)
-        record, offset = found
+        record, offset = result
         records.append(record)
 
 
@@ -170,8 +169,9 @@ class _Stop(NamedTuple):
     """The reason why no record was read. ``reason`` is empty if the bytes at that offset are zero."""
 
     span: int
-    """The record's size according to its length field; 0 if there is none, -1 if this cannot be a torn
-    write."""
+    """The record's size according to its length field. It is 0 if there is no length field, and -1 if the
+    error cannot come from a torn write.
+    """
     reason: str
 
 
@@ -183,14 +183,14 @@ def _read(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _Stop:
     if word == 0:
         return _Stop(0, "")
     length = word & RECORD_BYTES_MAX
-    first = crc32c(_WORD.pack(length), seed)
-    if not length or word >> _LENGTH_BITS != first & _CHECK_MASK:
+    length_crc = crc32c(_WORD.pack(length), seed)
+    if not length or word >> _LENGTH_BITS != length_crc & _CHECK_MASK:
         return _Stop(-1, "a record's length is wrong")
     span = _WORDS.size + length + -length % _ALIGN
     body = data[offset + _WORDS.size : offset + span]
     if len(body) + _WORDS.size < span:
         return _Stop(span, "the file ends inside a record")
-    if crc32c(body, first) != crc:
+    if crc32c(body, length_crc) != crc:
         return _Stop(span, "a record's checksum is wrong")
     try:
         record = _decode(body[1:length])
@@ -201,7 +201,7 @@ def _read(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _Stop:
     return record, offset + span
 
 
-def _judge(data: bytes, offset: int, stop: _Stop) -> tuple[Verdict, str]:
+def _classify_stop(data: bytes, offset: int, stop: _Stop) -> tuple[Verdict, str]:
     """Decide whether a scan has stopped at ``offset`` because of the end, a torn write or damage."""
     if stop.span < 0:
         return Verdict.DAMAGED, stop.reason

@@ -1,8 +1,9 @@
 """A node's journal: a log of records in segments, with group commit.
 
-``append`` buffers records. ``flush``, called once per turn of the loop, passes them to the writer. After a
-sync, ``on_synced(position)`` is called on the loop: all records up to ``position`` are durable. A failure is
-final: ``on_failure`` gets the reason, and no further record is reported as synced.
+``append`` buffers records. ``flush``, called once per event-loop iteration, passes them to the writer. After
+a sync, ``on_synced(position)`` is called on the event loop. A record's *position* is its sequence number in
+this process, and all records up to ``position`` are then durable. A failure is final: ``on_failure`` gets the
+reason, and no further record is reported as synced.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from consensus.storage.segments import SEGMENT_BYTES_MIN, Found, Tracked
 from consensus.storage.writer import Job, Writer
 
 HANDOVER_BYTES_MAX: Final = 1 << 18
-"""Above this size, the buffer goes to the writer before the turn of the loop ends."""
+"""Above this size, the buffer goes to the writer without waiting for the next ``flush``."""
 STOP_TIMEOUT_S: Final = 5.0
 
 
@@ -40,7 +41,7 @@ class Journal:
         post: thread-safe; schedules a callback on the loop's thread (``loop.call_soon_threadsafe``).
         on_synced: called with the highest durable position; it may skip positions.
         on_failure: called once, with the first failure.
-        soon: as ``post``, for calls from the loop's thread (``loop.call_soon``).
+        soon: schedules a callback from the loop's own thread (``loop.call_soon``).
 
     Attributes:
         position: records appended since the process started.
@@ -77,16 +78,17 @@ class Journal:
         self._seed = found.current.seed
         self._offset = found.current.offset
         self._slot: Slot = found.current.slot
-        self._entered: Position = 0
+        self._segment_start: Position = 0
         """The position before the current segment's first record."""
         self._parts: list[bytes] = []
         self._buffered_bytes = 0
         self._flushed_us = 0
-        self._following = self._next_identity()
+        self._next_segment = self._next_identity()
         self._entering: SegmentId | None = None
+        """Set after a roll, to make the next job switch segments; see :attr:`Job.enter`."""
         self._dropper: threading.Thread | None = None
         self._unsynced: deque[tuple[Position, int]] = deque()
-        self._writer = Writer(files, folder, found.current, self._following, self._size, self._notify)
+        self._writer = Writer(files, folder, found.current, self._next_segment, self._size, self._notify)
         self._writer.start()
 
     @property
@@ -94,7 +96,7 @@ class Journal:
         return len(self._closed) * self._size + self._offset
 
     def append(self, record: Record, slot: Slot = 0) -> None:
-        """Append a record; :attr:`position` is then its position. ``slot``: the slot of its value, or 0."""
+        """Append a record; :attr:`position` is then its position. ``slot`` is its value's slot, or 0."""
         data = encode_record(record, self._seed)
         if self._offset + len(data) > self._size and self._offset > HEADER_BYTES:
             self._roll()
@@ -115,8 +117,8 @@ class Journal:
     def flush(self, now_us: int, at_once: bool = False) -> None:
         """Pass the buffer to the writer; this is cheap if it is empty.
 
-        ``at_once``: the caller may block while a fast disk writes (:meth:`Writer.put`). ``on_synced`` is
-        called later in any case.
+        With ``at_once``, the write may run on the caller's thread and block it (:meth:`Writer.put`).
+        ``on_synced`` is called later in any case.
         """
         if not self._parts:
             return
@@ -138,12 +140,12 @@ class Journal:
     def drop_below(self, slot: Slot) -> None:
         """Remove the oldest closed segments, up to the first one with a slot above ``slot``.
 
-        Call this only when a checkpoint at or above ``slot`` is durable. It runs on a thread; a call while
-        that is running has no effect.
+        Call this only when a checkpoint at or above ``slot`` is durable. It runs on a thread; a second call
+        has no effect while that thread is running.
         """
         if self._dropper is not None and self._dropper.is_alive():
             return
-        if self._entered and self.synced <= self._entered:
+        if self._segment_start and self.synced <= self._segment_start:
             return  # the current segment's head, which repeats the promise, is not durable yet
         numbers = list(takewhile(lambda number: self._closed[number] <= slot, self._closed))
         if not numbers:
@@ -159,7 +161,7 @@ class Journal:
             self._writer.fail(storage_error("dropping segments of", self._folder, error))
 
     def close(self, timeout_s: float = STOP_TIMEOUT_S) -> bool:
-        """Sync all appended records and stop the thread. False if the disk does not finish in time.
+        """Sync all appended records and stop the thread. Returns False if the disk is too slow.
 
         No callback is called afterwards.
         """
@@ -173,8 +175,8 @@ class Journal:
         """Close the current segment and start the next one with the state that it must repeat."""
         self.flush(self._flushed_us)
         self._closed[self._identity.number] = self._slot
-        self._identity = self._following
-        self._following = self._entering = self._next_identity()
+        self._identity = self._next_segment
+        self._next_segment = self._entering = self._next_identity()
         self._seed = seed_of(encode_header(self._identity))
         if self._accepted is not None:
             self._tracked = self._tracked.after(self._accepted)
@@ -182,7 +184,7 @@ class Journal:
         self._parts = [head]
         self._offset = HEADER_BYTES + len(head)
         self._slot = 0
-        self._entered = self.position
+        self._segment_start = self.position
 
     def _next_identity(self) -> SegmentId:
         node, incarnation, number, _ = self._identity

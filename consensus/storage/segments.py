@@ -51,7 +51,11 @@ _first_file: Final = msgspec.json.Decoder(dict[str, int])
 
 
 class Tracked(NamedTuple):
-    """The state that each new segment must repeat at its start."""
+    """The state that each new segment repeats at its start, so that older segments can be deleted.
+
+    ``watermark`` is the slot up to which the log is chosen. ``learner`` is whether the node may have lost
+    data and must not vote. ``lives`` has the generation number of each replaced member.
+    """
 
     promised: Ballot = BALLOT_NONE
     watermark: Slot = 0
@@ -103,7 +107,7 @@ class Found(NamedTuple):
     records: list[Record]
     tracked: Tracked
     closed: dict[int, Slot]
-    """The segments before the current one, oldest first: number to highest slot."""
+    """The highest slot of each segment before the current one, by segment number, oldest first."""
     current: OpenSegment
     loss: str
     """Why synced data may be missing; empty if none is."""
@@ -123,7 +127,7 @@ def prepare(files: Files, folder: Path, identity: SegmentId, size: int) -> int:
 
     The file gets its final name later (see :func:`publish`).
     """
-    fd = files.open(_draft(folder, identity.number))
+    fd = files.open(_temporary_path(folder, identity.number))
     try:
         files.write(fd, encode_header(identity), 0)
         files.zero(fd, HEADER_BYTES, size)
@@ -136,15 +140,15 @@ def prepare(files: Files, folder: Path, identity: SegmentId, size: int) -> int:
 
 def publish(files: Files, folder: Path, number: int) -> None:
     """Give a prepared segment its final name. All earlier segments must be synced."""
-    files.rename(_draft(folder, number), segment_path(folder, number))
+    files.rename(_temporary_path(folder, number), segment_path(folder, number))
     files.sync_folder(folder)
 
 
 def create(files: Files, folder: Path, node: NodeId, incarnation: int, tracked: Tracked, size: int) -> None:
     """Create the journal of a new incarnation durably: one segment that starts with ``tracked``."""
     folder.mkdir(parents=True, exist_ok=True)
-    found = _rewrite(files, folder, identity_for(node, incarnation, 1), [tracked.head(incarnation)], size)
-    files.close(found.fd)
+    segment = _rewrite(files, folder, identity_for(node, incarnation, 1), [tracked.head(incarnation)], size)
+    files.close(segment.fd)
 
 
 def recover(
@@ -174,27 +178,27 @@ def recover(
         OSError: the disk cannot be read or written.
     """
     first, dropped_to, loss = _read_first(files, folder)
-    numbers = _tidy(files, folder, first)
+    numbers = _remove_leftovers(files, folder, first)
     records: list[Record] = []
     closed: dict[int, Slot] = {}
     tracked = Tracked()
-    kept: list[Record] = []
+    segment_records: list[Record] = []
     number = first
     present = set(numbers)
     while not loss:
         if number not in present:
-            kept, loss = [], f"segment {number} of the journal is missing"
+            segment_records, loss = [], f"segment {number} of the journal is missing"
             break
         last = number == numbers[-1]
-        kept, loss = _load(
+        segment_records, loss = _load(
             files, folder, SegmentId(node, incarnation, number, 0), last and number > first, last
         )
-        for record in kept:
+        for record in segment_records:
             tracked = tracked.after(record)
-        records += kept
+        records += segment_records
         if loss or last:
             break
-        closed[number] = highest(kept)
+        closed[number] = highest(segment_records)
         number += 1
     if loss:
         _set_aside(files, folder, number, numbers)
@@ -202,25 +206,25 @@ def recover(
         loss = f"the checkpoint is at slot {checkpoint}, but the journal begins after {dropped_to}"
     loss = lost or loss
     tracked = tracked._replace(learner=tracked.learner or bool(loss))
-    if not kept or not isinstance(kept[0], SegmentHead):
-        kept = [tracked.head(incarnation), *kept]
+    if not segment_records or not isinstance(segment_records[0], SegmentHead):
+        segment_records = [tracked.head(incarnation), *segment_records]
     if loss:
-        kept = [*kept, LearnerMark(True)]
-    current = _rewrite(files, folder, identity_for(node, incarnation, number), kept, size)
+        segment_records = [*segment_records, LearnerMark(True)]
+    current = _rewrite(files, folder, identity_for(node, incarnation, number), segment_records, size)
     if loss:
         _write_first(files, folder, first, dropped_to)
     return Found(records, tracked, closed, current, loss)
 
 
 def drop(files: Files, folder: Path, numbers: list[int], keep_from: int, slot: Slot) -> None:
-    """Remove the segments ``numbers``, all below ``keep_from``. ``slot``: the checkpoint's slot."""
+    """Remove the segments ``numbers``, all below ``keep_from``. ``slot`` is the checkpoint's slot."""
     _write_first(files, folder, keep_from, slot)
     for number in numbers:
         assert number < keep_from
         files.remove(segment_path(folder, number))
 
 
-def _draft(folder: Path, number: int) -> Path:
+def _temporary_path(folder: Path, number: int) -> Path:
     return folder / f"{number:08d}.new"
 
 
@@ -244,7 +248,7 @@ def _write_first(files: Files, folder: Path, number: int, slot: Slot) -> None:
     files.replace_file(folder / "first", msgspec.json.encode({"number": number, "slot": slot}))
 
 
-def _tidy(files: Files, folder: Path, first: int) -> list[int]:
+def _remove_leftovers(files: Files, folder: Path, first: int) -> list[int]:
     """Remove unfinished files and segments before ``first``; returns the other numbers, ascending."""
     numbers = []
     for name in files.names(folder):

@@ -1,8 +1,8 @@
 """Writes the journal's bytes to the disk: one write with a sync at a time, in order.
 
-The loop queues jobs. All jobs that are queued during a sync go out with the next one (group commit). This
-runs on a thread. If the loop may block and the disk is fast, it runs on the loop's thread instead: passing a
-job to the thread and back costs more CPU time than the write (ADR 74).
+The event loop queues jobs, and a thread writes them. All jobs that are queued during a sync are written with
+the next one (group commit). If the event loop may block and the disk is fast, the loop's thread writes
+instead, because passing a job to the thread and back costs more CPU time than the write.
 """
 
 from __future__ import annotations
@@ -34,7 +34,9 @@ class Job(NamedTuple):
     position: Position
     """The position of the last record in ``data``."""
     enter: SegmentId | None = None
-    """The identity of the segment after the next one, which the writer prepares in advance."""
+    """If set, the writer switches to the next segment first. The value identifies the segment after that one,
+    which the writer prepares in advance.
+    """
 
 
 _STOP: Final = Job(b"", -1)
@@ -71,7 +73,7 @@ class Writer:
         self._offset = segment.offset
         self._size = size
         self._notify = notify
-        self._put: Position = 0
+        self._last_put: Position = 0
         """The position of the last job. Once it is synced, the thread is idle until the next job."""
         self._slow_until_ns = 0
         self._jobs: SimpleQueue[Job] = SimpleQueue()
@@ -84,16 +86,17 @@ class Writer:
     def put(self, job: Job, at_once: bool = False) -> bool:
         """Write a job after the earlier ones. After a failure, nothing is written.
 
-        ``at_once``: write on this thread, unless the writer is busy, a segment ends, or the disk was slow.
+        With ``at_once``, the calling thread writes, unless the writer is busy, a segment ends, or the disk
+        was slow.
 
         Returns:
             Whether this thread has written, so that :attr:`synced` or :attr:`failure` has changed.
         """
         if self.failure is not None:
             return False
-        idle, self._put = self.synced == self._put, job.position
-        quick = time.monotonic_ns() >= self._slow_until_ns
-        if not at_once or not idle or not quick or job.enter is not None:
+        idle, self._last_put = self.synced == self._last_put, job.position
+        disk_is_fast = time.monotonic_ns() >= self._slow_until_ns
+        if not at_once or not idle or not disk_is_fast or job.enter is not None:
             self._jobs.put(job)
             return False
         try:
@@ -103,7 +106,7 @@ class Writer:
         return True
 
     def stop(self, timeout_s: float) -> bool:
-        """Write the queued jobs and end the thread. False if that takes longer than ``timeout_s``."""
+        """Write the queued jobs and join the thread. Returns False after ``timeout_s``."""
         self._jobs.put(_STOP)
         self._thread.join(timeout_s)
         return not self._thread.is_alive()
@@ -138,10 +141,10 @@ class Writer:
 
     def _write_all(self) -> None:
         jobs = self._jobs
-        carried: Job | None = None
+        deferred: Job | None = None
         while True:
-            job = carried or jobs.get()
-            carried = None
+            job = deferred or jobs.get()
+            deferred = None
             if job is _STOP:
                 return
             if job.enter is not None:
@@ -152,7 +155,7 @@ class Writer:
                 while size < BATCH_BYTES_MAX and not jobs.empty():
                     job = jobs.get()
                     if job is _STOP or job.enter is not None:
-                        carried = job
+                        deferred = job
                         break
                     parts.append(job.data)
                     size += len(job.data)
@@ -161,9 +164,9 @@ class Writer:
             self._write(data, position)
             self._notify()
 
-    def _enter(self, then: SegmentId) -> None:
+    def _enter(self, next_identity: SegmentId) -> None:
         """Switch to the next segment. All earlier writes are synced."""
-        identity, self._following = self._following, then
+        identity, self._following = self._following, next_identity
         preparer = self._preparer or _Preparer(self._files, self._folder, identity, self._size, self.fail)
         self._preparer = None
         fd = preparer.take()
