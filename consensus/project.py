@@ -1,7 +1,7 @@
 """Finds the files that come with the bank: templates, static files, the default topology, test sets.
 
-In a checkout they are beside the packages, and in an installed package in ``bankweb/project``. Each of the
-two folders has a ``manage.py``, with which the site and the commands start processes.
+In a checkout they are next to the packages. In an installed package they are in ``bankweb/project``. Each of
+the two folders has a ``manage.py``, with which the site and the commands start processes.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-_AROUND: Final = Path(__file__).resolve().parents[1]
-_IS_CHECKOUT: Final = (_AROUND / "manage.py").exists()
+_PACKAGE_PARENT: Final = Path(__file__).resolve().parents[1]
+_IS_CHECKOUT: Final = (_PACKAGE_PARENT / "manage.py").exists()
 
 START: Final = "make run" if _IS_CHECKOUT else "paxos-bank"
 """The command that starts a bank."""
@@ -18,7 +18,7 @@ START: Final = "make run" if _IS_CHECKOUT else "paxos-bank"
 
 def folder() -> Path:
     """The folder that holds ``manage.py``, ``templates``, ``static``, ``config`` and ``testcases``."""
-    return _AROUND if _IS_CHECKOUT else _AROUND / "bankweb" / "project"
+    return _PACKAGE_PARENT if _IS_CHECKOUT else _PACKAGE_PARENT / "bankweb" / "project"
 
 
 def command(words: str = "") -> str:

@@ -1,7 +1,8 @@
-"""Old names of modules, classes and arguments, which programs for earlier releases use.
+"""Keeps old names of modules, classes and arguments working, for programs written for earlier releases.
 
-``import consensus.workload.people`` gives the module ``consensus.benchmark.community_load`` itself, and
-``python -m`` takes either name. New code uses the new names.
+An import hook makes ``import consensus.workload.people`` return the module
+``consensus.benchmark.community_load`` itself, and ``python -m`` accepts either name. New code uses the new
+names.
 """
 
 from __future__ import annotations
@@ -133,7 +134,8 @@ def arguments(**new_names: str) -> Callable[[Function], Function]:
         old_names = {new: old for old, new in new_names.items()}
         signature = inspect.signature(function)
         parameters = [
-            each.replace(name=old_names.get(each.name, each.name)) for each in signature.parameters.values()
+            parameter.replace(name=old_names.get(parameter.name, parameter.name))
+            for parameter in signature.parameters.values()
         ]
         parameters += [
             inspect.Parameter(new, inspect.Parameter.KEYWORD_ONLY, default=None) for new in old_names
@@ -167,7 +169,7 @@ class _Renamed(InspectLoader):
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        """Add old names of classes. The module has run already; restore its spec, which import replaced."""
+        """Add the old names of classes, and restore the module's spec, which the import has replaced."""
         assert module.__spec__ is not None
         for old, new in CLASSES.get(module.__spec__.name, {}).items():
             setattr(module, old, getattr(module, new))
@@ -192,9 +194,9 @@ class _Finder(MetaPathFinder):
         name = new_name(fullname)
         if name == fullname:
             return None
-        found = _spec(name)
-        spec = ModuleSpec(fullname, _Renamed(name), origin=found.origin)
-        spec.submodule_search_locations = found.submodule_search_locations
+        new_spec = _spec(name)
+        spec = ModuleSpec(fullname, _Renamed(name), origin=new_spec.origin)
+        spec.submodule_search_locations = new_spec.submodule_search_locations
         return spec
 
 
@@ -206,6 +208,9 @@ def _spec(name: str) -> ModuleSpec:
 
 
 def install() -> None:
-    """Resolve old names first, since an old folder may still exist with its ``__pycache__``."""
+    """Install the import hook.
+
+    It comes first, since an old folder may still exist with its ``__pycache__``.
+    """
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _Finder())

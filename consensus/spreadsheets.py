@@ -1,4 +1,4 @@
-"""Reads files as spreadsheets and Windows write them: encodings, separators, numbers.
+"""Reads files written by spreadsheets and Windows programs, with their encodings, separators and numbers.
 
 Small files of any kind are read through :func:`decoded`, large ones through :mod:`consensus.text_files`.
 """
@@ -55,13 +55,13 @@ def decoded(data: bytes) -> str:
 
 
 def check_text(start: bytes) -> None:
-    """Refuse a file by its first bytes.
+    """Reject a binary file, based on its first bytes.
 
     Raises:
         NoTextError: it is not text.
     """
-    for sign, kind in NO_TEXT.items():
-        if start.startswith(sign):
+    for magic, kind in NO_TEXT.items():
+        if start.startswith(magic):
             raise NoTextError(f"is {kind}")
     if 0 in start[:4] and encoding_of(start) == "utf-8-sig":
         raise NoTextError("is no text")
@@ -79,8 +79,8 @@ def printable(text: str) -> str:
 def encoding_of(data: bytes) -> str:
     """Name of a table's encoding, from its first bytes.
 
-    UTF-16 and UTF-32 have a byte-order mark, or UTF-16 has a zero byte beside its first letter; anything else
-    is treated as UTF-8.
+    UTF-16 and UTF-32 are recognised by a byte-order mark, and UTF-16 also by the zero bytes in its first
+    characters. Anything else is treated as UTF-8.
     """
     if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         return "utf-32"
@@ -108,7 +108,7 @@ def separator_of(first: str) -> tuple[str, bool]:
 def whole_number(text: str) -> int | None:
     """A whole number of at most 18 digits in any unambiguous spelling: 12, 12.0, 12,00, 1.2E+01.
 
-    None for other text, for 1.000 (a thousand in some countries), and for a number that may have been
+    Returns None for other text, for 1.000 (a thousand in some countries), and for a number that may have been
     rounded: a spreadsheet writes 3001 as 3E+03, too.
     """
     if plain := _PLAIN.fullmatch(text):

@@ -35,8 +35,8 @@ def opened(path: str | Path) -> io.TextIOWrapper:
 def as_text(file: IO[bytes]) -> io.TextIOWrapper:
     """The text in ``file``, compressed or not, with a line feed at the end of each line.
 
-    Bytes that are not UTF-8 become lone surrogates: every name in an old code page stays distinct, and no
-    code page has to be guessed. :func:`.spreadsheets.printable` turns them into letters.
+    Bytes that are not UTF-8 become lone surrogates. So different names in a legacy code page stay different,
+    and the code page need not be guessed. :func:`.spreadsheets.printable` turns them into letters.
 
     Raises:
         NoTextError: it is not text.
@@ -48,9 +48,9 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
         binary = _only_member(binary) or binary
         start = binary.peek(4)[:4]
     openers: tuple[Any, ...] = (gzip.open, bz2.open, lzma.open)
-    for sign, unpacked in zip(PACKED, openers, strict=True):
-        if start.startswith(sign):
-            binary = unpacked(binary)
+    for magic, open_compressed in zip(PACKED, openers, strict=True):
+        if start.startswith(magic):
+            binary = open_compressed(binary)
             start = binary.peek(4)[:4]
             break
     check_text(start)
