@@ -1,4 +1,4 @@
-"""Describes a load in plain sentences, before and while it runs."""
+"""Describes a benchmark's load in plain sentences, which users see before and during the run."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from consensus.benchmark.workloads import WORKLOADS
 
 COMMUNITIES: Final = "communities"
 ACCOUNTS: Final = {
-    ZIPF: "Few accounts are used often, most seldom.",
-    HOTSPOT: "A tenth of the accounts is used by four fifths of them.",
+    ZIPF: "A few accounts are used often, and most are used rarely.",
+    HOTSPOT: "Four fifths of the operations use one tenth of the accounts.",
 }
+"""The sentence for each skewed distribution of accounts. The uniform distribution needs none."""
 
 
 def announced(load: BenchOptions) -> str:
     """Describe a load: its clients, pace, length and operations."""
-    sentences = [f"{_pace(load)}, {_end(load)}.", _kinds(load)]
+    sentences = [f"{_pace(load)}, {_duration(load)}.", _operation_mix(load)]
     if load.population == COMMUNITIES:
         sentences.append("Each account pays a few others again and again.")
     return " ".join([*sentences, *filter(None, [ACCOUNTS.get(load.distribution)])])
@@ -32,14 +33,14 @@ def _pace(load: BenchOptions) -> str:
     return f"{clients} send one operation after the other, each as soon as the last is answered"
 
 
-def _end(load: BenchOptions) -> str:
+def _duration(load: BenchOptions) -> str:
     if not load.transactions:
         return f"for {seconds(load.duration_s)}"
     until = f"until {load.transactions:,} have ended"
     return f"{until}: about {seconds(load.transactions / load.rate)}" if load.rate else until
 
 
-def _kinds(load: BenchOptions) -> str:
+def _operation_mix(load: BenchOptions) -> str:
     workload = WORKLOADS.get(load.mix)
     if workload and workload.sentence:
         return workload.sentence

@@ -15,11 +15,11 @@ POLL_S: Final = 0.05
 
 
 async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict[str, Any]:
-    """Count the money of the whole bank, then compare the state of its nodes at rest.
+    """Add up the money of the whole bank, then compare the state of its nodes once they are idle.
 
-    ``conserved``: the total of one consistent cut over all clusters is the initial one.
-    ``replicas_agree``: once the nodes of each cluster have applied the same slot, they report the same state
-    hash there, and the same total of their cluster's accounts.
+    ``conserved`` is true if a consistent snapshot (a *cut*) of all clusters holds the initial total.
+    ``replicas_agree`` is true if the nodes of each cluster report the same state hash and the same total
+    balance at the same slot.
 
     Returns:
         ``conserved``, ``replicas_agree``, and ``audit``: the cut's total, the expected one, and the
@@ -31,37 +31,37 @@ async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict
     topology = fleet.topology
     expected = topology.accounts * topology.initial_balance
     money = await _money(fleet, timeout_s)
-    found = await _compare(fleet, timeout_s)
+    clusters = await _compare(fleet, timeout_s)
     return {
         "conserved": money.get("total") == expected,
-        "replicas_agree": bool(found) and all(entry["agree"] for entry in found),
-        "audit": {**money, "expected_total": expected, "clusters": found},
+        "replicas_agree": bool(clusters) and all(entry["agree"] for entry in clusters),
+        "audit": {**money, "expected_total": expected, "clusters": clusters},
     }
 
 
 async def _compare(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]:
-    """The state of each cluster's nodes at one common slot; empty if they do not reach one in time.
+    """Compare the nodes of each cluster at a common slot. Returns an empty list on timeout.
 
     Leaders keep logging finished transactions for a while, so a slot may be applied between two queries. The
     nodes are queried again until all answers refer to the same slots.
     """
     topology = fleet.topology
     nodes = list(topology.nodes)
-    found: list[dict[str, Any]] = []
+    clusters: list[dict[str, Any]] = []
     try:
         async with asyncio.timeout(timeout_s):
             while True:
                 await fleet.wait(nodes, lambda statuses: at_rest(topology, statuses), timeout_s)
                 before = await fleet.ask(nodes, "hash", slot=0)
-                found = [await _cluster(fleet, cluster, before) for cluster in topology.clusters]
+                clusters = [await _cluster(fleet, cluster, before) for cluster in topology.clusters]
                 if before == await fleet.ask(nodes, "hash", slot=0) and all(
-                    e["slot"] is not None for e in found
+                    entry["slot"] is not None for entry in clusters
                 ):
-                    return found
-                found = []
+                    return clusters
+                clusters = []
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
-        return found
+        return clusters
 
 
 async def _cluster(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, Any]) -> dict[str, Any]:
@@ -96,6 +96,7 @@ def at_rest(topology: Topology, statuses: dict[NodeId, Status]) -> bool:
         return False
     for cluster in topology.clusters:
         reached = {(statuses[node]["applied"], statuses[node]["watermark"]) for node in cluster.members}
+        # All members must report the same pair, and in that pair "applied" must equal "watermark".
         if len(reached) != 1 or len(set(reached.pop())) != 1:
             return False
     return True

@@ -1,12 +1,12 @@
 """Generates seeded random transfers with a community structure; accounts are numbered from 0.
 
 * ``uniform``: any account pays any other.
-* ``zipf``: sender and receiver drawn by rank, frequency 1 / rank^s, ranks scattered over the accounts.
-* ``planted``: communities of equal size, scattered over the accounts; a share of the transfers stays inside.
+* ``zipf``: each account has a random rank, and is picked with a frequency of 1 / rank^s.
+* ``planted``: communities of equal size, scattered over the accounts; most transfers stay inside one.
 * ``planted-zipf``: the same with Zipf activity inside the communities.
 * ``lfr``: power-law community sizes, Zipf activity, some transfers outside (after Lancichinetti, Fortunato
   and Radicchi 2008).
-* ``multi``: planted, one payer and 1 to 7 payees.
+* ``multi``: like ``planted``, but each transaction has one payer and 1 to 7 payees.
 
 :meth:`Traffic.drift` lets some accounts change their community, as happens over months.
 """
@@ -23,23 +23,27 @@ from consensus.benchmark.generator import LoadError
 
 KINDS: Final = ("uniform", "zipf", "planted", "planted-zipf", "lfr", "multi")
 COMMUNITY: Final = 30
+"""The number of accounts in a planted community."""
 INSIDE: Final = 0.9
+"""The default share of transfers whose payee is in the payer's community."""
 LFR_INSIDE: Final = 0.85
 LFR_SIZES: Final = (10, 300)
+"""The minimum and maximum size of a community in ``lfr`` traffic."""
 LFR_EXPONENT: Final = 1.5
 ZIPF: Final = 0.99
 ACTIVITY: Final = 0.6
 """Zipf exponent of the activity inside communities; a higher one would put all load on a few accounts."""
 PAYEES_MAX: Final = 7
 SEEDS: Final = 2**64
-"""Added to negative seeds, which NumPy does not accept."""
+"""Seeds are taken modulo this number, because NumPy does not accept negative seeds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Transfers:
-    """``start``: (t + 1,); transaction i is ``accounts[start[i]:start[i + 1]]``.
+    """The accounts of many transactions, in one flat array.
 
-    The payer comes first; a payee may occur twice.
+    Transaction i has the accounts ``accounts[start[i]:start[i + 1]]``, so ``start`` has one more element than
+    there are transactions. The payer comes first. A payee may occur twice.
     """
 
     start: NDArray[np.int64]
@@ -53,7 +57,7 @@ class Traffic:
         kind: one of ``KINDS``.
         accounts: the number of accounts, 2 or more.
         seed: the same seed gives the same transfers.
-        inside: share of the transfers inside a community; None: the default for ``kind``.
+        inside: the share of transfers inside a community. None selects the default for ``kind``.
 
     Raises:
         LoadError: the kind is unknown, or there are too few accounts.
@@ -82,22 +86,22 @@ class Traffic:
         """The next ``count`` transactions."""
         rng = self._rng
         payers = self._by_activity(count)
-        width = np.ones(count, dtype=np.int64)
+        payee_counts = np.ones(count, dtype=np.int64)
         if self.kind == "multi":
-            width = rng.integers(1, PAYEES_MAX + 1, count)
-        owner = np.repeat(payers, width)
-        stays = np.repeat(rng.random(count) < self._inside, width)
-        payees = self._by_activity(len(owner))
+            payee_counts = rng.integers(1, PAYEES_MAX + 1, count)
+        leg_payers = np.repeat(payers, payee_counts)
+        stays = np.repeat(rng.random(count) < self._inside, payee_counts)
+        payees = self._by_activity(len(leg_payers))
         if self.kind not in ("uniform", "zipf"):
-            payees[stays] = self._neighbours(owner[stays])
-        same = payees == owner
+            payees[stays] = self._neighbours(leg_payers[stays])
+        same = payees == leg_payers
         payees[same] = (payees[same] + 1) % self.accounts
-        start = np.concatenate(([0], np.cumsum(width + 1)))
+        start = np.concatenate(([0], np.cumsum(payee_counts + 1)))
         result = np.empty(start[-1], dtype=np.int32)
-        first = np.zeros(start[-1], dtype=np.bool_)
-        first[start[:-1]] = True
-        result[first] = payers
-        result[~first] = payees
+        is_payer = np.zeros(start[-1], dtype=np.bool_)
+        is_payer[start[:-1]] = True
+        result[is_payer] = payers
+        result[~is_payer] = payees
         return Transfers(start, result)
 
     def drift(self, share: float) -> None:
@@ -107,6 +111,7 @@ class Traffic:
         self._index()
 
     def _settle(self) -> NDArray[np.int32]:
+        """Assign the accounts to communities at random. Returns the community of each account."""
         scattered = self._rng.permutation(self.accounts)
         community = np.empty(self.accounts, dtype=np.int32)
         if self.kind != "lfr":

@@ -16,15 +16,18 @@ from consensus.benchmark.generator import Mix
 from consensus.protocol.types import AccountId, ClusterId
 
 DRAWN_AT_ONCE: Final = 4_096
+"""The number of transfers that are sampled in one batch."""
 WAITING_MAX: Final = 2 * DRAWN_AT_ONCE
-"""Maximum number of transfers queued for one cluster; the streams of other clusters send the excess."""
+"""Queue limit per cluster. Above it, the senders of other clusters take transfers from that queue."""
 Home = Callable[[AccountId], ClusterId | None]
+"""Returns the cluster that currently owns an account."""
 
 
 class Crowd:
-    """The account holders of a bank and their next transfers, shared by the streams of a process.
+    """A source of random transfers inside communities, shared by all streams of a process.
 
-    Sampling dominates this generator's cost, so transfers with a payer in another cluster are queued for it.
+    A *stream* is a group of clients that send the transfers of one cluster. Sampling is the main cost of this
+    generator, so no sample is discarded: each transfer is queued for the cluster that owns its payer.
 
     Args:
         accounts: the number of accounts of the bank.
@@ -51,15 +54,17 @@ class Crowd:
 
 
 class CommunityGenerator:
-    """Like :class:`~consensus.benchmark.generator.Generator`, for communities over all accounts.
+    """Generates reads and transfers inside communities, which may span all clusters.
+
+    It has the same interface as :class:`~consensus.benchmark.generator.Generator`.
 
     A transfer is sent to the cluster that holds the payer's account at that time.
 
     Args:
-        crowd: the account holders.
+        crowd: the source of payers and payees.
         mix: only its share of reads and its maximum amount are used; accounts are drawn by community.
         seed: the seed of reads and amounts.
-        cluster: the cluster of the stream.
+        cluster: the cluster that the payers belong to.
         home: returns the cluster that owns an account.
     """
 

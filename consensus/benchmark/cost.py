@@ -1,8 +1,8 @@
 """Measures the processor time of a transfer: all replicas of a bank in one process, without sockets and disk.
 
 Time is virtual and advances in rounds, which process every queue once. So every run does the same work, and
-two versions of the code can be compared on a busy machine. :mod:`consensus.benchmark.floor` measures the
-other costs: threads, sockets, the kernel, waiting.
+two versions of the code can be compared on a busy machine. The other costs (threads, sockets, the kernel,
+waiting) are measured by :mod:`consensus.benchmark.floor`.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from consensus.protocol.types import ClusterId, NodeId
 ROUND_US: Final = 500
 """Virtual time between two rounds, about the time of a message or a sync."""
 CONNECTION: Final = 1
+"""The id of the only client connection that each leader has."""
 ROUNDS_MAX: Final = 1_000_000
 
 
@@ -50,8 +51,8 @@ class Cost(msgspec.Struct, frozen=True):
     committed: int
 
 
-class _Lane:
-    """The client's session at the leader of one cluster, with its open transfers."""
+class _Session:
+    """The client's session with the leader of one cluster, and the numbers of its unanswered transfers."""
 
     def __init__(self, cluster: ClusterId, leader: NodeId) -> None:
         self.cluster = cluster
@@ -80,14 +81,14 @@ class Bench:
         self._draw = random.Random(seed)
         self._inbox: dict[NodeId, list[tuple[NodeId, bytes]]] = defaultdict(list)
         self._requests: dict[NodeId, list[Message]] = defaultdict(list)
-        self._gated: dict[NodeId, list[tuple[int, tuple[NodeId, ...], bytes]]] = defaultdict(list)
+        self._awaiting_sync: dict[NodeId, list[tuple[int, tuple[NodeId, ...], bytes]]] = defaultdict(list)
         self._replicas: dict[NodeId, Replica] = {}
         for cluster in topology.clusters:
             for member in cluster.members:
                 recovered = Recovered(incarnation=1, bootstrap=True, learner=False)
                 self._replicas[member] = Replica(member, topology, recovered, member)
-        self._lanes = {c.id: _Lane(c.id, c.first_leader) for c in topology.clusters}
-        for lane in self._lanes.values():
+        self._sessions = {c.id: _Session(c.id, c.first_leader) for c in topology.clusters}
+        for lane in self._sessions.values():
             self._requests[lane.leader].append(Open(lane.session))
 
     def run(self, transfers: int) -> None:
@@ -102,9 +103,9 @@ class Bench:
     def drain(self) -> int:
         """Stop submitting and finish the open transfers; returns the total balance on the leaders."""
         self._clients = 0
-        states = [self._replicas[lane.leader].machine.state for lane in self._lanes.values()]
+        states = [self._replicas[lane.leader].machine.state for lane in self._sessions.values()]
         for _ in range(ROUNDS_MAX):
-            if not any(lane.open for lane in self._lanes.values()) and not any(
+            if not any(lane.open for lane in self._sessions.values()) and not any(
                 state.cross.prepared or state.cross.unfinished for state in states
             ):
                 return sum(account.balance for state in states for account in state.accounts.values())
@@ -117,7 +118,7 @@ class Bench:
         before = (self.committed, self.messages, self.message_bytes, self.journal_bytes)
         self.run(transfers)
         done = self.committed - before[0]
-        leaders = {lane.leader for lane in self._lanes.values()}
+        leaders = {lane.leader for lane in self._sessions.values()}
         used = {node: (self.spent_ns[node] - spent.get(node, 0)) / 1_000 for node in self._replicas}
         return Cost(
             cross_pct=100 * self._cross,
@@ -132,7 +133,7 @@ class Bench:
         )
 
     def _slots(self) -> int:
-        return sum(self._replicas[lane.leader].machine.state.slot for lane in self._lanes.values())
+        return sum(self._replicas[lane.leader].machine.state.slot for lane in self._sessions.values())
 
     # --- rounds ------------------------------------------------------------------------
 
@@ -143,16 +144,16 @@ class Bench:
         requests, self._requests = self._requests, defaultdict(list)
         for node, replica in self._replicas.items():
             begun = process_time_ns()
-            leaving: dict[NodeId, list[bytes]] = {}
+            outgoing: dict[NodeId, list[bytes]] = {}
             inputs: list[Input] = [Receive(sender, decode_frame(data)[1]) for sender, data in inbox[node]]
             if requests[node]:
                 data = frame(1, map(encode, requests[node]), len(requests[node]))
                 inputs.append(Requests(CONNECTION, decode_frame(data)[1]))
             if inputs:
-                self._step(node, replica, InputGroup(inputs), leaving)
+                self._step(node, replica, InputGroup(inputs), outgoing)
             if replica.wake_at_us <= self.now_us:
-                self._step(node, replica, Wake(), leaving)
-            for target, encoded in leaving.items():
+                self._step(node, replica, Wake(), outgoing)
+            for target, encoded in outgoing.items():
                 data = frame(1, encoded, len(encoded))
                 self.messages += len(encoded)
                 self.message_bytes += len(data)
@@ -163,19 +164,21 @@ class Bench:
             self.spent_ns[node] += process_time_ns() - begun
 
     def _sync(self, node: NodeId, replica: Replica) -> None:
-        leaving: dict[NodeId, list[bytes]] = {}
+        outgoing: dict[NodeId, list[bytes]] = {}
         position = replica.position
-        for _, to, data in self._gated.pop(node, []):
+        for _, to, data in self._awaiting_sync.pop(node, []):
             for target in to:
-                leaving.setdefault(target, []).append(data)
-        self._step(node, replica, Persisted(position), leaving)
-        for target, encoded in leaving.items():
+                outgoing.setdefault(target, []).append(data)
+        self._step(node, replica, Persisted(position), outgoing)
+        for target, encoded in outgoing.items():
             data = frame(1, encoded, len(encoded))
             self.messages += len(encoded)
             self.message_bytes += len(data)
             self._inbox[target].append((node, data))
 
-    def _step(self, node: NodeId, replica: Replica, input: Input, leaving: dict[NodeId, list[bytes]]) -> None:
+    def _step(
+        self, node: NodeId, replica: Replica, input: Input, outgoing: dict[NodeId, list[bytes]]
+    ) -> None:
         out = replica.step(self.now_us, input)
         for append in out.persist:
             self.journal_bytes += len(encode(append.record))
@@ -183,10 +186,10 @@ class Bench:
         for send in out.sends:
             data = encode(send.message)
             if send.after > synced:
-                self._gated[node].append((send.after, send.to, data))
+                self._awaiting_sync[node].append((send.after, send.to, data))
                 continue
             for target in send.to:
-                leaving.setdefault(target, []).append(data)
+                outgoing.setdefault(target, []).append(data)
         for reply in out.replies:
             self._on_reply(node, encode(reply.message))
 
@@ -195,9 +198,9 @@ class Bench:
     def _on_reply(self, node: NodeId, data: bytes) -> None:
         (message,) = decode_frame(frame(1, [data], 1))[1]
         if isinstance(message, Opened):
-            self._lanes[message.cluster].opened = True
+            self._sessions[message.cluster].opened = True
         elif isinstance(message, Replies | Refused):
-            lane = next(lane for lane in self._lanes.values() if lane.session == message.session)
+            lane = next(lane for lane in self._sessions.values() if lane.session == message.session)
             lane.open.difference_update(message.numbers)
             if isinstance(message, Replies):
                 self.committed += sum(not outcome.status for outcome in message.outcomes)
@@ -205,29 +208,29 @@ class Bench:
                 self.refused += len(message.numbers)
 
     def _submit(self) -> None:
-        if not all(lane.opened for lane in self._lanes.values()):
+        if not all(lane.opened for lane in self._sessions.values()):
             return
-        draw = self._draw
+        rng = self._draw
         clusters = self.topology.clusters
-        fresh: dict[ClusterId, list[Item]] = defaultdict(list)
-        in_flight = sum(len(lane.open) for lane in self._lanes.values())
+        new_items: dict[ClusterId, list[Item]] = defaultdict(list)
+        in_flight = sum(len(lane.open) for lane in self._sessions.values())
         for _ in range(self._clients - in_flight):
-            home = clusters[draw.randrange(len(clusters))]
-            away = home
-            if len(clusters) > 1 and draw.random() < self._cross:
-                others = [cluster for cluster in clusters if cluster is not home]
-                away = others[draw.randrange(len(others))]
-            payer = draw.randrange(home.first_account, home.last_account + 1)
-            payee = draw.randrange(away.first_account, away.last_account + 1)
+            payer_cluster = clusters[rng.randrange(len(clusters))]
+            payee_cluster = payer_cluster
+            if len(clusters) > 1 and rng.random() < self._cross:
+                others = [cluster for cluster in clusters if cluster is not payer_cluster]
+                payee_cluster = others[rng.randrange(len(others))]
+            payer = rng.randrange(payer_cluster.first_account, payer_cluster.last_account + 1)
+            payee = rng.randrange(payee_cluster.first_account, payee_cluster.last_account + 1)
             if payer == payee:
                 continue
-            lane = self._lanes[home.id]
-            amount = draw.randrange(1, 11)
-            fresh[home.id].append(Item(lane.next, (payer, -amount, payee, amount)))
+            lane = self._sessions[payer_cluster.id]
+            amount = rng.randrange(1, 11)
+            new_items[payer_cluster.id].append(Item(lane.next, (payer, -amount, payee, amount)))
             lane.open.add(lane.next)
             lane.next += 1
-        for cluster, items in fresh.items():
-            lane = self._lanes[cluster]
+        for cluster, items in new_items.items():
+            lane = self._sessions[cluster]
             self._requests[lane.leader].append(Submit(lane.session, min(lane.open), items))
 
 

@@ -17,6 +17,7 @@ PLAIN = (
     "conserved",
     "replicas_agree",
 )
+"""The top-level fields of a result that hold a single value. Each becomes one row."""
 
 
 FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
@@ -24,24 +25,25 @@ FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
 
 
 def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
-    """Rows of section, name, value."""
-    found: list[tuple[str, str, Any]] = [("parameter", name, v) for name, v in result["parameters"].items()]
-    found += [("result", name, result[name]) for name in PLAIN if name in result]
-    found += [
-        ("explanation", str(number), words) for number, words in enumerate(result.get("explanation", ()), 1)
+    """Flatten a result into rows of (section, name, value)."""
+    table: list[tuple[str, str, Any]] = [("parameter", name, v) for name, v in result["parameters"].items()]
+    table += [("result", name, result[name]) for name in PLAIN if name in result]
+    table += [
+        ("explanation", str(number), sentence)
+        for number, sentence in enumerate(result.get("explanation", ()), 1)
     ]
-    found += [("aborted", reason, count) for reason, count in sorted(result["aborted"].items())]
-    found += [("latency_ms", name, value) for name, value in result["latency_ms"].items()]
-    # Results stored before mixes were introduced have no "by_operation".
+    table += [("aborted", reason, count) for reason, count in sorted(result["aborted"].items())]
+    table += [("latency_ms", name, value) for name, value in result["latency_ms"].items()]
+    # Results stored by older releases have no "by_operation".
     for kind, figures in {**result["by_kind"], **result.get("by_operation", {})}.items():
-        found.append((kind, "throughput_tps", figures["throughput_tps"]))
-        found += [(kind, f"latency_ms.{name}", value) for name, value in figures["latency_ms"].items()]
+        table.append((kind, "throughput_tps", figures["throughput_tps"]))
+        table += [(kind, f"latency_ms.{name}", value) for name, value in figures["latency_ms"].items()]
     bin_ms = result["timeline"]["bin_ms"]
-    found += [
+    table += [
         ("timeline", f"{number * bin_ms} ms", count)
         for number, count in enumerate(result["timeline"]["succeeded"])
     ]
-    return found
+    return table
 
 
 def text(result: dict[str, Any]) -> str:
@@ -49,11 +51,11 @@ def text(result: dict[str, Any]) -> str:
     out = io.StringIO()
     writer = csv.writer(out, lineterminator="\n")
     writer.writerow(("section", "name", "value"))
-    writer.writerows([_plain(cell) for cell in row] for row in rows(result))
+    writer.writerows([_escape_formula(cell) for cell in row] for row in rows(result))
     return out.getvalue()
 
 
-def _plain(cell: Any) -> Any:
+def _escape_formula(cell: Any) -> Any:
     """The text, with an apostrophe before it if a spreadsheet would read it as a formula."""
     return f"'{cell}" if isinstance(cell, str) and cell.startswith(FORMULA) else cell
 

@@ -14,8 +14,9 @@ HOTSPOT: Final = "hotspot"
 DISTRIBUTIONS: Final = (UNIFORM, ZIPF, HOTSPOT)
 
 SKEWNESS: Final = 1.0
+"""The default Zipf exponent."""
 HOT_ACCOUNTS: Final = 0.1
-"""Share of the accounts that is hot, at least one account."""
+"""The share of accounts that are hot in the hotspot distribution. At least one account is hot."""
 HOT_ACCESSES: Final = 0.8
 """Share of the accesses that go to the hot accounts."""
 
@@ -28,7 +29,8 @@ Picker = Callable[[Draw], int]
 def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: str = "") -> Picker:
     """Return a function that picks one of ``count`` indexes at random.
 
-    ``seed`` decides which indexes are popular, so all streams of a run agree. Popular indexes are scattered.
+    The popular indexes are scattered over the range. They depend only on ``seed``, so all clients of a run
+    favour the same accounts.
 
     Args:
         distribution: one of ``DISTRIBUTIONS``.
@@ -62,7 +64,7 @@ def _hotspot(order: list[int]) -> Picker:
 
 def _zipf(order: list[int], skewness: float) -> Picker:
     # Inverts the CDF by binary search: exact for any exponent, 0.3 µs per sample.
-    sums = list(accumulate([rank**-skewness for rank in range(1, len(order) + 1)]))
-    whole = sums[-1]
+    cumulative = list(accumulate([rank**-skewness for rank in range(1, len(order) + 1)]))
+    total = cumulative[-1]
     last = len(order) - 1
-    return lambda draw: order[min(bisect_right(sums, draw() * whole), last)]
+    return lambda draw: order[min(bisect_right(cumulative, draw() * total), last)]

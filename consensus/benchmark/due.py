@@ -1,4 +1,8 @@
-"""Operations with their start times: generated for an open loop, or read from a trace."""
+"""Defines :class:`Due`, an operation with its scheduled start time.
+
+The times are generated for an open loop (a load with a fixed rate), or read from a trace (a file of recorded
+transfers).
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,12 @@ REPLAY_ROWS_MAX: Final = 10_000_000
 
 
 class Due(NamedTuple):
-    """An operation's time in seconds after the start, and its legs (None if the generator picks them)."""
+    """A scheduled operation.
+
+    Attributes:
+        at_s: its start time, in seconds after the start of the load.
+        legs: the transfer as (sender, -amount, receiver, amount), or None for a random operation.
+    """
 
     at_s: float
     legs: tuple[int, int, int, int] | None

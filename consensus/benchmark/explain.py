@@ -1,7 +1,7 @@
 """Explains a benchmark result in sentences derived from the run's own measurements.
 
-The first sentence compares the load with its outcome. The others name factors that affected the results.
-A table holds each sentence with its condition, so that each can be read and tested by itself.
+The first sentence compares the requested load with what the bank achieved. The others describe factors that
+affected the results. The tables ``FIRST`` and ``FURTHER`` pair each sentence with the condition for using it.
 """
 
 from __future__ import annotations
@@ -14,16 +14,18 @@ from typing import Any, Final, NamedTuple
 from consensus.trace.narrate import SENTENCES
 
 BEHIND: Final = 0.05
-"""A shortfall above this share of the requested rate means that a queue built up, unless it is noise."""
+"""The bank counts as overloaded if it misses the requested rate by more than this share."""
 ABORTED: Final = 0.01
 """The smallest share of aborts that is reported."""
 BUSY: Final = 0.9
 """The machine limits a run if its cores are busy for more than this share of the time."""
 PAUSE_S: Final = 0.5
+"""The shortest period without a success that is reported as a pause."""
 PAUSE_OPERATIONS: Final = 10
 """A period without a success counts as a pause if at least this many operations were expected in it."""
 SHORT_S: Final = 1.0
 FEW: Final = 100
+"""A run with fewer operations than this, or shorter than ``SHORT_S``, is reported as unreliable."""
 
 
 class Figures:
@@ -47,19 +49,21 @@ class Figures:
         self.clients = int(self.parameters.get("clients") or 0)
         self.replayed = bool(self.parameters.get("replay"))
         self.asked = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
-        """The requested operations per second; 0: as many as possible."""
+        """The requested operations per second, or 0 if no rate was set."""
         self.done = self.answered / self.duration_s if self.duration_s else 0.0
+        """The achieved rate, in answered operations per second."""
 
     @property
     def sound(self) -> bool:
-        """Whether the final audit found nothing wrong; None in the result means not checked."""
+        """Whether the final audit found nothing wrong. A check that was skipped (None) counts as passed."""
         return self.result.get("conserved") is not False and self.result.get("replicas_agree") is not False
 
     @property
     def behind(self) -> bool:
         """Whether the achieved rate is below the requested rate by more than random variation."""
-        chance = 3 / math.sqrt(max(1, self.answered))
-        return self.asked > 0 and self.done < self.asked * (1 - max(BEHIND, chance))
+        # Three standard deviations of a Poisson count, relative to the count.
+        noise = 3 / math.sqrt(max(1, self.answered))
+        return self.asked > 0 and self.done < self.asked * (1 - max(BEHIND, noise))
 
     @property
     def planned_s(self) -> float:
@@ -90,16 +94,17 @@ class Figures:
 
     @property
     def busy(self) -> float:
-        """Share of the machine's processor time that was used; 0: not measured."""
+        """The share of the machine's CPU time that was used, or 0 if it was not measured."""
         return float(self.result.get("machine_busy") or 0)
 
     @property
     def bottleneck(self) -> bool:
+        """Whether the load generator, not the bank, may have limited the throughput."""
         return bool((self.result.get("generators") or {}).get("bottleneck"))
 
     @property
     def kept_up(self) -> Mapping[str, Any] | None:
-        """The last sweep row before the first rate that the bank could not sustain."""
+        """The result for the highest rate that the bank sustained in a sweep (runs at rising rates)."""
         best = None
         for row in self.result.get("sweep") or ():
             if row["throughput_tps"] < row["rate"] * (1 - 2 * BEHIND):
@@ -231,27 +236,30 @@ FURTHER: Final = (
 def explained(result: Mapping[str, Any]) -> list[str]:
     """Explain a result in sentences, the most important first."""
     figures = Figures(result)
-    first = next(one for one in FIRST if one.applies(figures))
-    words = figures.words()
-    found = [one.text.format_map(words) for one in (first, *(one for one in FURTHER if one.applies(figures)))]
-    return [*found, *result.get("notes", ())]
+    first = next(sentence for sentence in FIRST if sentence.applies(figures))
+    placeholders = figures.words()
+    sentences = [
+        sentence.text.format_map(placeholders)
+        for sentence in (first, *(sentence for sentence in FURTHER if sentence.applies(figures)))
+    ]
+    return [*sentences, *result.get("notes", ())]
 
 
 def cut_short(status: str, progress: Mapping[str, Any]) -> str:
     """Explain a run without a result; its ``status`` is ``cancelled`` or ``failed``."""
-    word = "It was cancelled" if status == "cancelled" else "It failed"
+    opening = "It was cancelled" if status == "cancelled" else "It failed"
     if not progress:
-        return f"{word} before anything was measured."
+        return f"{opening} before anything was measured."
     ended, lasted = int(progress["ended"]), float(progress["seconds"])
     rate = number(ended / lasted if lasted else 0)
     return (
-        f"{word} after {seconds(lasted)} of measuring: {ended:,} operations had ended, {rate} a second. "
+        f"{opening} after {seconds(lasted)} of measuring: {ended:,} operations had ended, {rate} a second. "
         "Money and replicas were not checked."
     )
 
 
 def zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
-    """Beginning and end of each run of zeros; fast if there are few."""
+    """Yield the start and end index of each run of zeros. This is fast if there are few zeros."""
     end = 0
     while True:
         try:
@@ -263,7 +271,7 @@ def zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
 
 
 def number(value: float) -> str:
-    """A number with one decimal below ten, without decimals above: 4.5 or 1,234."""
+    """Format a number with one decimal below ten and with none from ten on: 4.5 or 1,234."""
     return f"{value:,.0f}" if value >= 9.95 or value == round(value) else f"{value:.1f}"
 
 
@@ -287,6 +295,6 @@ def seconds(value: float) -> str:
 
 def reasons(counts: Mapping[str, int]) -> str:
     """The reasons why transfers failed, the most frequent first."""
-    words: Mapping[str, str] = SENTENCES["words"]
-    rows = sorted(counts.items(), key=lambda one: (-one[1], one[0]))
-    return ", ".join(f"{words.get(name, name.replace('_', ' '))} ({count:,})" for name, count in rows)
+    labels: Mapping[str, str] = SENTENCES["words"]
+    rows = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
+    return ", ".join(f"{labels.get(name, name.replace('_', ' '))} ({count:,})" for name, count in rows)

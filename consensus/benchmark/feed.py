@@ -1,4 +1,8 @@
-"""Hands the transfers of a trace to the streams of a load shortly before they are due."""
+"""Hands the transfers of a trace to the streams of a load shortly before they are due.
+
+A *trace* is a file of recorded transfers. A *stream* is a group of clients that share one connection. Only
+the next few transfers are in memory, so a trace can be much larger than memory.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ WAITING_MAX: Final = 5_000
 
 
 class Backlog(Pace):
-    """The transfers that one stream has not begun yet, in order of time."""
+    """The transfers that one stream has not started yet, in order of time.
+
+    ``taken`` is called each time the stream takes a transfer from the backlog.
+    """
 
     def __init__(self, taken: Callable[[], None]) -> None:
         super().__init__(())
@@ -42,7 +49,7 @@ class Backlog(Pace):
 
 
 class Feed:
-    """The transfers of one load generator.
+    """Distributes the transfers of one load generator process among its streams.
 
     Args:
         dues: the transfers in order of time.
@@ -54,8 +61,8 @@ class Feed:
         self._dues = dues
         self._directory = directory
         self._waiting = 0
-        self._room = asyncio.Event()
-        self._all = [(stream, Backlog(self._begun)) for stream in streams]
+        self._has_room = asyncio.Event()
+        self._all = [(stream, Backlog(self._on_transfer_started)) for stream in streams]
         self._by_cluster: dict[ClusterId, list[tuple[Stream, Backlog]]] = {}
         for stream, backlog in self._all:
             stream.pace = backlog
@@ -68,19 +75,19 @@ class Feed:
             if early_s > 0:
                 await asyncio.sleep(early_s)
             while self._waiting >= WAITING_MAX:
-                self._room.clear()
-                await self._room.wait()
+                self._has_room.clear()
+                await self._has_room.wait()
             assert due.legs is not None
             # Any stream can reach any cluster; prefer one that is already connected to the coordinator.
-            own = self._by_cluster.get(self._directory.clusters_of(due.legs)[0], self._all)
-            stream, backlog = own[number % len(own)]
+            candidates = self._by_cluster.get(self._directory.clusters_of(due.legs)[0], self._all)
+            stream, backlog = candidates[number % len(candidates)]
             self._waiting += 1
             idle = backlog.next is None
             backlog.add(due)
             if idle:
                 stream.more()
 
-    def _begun(self) -> None:
+    def _on_transfer_started(self) -> None:
         self._waiting -= 1
         if self._waiting <= WAITING_MAX // 2:
-            self._room.set()
+            self._has_room.set()

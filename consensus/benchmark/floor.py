@@ -1,10 +1,13 @@
-"""The floor: measures the bank's messages and disk writes without the work of the protocol.
+"""Measures the *floor*: what the bank's messages and disk writes cost without any protocol logic.
 
-It has the bank's processes, frames, batches and syncs, but no elections, locks, sessions, recovery, telemetry
-or validation. Report the bank's throughput as a share of the floor's, measured in turn on the same machine:
-absolute figures vary by a factor of two with the machine's other work.
+The floor is a stripped-down imitation of the bank. It has the same processes, frames, batches and disk syncs,
+but no elections, locks, sessions, recovery, telemetry or validation. A *group* of its processes stands for
+one cluster.
 
-``python -m consensus.benchmark.floor --clients N`` prints one JSON line. Clients are operations in flight.
+Report the bank's throughput as a share of the floor's, and alternate the two measurements on the same
+machine. Absolute figures vary by a factor of two with the machine's other work.
+
+``python -m consensus.benchmark.floor --clients N`` keeps N operations in flight and prints one JSON line.
 """
 
 from __future__ import annotations
@@ -34,8 +37,8 @@ class FloorOptions(msgspec.Struct, frozen=True):
 
     Attributes:
         clients: operations in flight, spread over the groups.
-        connections: sockets they share; 0 for one per group.
-        cross_pct, read_pct: share of transfers across groups, share of reads.
+        connections: the number of sockets that the clients share; 0 means one per group.
+        cross_pct, read_pct: the percentages of transfers across groups and of reads.
         duration_s: measured time, after ``warmup_s``.
         folder: where the logs are written (the disk that is measured); empty for a temporary folder.
     """
@@ -53,7 +56,10 @@ class FloorOptions(msgspec.Struct, frozen=True):
 
 
 class FloorResult(msgspec.Struct, frozen=True):
-    """Operations per second and latencies, with the options that led to them."""
+    """The measured throughput and latencies, with the options of the run.
+
+    ``cross`` and ``read`` are percentages. ``shape`` is the number of clusters times their size, as in "3x3".
+    """
 
     clients: int
     connections: int
@@ -72,31 +78,38 @@ class _Socket:
         self._options = options
         self._group = group
         self._clients = clients
-        self._range = ACCOUNTS // options.clusters
+        self._accounts_per_group = ACCOUNTS // options.clusters
         self._random = random.Random(seed)
         self._sent: dict[int, float] = {}
-        self._last = 0
+        self._last_request = 0
         self.latencies: list[float] = []
 
     def _requests(self, count: int) -> bytes:
-        options, draw = self._options, self._random
-        low = self._group * self._range + 1
+        options, rng = self._options, self._random
+        first_account = self._group * self._accounts_per_group + 1
         now = time.perf_counter()
         transfers: list[Any] = []
         reads: list[Any] = []
         for _ in range(count):
-            self._last += 1
-            self._sent[self._last] = now
-            sender = low + draw.randrange(self._range)
-            if draw.random() * 100 < options.read_pct:
-                reads.append((self._last, sender))
+            self._last_request += 1
+            self._sent[self._last_request] = now
+            sender = first_account + rng.randrange(self._accounts_per_group)
+            if rng.random() * 100 < options.read_pct:
+                reads.append((self._last_request, sender))
                 continue
-            other = low
-            if draw.random() * 100 < options.cross_pct and options.clusters > 1:
-                other = (
-                    self._group + draw.randrange(1, options.clusters)
-                ) % options.clusters * self._range + 1
-            transfers.append((self._last, sender, other + draw.randrange(self._range), 1))
+            receiver_first_account = first_account
+            if rng.random() * 100 < options.cross_pct and options.clusters > 1:
+                receiver_first_account = (
+                    self._group + rng.randrange(1, options.clusters)
+                ) % options.clusters * self._accounts_per_group + 1
+            transfers.append(
+                (
+                    self._last_request,
+                    sender,
+                    receiver_first_account + rng.randrange(self._accounts_per_group),
+                    1,
+                )
+            )
         return encoder.encode([m for m in ((M_TRANSFERS, transfers), (M_READS, reads)) if m[1]])
 
     async def run(self, port: int, start: float, end: float) -> None:
@@ -121,15 +134,15 @@ class _Socket:
 async def _start_node(
     options: FloorOptions, node: int, ports: list[int], folder: str
 ) -> asyncio.subprocess.Process:
-    words = ["--node", str(node), "--clusters", str(options.clusters), "--nodes", str(options.nodes)]
-    words += ["--ports", ",".join(map(str, ports)), "--folder", folder, "--cross", str(options.cross_pct)]
+    arguments = ["--node", str(node), "--clusters", str(options.clusters), "--nodes", str(options.nodes)]
+    arguments += ["--ports", ",".join(map(str, ports)), "--folder", folder, "--cross", str(options.cross_pct)]
     if options.no_sync:
-        words.append("--no-sync")
+        arguments.append("--no-sync")
     return await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
         "consensus.benchmark.floor_node",
-        *words,
+        *arguments,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )
@@ -159,7 +172,7 @@ async def run_floor(options: FloorOptions) -> FloorResult:
         nodes: list[asyncio.subprocess.Process] = []
         try:
             for node in range(1, count + 1):
-                nodes.append(await _start_node(options, node, ports, folder))  # noqa: PERF401  (kept on errors)
+                nodes.append(await _start_node(options, node, ports, folder))  # noqa: PERF401  (see finally)
             await _wait_ready(nodes)
             latencies = await _load(options, connections, ports)
         finally:
@@ -168,7 +181,9 @@ async def run_floor(options: FloorOptions) -> FloorResult:
                     process.kill()
             await asyncio.gather(*(process.wait() for process in nodes))
     latencies.sort()
-    at = [latencies[int(len(latencies) * share)] * 1e3 if latencies else 0.0 for share in (0.5, 0.99)]
+    percentiles_ms = [
+        latencies[int(len(latencies) * share)] * 1e3 if latencies else 0.0 for share in (0.5, 0.99)
+    ]
     return FloorResult(
         options.clients,
         connections,
@@ -176,8 +191,8 @@ async def run_floor(options: FloorOptions) -> FloorResult:
         options.read_pct,
         f"{options.clusters}x{options.nodes}",
         round(len(latencies) / options.duration_s),
-        round(at[0], 2),
-        round(at[1], 2),
+        round(percentiles_ms[0], 2),
+        round(percentiles_ms[1], 2),
     )
 
 
@@ -210,18 +225,18 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--no-sync", action="store_true")
     parser.add_argument("--folder", default="", help="where the logs go; default a temporary folder")
-    given = parser.parse_args()
+    args = parser.parse_args()
     options = FloorOptions(
-        given.clients,
-        given.connections,
-        given.seconds,
-        given.warmup,
-        given.cross,
-        given.read,
-        given.clusters,
-        given.nodes,
-        given.no_sync,
-        given.folder,
+        args.clients,
+        args.connections,
+        args.seconds,
+        args.warmup,
+        args.cross,
+        args.read,
+        args.clusters,
+        args.nodes,
+        args.no_sync,
+        args.folder,
     )
     result = uvloop.run(run_floor(options))
     sys.stdout.write(json.dumps(msgspec.to_builtins(result)) + "\n")

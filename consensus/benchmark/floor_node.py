@@ -1,8 +1,11 @@
-"""One process of the floor (see :mod:`consensus.benchmark.floor`): messages, disk and batching of a node.
+"""One node of the *floor*, an imitation of the bank that has only its messages, disk writes and batching.
 
-Log entries are tuples (request, sender, receiver, amount, kind, number). A transfer inside a group is one
-LOCAL entry. A transfer across groups is PREPARED and DECIDED in the sender's group, VOTED and APPLIED in the
-receiver's. Messages between processes are tuples whose first element is one of the ``M_`` letters.
+:mod:`consensus.benchmark.floor` starts these processes and measures them. A *group* stands for one cluster.
+
+Log entries are tuples (request, sender, receiver, amount, kind, number), where ``number`` identifies a
+transfer across groups. A transfer inside a group is one LOCAL entry. A transfer across groups is logged as
+PREPARED and DECIDED in the sender's group, and as VOTED and APPLIED in the receiver's. Messages between
+processes are tuples whose first element is one of the ``M_`` letters.
 """
 
 from __future__ import annotations
@@ -26,8 +29,9 @@ ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 BATCH_MAX: Final = 512
 WINDOW: Final = 4
+"""The maximum number of slots in flight."""
 WINDOW_CROSS: Final = 2
-"""Slots in flight; fewer when part of the load crosses groups, because batches grow then."""
+"""Replaces ``WINDOW`` if the load has transfers across groups. A smaller window makes larger batches."""
 
 LOCAL, PREPARED, VOTED, DECIDED, APPLIED = range(5)
 M_TRANSFERS, M_READS, M_ANSWERS = "T", "B", "R"
@@ -49,7 +53,7 @@ def decode(frame: str | bytes) -> list[Any]:
 
 
 class Outbox:
-    """Joins the messages of one loop iteration into one frame."""
+    """Sends all messages that were queued in one iteration of the event loop as one frame."""
 
     def __init__(self, socket: Socket) -> None:
         self._socket = socket
@@ -73,7 +77,7 @@ class Outbox:
 
 
 class SyncedLog:
-    """Group commit: one write and fdatasync at a time, in a thread; the next batch gathers meanwhile."""
+    """A log with group commit. Appends that arrive during a write and its sync form the next batch."""
 
     def __init__(self, path: str, sync: bool) -> None:
         self._fd = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_APPEND | os.O_TRUNC, 0o600)
@@ -197,6 +201,7 @@ class FloorNode:
             follower.send((M_COMMIT, self.applied))
 
     def beat_received(self, number: int) -> None:
+        """Count an acknowledgement of a heartbeat round. Answer the round's reads at a majority."""
         waiting = self.rounds.get(number)
         if waiting is None:
             return
@@ -205,9 +210,10 @@ class FloorNode:
             for client, rows in self.rounds.pop(number)[0]:
                 client.send((M_ANSWERS, [(request, self.balances[account]) for request, account in rows]))
 
-    beat_heard = beat_received  # its name in an earlier release
+    beat_heard = beat_received  # deprecated alias
 
     def voted(self, number: int) -> None:
+        """Count a vote for the cross-group transfer ``number``, and log the decision after the second."""
         crossing = self.crossing[number]
         crossing[1] += 1
         if crossing[1] == 2:  # this group's prepare and the other group's vote
@@ -217,17 +223,18 @@ class FloorNode:
         prepares: dict[int, list[Any]] = {}
         items: list[tuple[Any, Entry]] = []
         for request, sender, receiver, amount in rows:
-            home = self.leaders[min((receiver - 1) // self.range, len(self.leaders) - 1)]
-            if home == self.id:
+            receiver_leader = self.leaders[min((receiver - 1) // self.range, len(self.leaders) - 1)]
+            if receiver_leader == self.id:
                 items.append((client, (request, sender, receiver, amount, LOCAL, 0)))
                 continue
             self.numbers += 1
+            # The node's id in the high bits makes the number unique across groups.
             number = self.id << 40 | self.numbers
-            self.crossing[number] = [client, 0, (request, sender, receiver, amount), home]
+            self.crossing[number] = [client, 0, (request, sender, receiver, amount), receiver_leader]
             items.append((client, (request, sender, receiver, amount, PREPARED, number)))
-            prepares.setdefault(home, []).append((number, request, sender, receiver, amount))
-        for home, prepared in prepares.items():
-            self.peers[home].send((M_PREPARE, prepared))
+            prepares.setdefault(receiver_leader, []).append((number, request, sender, receiver, amount))
+        for receiver_leader, prepared in prepares.items():
+            self.peers[receiver_leader].send((M_PREPARE, prepared))
         self.enqueue(items)
 
     # --- every node -------------------------------------------------------
@@ -244,6 +251,7 @@ class FloorNode:
                 balances[receiver] += amount
 
     async def serve(self, socket: ServerConnection) -> None:
+        """Handle the requests on an incoming connection, from a client or from a leader."""
         out = Outbox(socket)
         accepted: dict[int, list[Entry]] = {}
         async for frame in socket:
@@ -268,6 +276,7 @@ class FloorNode:
                         self.apply(accepted.pop(slot))
 
     async def hear(self, socket: ClientConnection) -> None:
+        """Handle the replies on a connection that this leader opened to a peer."""
         async for frame in socket:
             for letter, body in decode(frame):
                 if letter == M_ACCEPTED:

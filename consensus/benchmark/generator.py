@@ -27,7 +27,7 @@ class Mix(msgspec.Struct, frozen=True):
         cross_pct: percent of transfers whose receiver lies in another cluster.
         distribution, skewness: how accounts are picked in each cluster (see :func:`distribution.picker`).
         amount_max: transfers move 1 to this many units.
-        modify_pct: percent of changes that read the account first, in workloads that have them.
+        modify_pct: percent of changes that read the account first, in the ``ycsb`` workload.
     """
 
     read_pct: float = 0.0
@@ -39,10 +39,10 @@ class Mix(msgspec.Struct, frozen=True):
 
 
 class Accounts:
-    """The accounts of every cluster and the popularity of each, shared by all streams of a run.
+    """The accounts of every cluster and the popularity of each, shared by all clients of a process.
 
     Args:
-        topology: clusters without accounts are left out.
+        topology: the bank's clusters; those without accounts are ignored.
         mix: the operation shares and the account distribution.
         seed: decides which accounts are popular.
 

@@ -1,8 +1,8 @@
 """Runs several load generator processes that begin at the same moment, and adds up their counts.
 
-Each runs :mod:`consensus.benchmark.generator_process` with a share of the clients, the connections, the rate
-and the transactions. It reads its job from standard input and exits when that closes, so it does not
-outlive its parent.
+Each process runs :mod:`consensus.benchmark.generator_process` with a share of the clients, the connections,
+the rate and the transactions. It reads its job from standard input and exits when standard input is closed,
+so it does not outlive its parent.
 """
 
 from __future__ import annotations
@@ -24,13 +24,15 @@ from consensus.protocol.topology import Topology
 
 LINE_BYTES_MAX: Final = 64 << 20
 SAID_LINES_MAX: Final = 20
+"""The number of lines of a process's stderr that are buffered."""
 BEGIN_S: Final = 0.1
 """Delay between the start command and the common start time, so that every process receives it in time."""
 END_S: Final = 5.0
+"""How long a process may take to exit before it is killed."""
 
 
 class GeneratorError(Exception):
-    """A load generator process failed; the message is its last message."""
+    """A load generator process failed. The message includes the last line of its stderr."""
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -43,13 +45,19 @@ class Job(msgspec.Struct, frozen=True):
 
 
 class Begin(msgspec.Struct, frozen=True):
-    """Tells a process when to start, on the monotonic clock that all processes share."""
+    """The start time for a process, on the monotonic clock that all processes share."""
 
     at_s: float
 
 
 class GeneratorReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A message from a process: readiness, new counts up to ``until_s``, or its measured window."""
+    """A message from a generator process.
+
+    Attributes:
+        ready: the process has opened its connections.
+        counts: the operations that finished since the previous report, up to the time ``until_s``.
+        window: the period that the process measured. Only its last report has this field.
+    """
 
     ready: bool = False
     counts: Counts | None = None
@@ -89,14 +97,14 @@ class GeneratorPool:
                 self._stderr_tasks.append(asyncio.create_task(_last_stderr_line(process)))
                 await _write(process, job)
         except BaseException:
-            await self._end()
+            await self._stop_processes()
             raise
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._end()
+        await self._stop_processes()
 
     async def ready(self) -> None:
         """Wait until all processes are connected.
@@ -108,7 +116,7 @@ class GeneratorPool:
         assert all(report.ready for report in reports)
 
     async def measure(self) -> list[Window]:
-        """Start all processes at the same moment; returns the windows that they measured.
+        """Start all processes at the same moment, and return the period that each one measured.
 
         Raises:
             GeneratorError: a process failed.
@@ -144,7 +152,7 @@ class GeneratorPool:
             raise GeneratorError(f"load generator {number + 1} failed: {error or 'without a message'}")
         return msgspec.json.decode(line, type=GeneratorReport)
 
-    async def _end(self) -> None:
+    async def _stop_processes(self) -> None:
         for process in self._processes:
             assert process.stdin is not None
             process.stdin.close()

@@ -18,11 +18,11 @@ REPORT_S: Final = 0.25
 
 
 async def main() -> int:
-    orders = asyncio.StreamReader(limit=LINE_BYTES_MAX)
+    stdin = asyncio.StreamReader(limit=LINE_BYTES_MAX)
     await asyncio.get_running_loop().connect_read_pipe(
-        lambda: asyncio.StreamReaderProtocol(orders), sys.stdin.buffer
+        lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin.buffer
     )
-    line = await orders.readline()
+    line = await stdin.readline()
     if not line:
         return 0
     job = msgspec.json.decode(line, type=Job)
@@ -30,19 +30,19 @@ async def main() -> int:
     try:
         await load.connect()
         _send(GeneratorReport(ready=True))
-        line = await orders.readline()
+        line = await stdin.readline()
         if line:
-            await _measure(load, msgspec.json.decode(line, type=Begin), orders)
+            await _measure(load, msgspec.json.decode(line, type=Begin), stdin)
     finally:
         await load.close()
     return 0
 
 
-async def _measure(load: Load, begin: Begin, orders: asyncio.StreamReader) -> None:
-    """Measure until the window ends or the parent process is gone."""
+async def _measure(load: Load, begin: Begin, stdin: asyncio.StreamReader) -> None:
+    """Run the load until the measurement ends or the parent process closes standard input."""
     measuring = asyncio.ensure_future(load.measure(begin.at_s))
     reporting = asyncio.ensure_future(_report_periodically(load))
-    stdin_closed = asyncio.ensure_future(orders.read())
+    stdin_closed = asyncio.ensure_future(stdin.read())
     try:
         await asyncio.wait((measuring, reporting, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
         if measuring.done():

@@ -1,6 +1,7 @@
 """Writes a benchmark report as one HTML file: metrics, tables and charts, with Plotly and the data inline.
 
-The file opens without a network or other files. Its element ``result`` contains the JSON document of the run.
+The file needs no network and no other files. Its element with the id ``result`` contains the JSON document of
+the run.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ LATENCIES: Final = (
     ("mean", "mean ms"), ("p50", "p50"), ("p95", "p95"), ("p99", "p99"), ("p999", "p99.9"), ("max", "max"),
 )  # fmt: skip
 TIMELINE_ROWS: Final = 60
-"""Rows of the timeline's table; each covers several bins if there are more."""
+"""The maximum number of rows in the timeline's table. A longer timeline has several bins per row."""
 
 
 def write_html(path: str, result: dict[str, Any], title: str) -> None:
@@ -39,7 +40,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
     Args:
         result: the document of ``bench --json``.
         title: the name of the run.
-        about: ``began``, ``commit``, ``machine``; None takes them from the result.
+        about: a dict with the keys ``began``, ``commit`` and ``machine``. It defaults to ``result["about"]``.
     """
     library = files("plotly").joinpath("package_data", "plotly.min.js").read_text(encoding="utf-8")
     about = result.get("about", {}) if about is None else about
@@ -50,7 +51,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
     document = json.dumps(result, ensure_ascii=False).replace("<", "\\u003c")
     body = "\n".join(_sections(result, about))
     name = escape(title)
-    made = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d %H:%M UTC")
+    created_at = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d %H:%M UTC")
     return f"""<!DOCTYPE html>
 <html lang="en">
 <head>
@@ -63,7 +64,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
 <body>
 <header>
 <h1>{name}</h1>
-<p class="muted">A benchmark of Paxos Bank; report made {made}.</p>
+<p class="muted">A benchmark of Paxos Bank; report made {created_at}.</p>
 </header>
 <main>
 {body}
@@ -79,7 +80,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
 
 def _sections(result: dict[str, Any], about: dict[str, Any]) -> Iterable[str]:
     first, *others = explained(result)
-    more = "".join(f"<li>{escape(one)}</li>" for one in others)
+    more = "".join(f"<li>{escape(sentence)}</li>" for sentence in others)
     yield _section("In words", f"<p>{escape(first)}</p>" + (f"<ul>{more}</ul>" if more else ""))
     yield _section("Figures", _figures(result))
     yield _section("By kind", _table("Throughput and latency", *_kinds(result)))
@@ -113,10 +114,12 @@ def _figures(result: dict[str, Any]) -> str:
         ("Money", *_checked(result["conserved"], "conserved", "NOT CONSERVED")),
         ("Replicas", *_checked(result["replicas_agree"], "agree", "DIFFER")),
     ]
-    made = result.get("generators")
-    if made and made["bottleneck"]:
+    generators = result.get("generators")
+    if generators and generators["bottleneck"]:
         figures.append(("Load generator", "the bottleneck", "bad"))
-    items = "".join(f'<div><dt>{dt}</dt><dd class="{tone}">{dd}</dd></div>' for dt, dd, tone in figures)
+    items = "".join(
+        f'<div><dt>{dt}</dt><dd class="{css_class}">{dd}</dd></div>' for dt, dd, css_class in figures
+    )
     return f'<dl class="figures">{items}</dl>'
 
 
@@ -126,36 +129,40 @@ def _checked(value: bool | None, good: str, bad: str) -> tuple[str, str]:
 
 
 def _kinds(result: dict[str, Any]) -> tuple[Sequence[str], list[list[str]]]:
-    found = {"all": result, **result["by_kind"], **result.get("by_operation", {})}
+    by_kind = {"all": result, **result["by_kind"], **result.get("by_operation", {})}
     rows = []
-    for name, kind in found.items():
+    for name, kind in by_kind.items():
         latency = kind["latency_ms"]
         if latency["mean"] is not None:
             values = [_number(latency[key]) for key, _ in LATENCIES]
-            word = KINDS.get(name, name.replace("_", " "))
-            rows.append([escape(word), f"{kind['throughput_tps']:,.0f}", *values])
-    return ("kind", "per second", *(word for _, word in LATENCIES)), rows
+            heading = KINDS.get(name, name.replace("_", " "))
+            rows.append([escape(heading), f"{kind['throughput_tps']:,.0f}", *values])
+    return ("kind", "per second", *(heading for _, heading in LATENCIES)), rows
 
 
 def _outcomes(result: dict[str, Any]) -> list[list[str]]:
     rows = [["committed", f"{result['committed']:,}"], ["read", f"{result['reads']:,}"]]
-    for word, counts in (
+    for outcome, counts in (
         ("aborted", result["aborted"]),
         ("refused", result["refused"]),
         ("tried again", result["retried"]),
     ):
-        rows += [[f"{word}: {escape(reason)}", f"{number:,}"] for reason, number in sorted(counts.items())]
+        rows += [[f"{outcome}: {escape(reason)}", f"{number:,}"] for reason, number in sorted(counts.items())]
     return [*rows, ["unknown", f"{result['unknown']:,}"], ["attempts", f"{result['attempts']:,}"]]
 
 
 def _facts(about: dict[str, Any]) -> list[list[str]]:
     facts = {"began": about.get("began"), "version": about.get("commit"), **about.get("machine", {})}
-    return [[escape(name.replace("_", " ")), escape(_word(value))] for name, value in facts.items() if value]
+    return [
+        [escape(name.replace("_", " ")), escape(_format_value(value))]
+        for name, value in facts.items()
+        if value
+    ]
 
 
 def _timeline(result: dict[str, Any]) -> str:
     bin_s = result["timeline"]["bin_ms"] / 1e3
-    # The last bin may be shorter and gives no rate; the chart leaves it out, too.
+    # Leave out a last, incomplete bin, as the chart does, because its rate would be too low.
     bins = result["timeline"]["succeeded"][: max(1, int(result["duration_s"] / bin_s))]
     width = max(1, -(-len(bins) // TIMELINE_ROWS))
     rows = [
@@ -177,11 +184,11 @@ def _section(title: str, body: str) -> str:
 
 
 def _table(caption: str, head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """The first column names the row; ``rows`` are HTML already."""
-    mark = "" if head[-1] == "value" else ' class="number"'
-    heads = "".join(f'<th scope="col"{mark if i else ""}>{word}</th>' for i, word in enumerate(head))
+    """Build an HTML table whose first column holds the row headers. ``rows`` must already be escaped."""
+    css = "" if head[-1] == "value" else ' class="number"'
+    heads = "".join(f'<th scope="col"{css if i else ""}>{heading}</th>' for i, heading in enumerate(head))
     body = "".join(
-        f'<tr><th scope="row">{first}</th>{"".join(f"<td{mark}>{cell}</td>" for cell in cells)}</tr>'
+        f'<tr><th scope="row">{first}</th>{"".join(f"<td{css}>{cell}</td>" for cell in cells)}</tr>'
         for first, *cells in rows
     )
     return (
@@ -195,5 +202,5 @@ def _number(value: float | None) -> str:
     return "–" if value is None else f"{value:,.2f}"
 
 
-def _word(value: Any) -> str:
+def _format_value(value: Any) -> str:
     return "–" if value in (None, "") else f"{value:g}" if isinstance(value, float) else str(value)

@@ -15,7 +15,7 @@ class HttpError(Exception):
 
 
 class Site(NamedTuple):
-    """The address of a site, and its token."""
+    """The address of the bank's Django site, and the API token for it."""
 
     host: str
     port: int

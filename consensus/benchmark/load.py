@@ -1,4 +1,8 @@
-"""The load of one generator process: connects its share of the clients, runs and measures it."""
+"""Runs the part of a load that belongs to one generator process.
+
+:class:`Load` connects the clients, warms up and measures. The clients are grouped in *streams*, each of which
+has one connection. The *window* is the measured period that follows the warm-up.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +79,7 @@ class Load:
         topology, secret: the bank's topology and secret.
         options: the validated options of the whole load.
         share: the part that runs here.
-        dial: makes the connections; None connects to the bank.
+        dial: creates the client object of each stream. The default is a ``BankClient``.
 
     Attributes:
         tally: counts since the window began, or since the last :meth:`take_tally`.
@@ -100,9 +104,9 @@ class Load:
         self.stopping = False
         transfers = self._transfers()
         self.operations = share.size(transfers.count if transfers else options.transactions)
-        """The number of operations to measure; 0: the window has a fixed duration."""
-        self._left = self.operations
-        self._busy = share.size(options.clients)
+        """The number of operations to measure, or 0 if the window has a fixed duration."""
+        self._operations_left = self.operations
+        self._busy_clients = share.size(options.clients)
         self._ended_s = 0.0
         self._enough = asyncio.Event()
         self._idle = asyncio.Event()
@@ -117,17 +121,17 @@ class Load:
     # --- the interface for streams (stream.Run) -------------------------------------------------
 
     def count(self) -> None:
-        """An operation ended in the measured window."""
-        if self._left:
-            self._left -= 1
-            if not self._left:
+        """Count an operation that finished in the window, and stop measuring after the last one."""
+        if self._operations_left:
+            self._operations_left -= 1
+            if not self._operations_left:
                 self.measuring = False
                 self._enough.set()
 
     def one_idle(self) -> None:
-        """A client finished its last operation."""
-        self._busy -= 1
-        if not self._busy:
+        """Record that one more client has stopped for good."""
+        self._busy_clients -= 1
+        if not self._busy_clients:
             self._idle.set()
 
     # --- one run -----------------------------------------------------------------------
@@ -190,10 +194,10 @@ class Load:
         return self._ended_s or time.monotonic()
 
     def take_tally(self) -> RunMetrics:
-        """The counts since the last call."""
-        taken, self.tally = self.tally, RunMetrics()
-        self.tally.start(taken.started_s)
-        return taken
+        """Return the counts since the last call, and reset them."""
+        previous, self.tally = self.tally, RunMetrics()
+        self.tally.start(previous.started_s)
+        return previous
 
     async def close(self) -> None:
         """Close every connection; an interrupted load begins no further operation."""
@@ -208,7 +212,7 @@ class Load:
                 client.progress_s = now_s
         self.measuring = True
 
-    # --- setup --- ---------------------------------------------------------------------
+    # --- setup -------------------------------------------------------------------------
 
     def _make(self, topology: Topology, secret: str) -> list[Stream]:
         options, share = self.options, self.share
@@ -238,7 +242,7 @@ class Load:
         return streams
 
     def _set_paces(self) -> None:
-        """For an open loop, divide the rate among the streams in proportion to their clients."""
+        """Divide the requested rate among the streams, in proportion to their clients."""
         options = self.options
         for i, stream in enumerate(self._streams):
             rate = options.rate * len(stream.clients) / options.clients

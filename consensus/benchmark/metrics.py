@@ -1,4 +1,7 @@
-"""Counts the operations that end in the measured window, in bounded memory."""
+"""Counts the operations that end in the measured window, in bounded memory.
+
+The *window* is the measured period of a benchmark, which follows the warm-up.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ class KindCounts(msgspec.Struct, frozen=True):
 
 
 class Counts(msgspec.Struct, frozen=True):
-    """Serialisable counts of a :class:`RunMetrics`, which another process adds up."""
+    """The serialisable form of a :class:`RunMetrics`. A generator process sends it to its parent."""
 
     started_s: float
     unknown: int
@@ -51,8 +54,8 @@ class Counts(msgspec.Struct, frozen=True):
 class Latencies:
     """Latencies of one kind of operation.
 
-    They are counted by microsecond and put into a histogram at the end. Recording each in the histogram costs
-    more than the rest of the client's work for a transfer.
+    They are counted in a dict, by microsecond. Recording each one in an HDR histogram would cost more than
+    the rest of the client's work for a transfer.
     """
 
     def __init__(self) -> None:
@@ -83,21 +86,21 @@ class Latencies:
     def percentiles(self, wanted: Sequence[float]) -> list[float]:
         """The percentiles ``wanted`` (in ascending order), in milliseconds.
 
-        They are observed latencies, so none exceeds the maximum. A histogram would give the upper bound of a
-        bucket instead, which may lie above every latency in it.
+        Each result is an observed latency, so none exceeds the maximum. A histogram would give the upper
+        bound of a bucket instead, which may lie above every latency in it.
         """
         total = self.count
         assert total
-        rising = iter(sorted(us for us, count in self._counts.items() if count))
-        us, seen, found = 0, 0, []
-        for at in wanted:
+        ascending = iter(sorted(us for us, count in self._counts.items() if count))
+        us, seen, values_ms = 0, 0, []
+        for percentile in wanted:
             # Round first: 99.9 % of 1,000 must be 999, despite floating-point error.
-            needed = max(1, math.ceil(round(at * total / 100, 6)))
+            needed = max(1, math.ceil(round(percentile * total / 100, 6)))
             while seen < needed:
-                us = next(rising)
+                us = next(ascending)
                 seen += self._counts[us]
-            found.append(us / 1e3)
-        return found
+            values_ms.append(us / 1e3)
+        return values_ms
 
     def histogram(self) -> HdrHistogram:
         """The latencies as a histogram in microseconds, with three significant digits."""
@@ -118,13 +121,14 @@ class Latencies:
 
 
 class Kind:
-    """Operations of one kind."""
+    """The successes and latencies of one kind of operation: intra-cluster, cross-cluster or read."""
 
     def __init__(self) -> None:
         self.succeeded = 0
         self.latency = Latencies()
 
     def report(self, rate: float) -> dict[str, Any]:
+        """Throughput and latencies. ``rate`` is 1 divided by the measured duration in seconds."""
         return {"throughput_tps": round(self.succeeded * rate, 1), "latency_ms": self.latency.report()}
 
     def counts(self) -> KindCounts:
@@ -136,7 +140,7 @@ class Kind:
 
 
 class OperationKind(Kind):
-    """Operations of one kind of a mix. Aborts count in latencies, not in rates."""
+    """One kind of operation in a mixed workload. Aborts count in latencies, but not in throughput."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -156,7 +160,7 @@ class OperationKind(Kind):
 class RunMetrics:
     """Results of operations that ended in the measured window.
 
-    A transfer counts once, by the outcome of its last attempt; attempts lost to locks are counted separately.
+    A transfer counts once, with the outcome of its last attempt. Its earlier attempts count in ``retried``.
     """
 
     def __init__(self) -> None:
@@ -173,10 +177,11 @@ class RunMetrics:
         """Metrics by kind of operation, for workloads with several kinds."""
         self.outcomes = {COMMITTED: Latencies(), ABORTED: Latencies()}
         self.bins: Counter[int] = Counter()
+        """The timeline: the number of successes in each interval of ``BIN_S``."""
         self.started_s = 0.0
 
     def start(self, now_s: float) -> None:
-        """The measured window begins."""
+        """Record the start of the measured window."""
         self.started_s = now_s
 
     @property
@@ -222,19 +227,19 @@ class RunMetrics:
         self._success()
 
     def operation(self, kind: str, succeeded: bool, latency_ms: float) -> None:
-        """Count an operation of a workload by its kind; it is counted as a read or transfer, too."""
-        found = self._operation(kind)
+        """Count an operation of a mixed workload by kind. Callers also count it as a read or transfer."""
+        metrics = self._operation(kind)
         if succeeded:
-            found.succeeded += 1
+            metrics.succeeded += 1
         else:
-            found.failed += 1
-        found.latency.add(latency_ms)
+            metrics.failed += 1
+        metrics.latency.add(latency_ms)
 
     def _operation(self, kind: str) -> OperationKind:
-        found = self.operations.get(kind)
-        if found is None:
-            found = self.operations[kind] = OperationKind()
-        return found
+        metrics = self.operations.get(kind)
+        if metrics is None:
+            metrics = self.operations[kind] = OperationKind()
+        return metrics
 
     def counts(self) -> Counts:
         """All counts, to be sent to another process."""
@@ -280,13 +285,13 @@ class RunMetrics:
 
     def every(self) -> Latencies:
         """Latencies of all kinds together."""
-        every = Latencies()
+        merged = Latencies()
         for kind in self._kinds().values():
-            every.merge(kind.latency.counts)
-        return every
+            merged.merge(kind.latency.counts)
+        return merged
 
     def report(self, duration_s: float) -> dict[str, Any]:
-        """The results of a run measured for ``duration_s``. Aborts count in latencies, not in rates."""
+        """The results of a run of ``duration_s``. Aborts count in latencies, but not in throughput."""
         rate = 1 / duration_s if duration_s > 0 else 0.0
         transfers = self.ended - self.reads.succeeded - self.reads_refused
         return {
@@ -310,10 +315,10 @@ class RunMetrics:
 
     def distribution(self) -> list[list[float]]:
         """Rows of percentile and ms, close enough together to draw a curve."""
-        every = self.every()
-        if not every.count:
+        latencies = self.every()
+        if not latencies.count:
             return []
-        return [[at, ms] for at, ms in zip(CURVE, every.percentiles(CURVE), strict=True)]
+        return [[at, ms] for at, ms in zip(CURVE, latencies.percentiles(CURVE), strict=True)]
 
     def timeline(self, duration_s: float) -> dict[str, Any]:
         """Successful operations in each bin of the window; the last bin may be shorter."""

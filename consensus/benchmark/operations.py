@@ -1,8 +1,11 @@
-"""Operations of mixed workloads, and the accounts of their customers and tellers.
+"""The building blocks of mixed workloads (SmallBank, YCSB): operations, and the roles of accounts.
 
-An operation reads accounts, runs a transaction, or both. If both, the transaction uses the balances read,
-on the condition that they are unchanged. The last accounts of a cluster are the vaults of its tellers. A
-deposit moves money out of a vault and a withdrawal into one, so no operation changes the total.
+An operation reads accounts, runs a transaction, or does both. If it does both, the transaction is computed
+from the balances that were read, and commits only if they are unchanged.
+
+The accounts of a cluster form a *branch*. Most belong to customers. The last few are *vaults*, which hold the
+cash of the branch's tellers. A deposit moves money from a vault to a customer, and a withdrawal moves it
+back, so no operation changes the bank's total.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 VAULT_SHARE: Final = 0.01
-"""Share of a cluster's accounts that are vaults (at least one): enough that none is contended or runs dry."""
+"""The share of a cluster's accounts that are vaults: enough that no vault is contended or runs dry."""
 
 
 class Seen(NamedTuple):
@@ -30,7 +33,10 @@ class Seen(NamedTuple):
 
 
 class Write(NamedTuple):
-    """A transaction: flat legs and flat conditions as ``submit_nowait`` takes them."""
+    """A transaction, in the form that ``submit_nowait`` accepts.
+
+    ``legs`` is (account, delta, account, delta, …). ``conditions`` is (account, kind, value, …).
+    """
 
     legs: tuple[int, ...]
     conditions: tuple[int, ...] = ()
@@ -43,8 +49,8 @@ class Operation(msgspec.Struct, frozen=True):
         kind: its name in results.
         reads: accounts to read first, all at one point in time; empty for none.
         legs: the transaction, if it needs no read.
-        decide: returns the transaction for the results of ``reads``, in their order; None if the operation
-            only reads.
+        decide: builds the transaction from the results of ``reads``, which it gets in the same order. It is
+            None unless the operation both reads and writes.
     """
 
     kind: str
@@ -66,8 +72,8 @@ class Branch(NamedTuple):
         first: first account of the first customer; the other customers' accounts follow.
         customers: the number of customers.
         pick: returns the index of a random customer.
-        vault: first account of the tellers.
-        vaults: the number of teller accounts.
+        vault: the first vault account.
+        vaults: the number of vault accounts.
     """
 
     first: AccountId
@@ -90,7 +96,7 @@ def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[Cluste
         LoadError: a cluster has too few accounts, or there is no second cluster for transfers across
             clusters.
     """
-    found: dict[ClusterId, Branch] = {}
+    by_cluster: dict[ClusterId, Branch] = {}
     for cluster in topology.clusters:
         count = cluster.last_account - cluster.first_account + 1
         if count <= 0:
@@ -103,10 +109,10 @@ def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[Cluste
             )
         pick = picker(mix.distribution, customers, skewness=mix.skewness, seed=f"{seed}/{cluster.id}")
         vault = cluster.last_account - vaults + 1
-        found[cluster.id] = Branch(cluster.first_account, customers, pick, vault, vaults)
-    if mix.cross_pct and len(found) < 2:
+        by_cluster[cluster.id] = Branch(cluster.first_account, customers, pick, vault, vaults)
+    if mix.cross_pct and len(by_cluster) < 2:
         raise LoadError("cross-shard: needs two clusters with accounts or more")
-    return found
+    return by_cluster
 
 
 def unchanged(accounts: Sequence[AccountId], seen: Sequence[Seen]) -> tuple[int, ...]:

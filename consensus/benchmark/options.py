@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from consensus.benchmark import ycsb
-from consensus.benchmark.distribution import DISTRIBUTIONS as DISTRIBUTIONS  # programs find these names here
+from consensus.benchmark.distribution import DISTRIBUTIONS as DISTRIBUTIONS  # re-exported, as are others
 from consensus.benchmark.distribution import SKEWNESS as SKEWNESS
 from consensus.benchmark.distribution import UNIFORM as UNIFORM
 from consensus.benchmark.distribution import ZIPF as ZIPF
@@ -31,11 +31,11 @@ from consensus.protocol.messages.client import Level
 LOAD: Final = {one.field: one for one in PARAMETERS if one.field}
 """The parameters that define the load, by their names in :class:`BenchOptions`."""
 SIZES: Final = {one.name: one.default for one in PARAMETERS if one.group == BANK}
-"""Default sizes of a private bank."""
+"""The default size of the temporary bank that a benchmark starts for itself."""
 ANYBODY: Final = POPULATIONS[0]
 
 SWEEP_SHARES: Final = (0.1, 0.25, 0.5, 0.7, 0.8, 0.9)
-"""Rates of a sweep, as shares of the closed loop's throughput."""
+"""The rates of a sweep (a series of runs at rising rates), as shares of the maximum throughput."""
 
 
 def _default(field: str) -> Any:
@@ -45,9 +45,10 @@ def _default(field: str) -> Any:
 class BenchOptions(msgspec.Struct, frozen=True):
     """The load to run. :data:`~consensus.benchmark.parameters.PARAMETERS` explains each field.
 
-    Two fields are not in that table. ``replay``: a file of transfers to run at their recorded times
-    (:mod:`consensus.benchmark.replay`). ``population``: who pays whom: with ``anybody`` the distribution
-    decides, with ``communities`` each account pays a few others again and again (``community_load``).
+    Two fields are not in that table. ``replay`` is the path of a file whose transfers run at their recorded
+    times (see :mod:`consensus.benchmark.replay`). ``population`` determines who pays whom. With ``anybody``,
+    both accounts are picked from the distribution. With ``communities``, each account mostly pays the same
+    few others (see :mod:`consensus.benchmark.community_load`).
     """
 
     clients: int = _default("clients")
@@ -120,14 +121,19 @@ class BenchOptions(msgspec.Struct, frozen=True):
 def chosen(given: Mapping[str, Any]) -> BenchOptions:
     """Build the load options: a given value overrides the preset, which overrides the default.
 
-    ``given`` has the names of :data:`~consensus.benchmark.parameters.PARAMETERS`; None means not given.
+    The keys of ``given`` are names from :data:`~consensus.benchmark.parameters.PARAMETERS`. A value of None
+    counts as not given.
     """
     preset = PRESETS.get(given.get("preset") or "", {})
     values = {"replay": given.get("replay") or "", **preset}
-    values |= {field: given[one.name] for field, one in LOAD.items() if given.get(one.name) is not None}
+    values |= {
+        field: given[parameter.name]
+        for field, parameter in LOAD.items()
+        if given.get(parameter.name) is not None
+    }
     if given.get("duration") is not None and given.get("transactions") is None:
         values["transactions"] = 0
     if given.get("sweep") and given.get("rate") is None:
-        # A sweep begins with a closed loop and derives its rates from the result.
+        # A sweep first measures the maximum throughput, with no rate limit, and derives its rates from that.
         values["rate"] = 0.0
     return BenchOptions(**values)

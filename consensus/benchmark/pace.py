@@ -1,4 +1,4 @@
-"""The times at which the operations of an open loop are due, independent of the bank's speed."""
+"""Schedules the operations of an open loop: a load that runs at a set rate, however fast the bank answers."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from consensus.benchmark.due import COLUMNS as COLUMNS  # programs find these two here
+from consensus.benchmark.due import COLUMNS as COLUMNS  # re-exported, as is the next name
 from consensus.benchmark.due import REPLAY_ROWS_MAX as REPLAY_ROWS_MAX
 from consensus.benchmark.due import Due
 
@@ -16,16 +16,16 @@ ARRIVALS: Final = (POISSON, CONSTANT)
 
 
 def arrivals(rate: float, kind: str, seed: str) -> Iterator[Due]:
-    """Endless arrivals, ``rate`` a second: evenly spaced, or a Poisson process (exponential gaps)."""
+    """Yield start times forever, ``rate`` per second, either evenly spaced or as a Poisson process."""
     assert rate > 0
     assert kind in ARRIVALS
-    draw = random.Random(seed)
+    rng = random.Random(seed)
     gap_s = 1.0 / rate
     # A random start, so that the streams of a run do not send at the same moments.
-    at_s = 0.0 if kind == POISSON else draw.random() * gap_s
+    at_s = 0.0 if kind == POISSON else rng.random() * gap_s
     while True:
         if kind == POISSON:
-            at_s += draw.expovariate(rate)
+            at_s += rng.expovariate(rate)
         yield Due(at_s, None)
         if kind == CONSTANT:
             at_s += gap_s

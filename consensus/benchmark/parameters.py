@@ -1,4 +1,7 @@
-"""The parameters of a benchmark: one table for the command, the site's form, REST and its OpenAPI schema."""
+"""The parameters of a benchmark: one table for the command, the site's form, REST and its OpenAPI schema.
+
+A *private bank* is a temporary bank that is started for one benchmark.
+"""
 
 from __future__ import annotations
 
@@ -43,9 +46,10 @@ class Parameter(NamedTuple):
         choices: the allowed values of a string; empty if any value is allowed.
         zero: the meaning of 0 or of an empty string, where that has a special meaning.
         field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if it is not part of it.
-        group: ``load``, ``drawn`` (which operations are run), ``bank`` (size of a private bank), ``file``
-            (how a file of transfers is read); empty for ``preset`` and ``engine``.
-        at_site: whether the site offers it, too.
+        group: ``load`` (how much is sent), ``drawn`` (how operations are chosen), ``bank`` (the size of a
+            private bank) or ``file`` (how a file of transfers is read). It is empty for ``preset`` and
+            ``engine``.
+        at_site: whether the Django site offers it as well as the command.
     """
 
     name: str
@@ -98,7 +102,7 @@ def _bank(name: str, default: int, label: str, hint: str, least: int, most: int)
 PARAMETERS: Final = (
     Parameter("preset", str, None, "Preset", "a named set of parameters", choices=tuple(PRESETS)),
     Parameter(
-        "engine", str, PAXOS, "System", "put the same load on another system, started for it", choices=ENGINES
+        "engine", str, PAXOS, "System", "start another system and put the same load on it", choices=ENGINES
     ),
     _load(
         "transactions",
@@ -124,7 +128,7 @@ PARAMETERS: Final = (
         int,
         50,
         "Clients",
-        "operations under way at a time, one for each client",
+        "operations in flight, one for each client",
         least=1,
         most=CLIENTS_MAX,
     ),
@@ -160,7 +164,7 @@ PARAMETERS: Final = (
         str,
         POISSON,
         "Times between them",
-        "with a rate: intervals between operations",
+        "how operations are spaced if a rate is set",
         choices=ARRIVALS,
         at_site=False,
     ),
@@ -187,7 +191,7 @@ PARAMETERS: Final = (
         int,
         RETRIES,
         "Retries",
-        "further attempts at a transfer that lost a lock",
+        "retries of a transfer after a lock conflict",
         most=RETRIES_MAX,
         at_site=False,
     ),
@@ -208,7 +212,7 @@ PARAMETERS: Final = (
         str,
         UNIFORM,
         "Accounts drawn",
-        "how accounts are drawn: all alike, or some more often",
+        "how accounts are picked: uniformly, or some more often",
         choices=DISTRIBUTIONS,
     ),
     _drawn(
@@ -216,7 +220,7 @@ PARAMETERS: Final = (
         float,
         SKEWNESS,
         "Zipf exponent",
-        "exponent of zipf: the higher, the more often few accounts are drawn",
+        "exponent of zipf: a higher one puts more load on the most popular accounts",
         most=10,
     ),
     _drawn("consistency", str, "linearizable", "Reads are", "how fresh a balance must be", choices=LEVELS),
@@ -225,7 +229,7 @@ PARAMETERS: Final = (
         int,
         100,
         "Oldest balance accepted, ms",
-        "with bounded reads: the greatest age of a balance",
+        "the maximum staleness of a bounded read",
         least=1,
         most=3_600_000,
         field="bound_ms",
@@ -250,13 +254,13 @@ PARAMETERS: Final = (
         most=3_600,
         field="warmup_s",
     ),
-    _drawn("seed", int, 1, "Seed", "the same number draws the same load", least=-(2**63), most=2**63 - 1),
+    _drawn("seed", int, 1, "Seed", "the same seed gives the same load", least=-(2**63), most=2**63 - 1),
     _bank(
         "clusters", 3, "Clusters", "clusters of the private bank, each with a share of the accounts", 1, 20
     ),
     _bank("nodes", 3, "Nodes in each", "nodes of each cluster, each with a copy of its accounts", 1, 9),
     _bank("accounts", 9_000, "Accounts", "accounts in all clusters together", 2, 2_000_000),
-    _bank("balance", 100_000, "Balance at first", "money on each account", 0, 10**12),
+    _bank("balance", 100_000, "Balance at first", "initial balance of each account", 0, 10**12),
     Parameter(
         "columns",
         str,
@@ -308,4 +312,4 @@ BY_NAME: Final = {parameter.name: parameter for parameter in PARAMETERS}
 
 def names(group: str) -> tuple[str, ...]:
     """The parameters of a group that the site offers."""
-    return tuple(one.name for one in PARAMETERS if one.group == group and one.at_site)
+    return tuple(parameter.name for parameter in PARAMETERS if parameter.group == group and parameter.at_site)

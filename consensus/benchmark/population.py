@@ -1,4 +1,4 @@
-"""Makes the clients of a load, each with the generator of its operations."""
+"""Creates the clients of a load, and gives each the operation generator that the options select."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from consensus.benchmark.generator import Accounts, Generator, LoadError
 from consensus.benchmark.operations import branches
-from consensus.benchmark.options import SMALLBANK as SMALLBANK  # programs find these two here
+from consensus.benchmark.options import SMALLBANK as SMALLBANK  # re-exported, as is the next name
 from consensus.benchmark.options import TRANSFERS as TRANSFERS
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.steps import StepClient
@@ -43,17 +43,17 @@ class Population:
             raise LoadError("accounts: no cluster has any")
 
     def new_client(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
-        """A function that makes the clients of one stream.
+        """Return a factory for the clients of one stream (the clients that share a connection).
 
-        The clients share one sequence of operations, which follows from ``seed``.
+        These clients share one sequence of operations, which is determined by ``seed``.
         """
         if self._workload is not None:
             operations = self._workload.operations(self._branches, cluster, self._mix, str(seed))
             return lambda stream: StepClient(stream, operations)
         if self._options.population == "communities":
             return self._in_communities(cluster, seed)
-        draws = Generator(self._accounts, cluster, self._mix, str(seed))
-        return lambda stream: Client(stream, draws)
+        generator = Generator(self._accounts, cluster, self._mix, str(seed))
+        return lambda stream: Client(stream, generator)
 
     def _in_communities(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
         # Imported here, since other loads do not need NumPy.

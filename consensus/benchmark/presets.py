@@ -1,4 +1,4 @@
-"""Named loads: parameters of :class:`consensus.benchmark.options.BenchOptions` by preset."""
+"""Named loads. Each preset gives values for fields of :class:`consensus.benchmark.options.BenchOptions`."""
 
 from __future__ import annotations
 
@@ -29,4 +29,4 @@ PRESETS: Final[dict[str, dict[str, Any]]] = {
     },
     "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
 }  # fmt: skip
-"""The first four presets also exist in the course's reference implementation."""
+"""The first four presets also exist in the reference implementation of the university course project."""

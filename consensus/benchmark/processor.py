@@ -13,7 +13,7 @@ import psutil
 NODE: Final = "consensus.node"
 """The command line of every node contains this."""
 _STEPS: Final = 200_000
-_TIMES: Final = 5
+_REPETITIONS: Final = 5
 
 
 class Use(NamedTuple):
@@ -32,7 +32,7 @@ class Use(NamedTuple):
 
 
 class Processes:
-    """The processes of a bank: ``nodes``, and all ``others`` (its site, its parent)."""
+    """The processes of a bank: its ``nodes``, and ``others`` such as the Django site and the supervisor."""
 
     def __init__(self, nodes: Iterable[int], others: Iterable[int]) -> None:
         self._nodes = [psutil.Process(pid) for pid in nodes]
@@ -75,7 +75,7 @@ def ended_children_s() -> float:
 
 def calculation_ms() -> float:
     """CPU time of a fixed pure-Python calculation, as a measure of the machine's current speed."""
-    return 1e3 * median(_calculate() for _ in range(_TIMES))
+    return 1e3 * median(_calculate() for _ in range(_REPETITIONS))
 
 
 def _calculate() -> float:

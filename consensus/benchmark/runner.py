@@ -1,4 +1,8 @@
-"""Runs a load through the client library, as a closed loop (clients) or an open one (a rate), and audits."""
+"""Runs a benchmark: puts a load on a running bank, measures it, and audits the bank afterwards.
+
+In a closed loop, each client sends its next operation as soon as the previous one is answered. In an open
+loop, operations start at a set rate. A *window* is the period that one generator process measured.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +30,13 @@ Progress = Callable[[float, RunMetrics, int], None]
 
 
 class Engine(NamedTuple):
-    """Another system under the load: functions that connect a stream and audit the system.
+    """Another system, such as etcd, that is measured in place of the bank.
 
-    ``ended``: a future that fails, and so aborts the run, if the system can no longer answer.
+    Attributes:
+        dial: creates a client for the system.
+        audit: checks the system after the load.
+        about: describes the system in the result.
+        ended: a future that fails if the system can no longer answer, which aborts the run.
     """
 
     dial: Dial
@@ -46,7 +54,7 @@ async def run_bench(
 ) -> dict[str, Any]:
     """Measure a running bank under a load, then check that money is conserved and replicas agree.
 
-    ``engine``: another running system to measure instead of the bank.
+    If ``engine`` is given, that system is measured instead of the bank.
 
     Returns:
         The document of ``bench --json``, without ``parameters``.
@@ -59,21 +67,21 @@ async def run_bench(
     options.check()
     if engine is not None:
         measuring = _in_this_process(topology, secret, options, progress, engine.dial)
-        tally, windows = await _unless_ended(measuring, engine.ended)
+        metrics, windows = await _unless_ended(measuring, engine.ended)
     else:
         measure = _in_this_process if options.generators == 1 else _in_processes
-        tally, windows = await measure(topology, secret, options, progress)
+        metrics, windows = await measure(topology, secret, options, progress)
     duration_s = max(window.ended_s for window in windows) - min(window.began_s for window in windows)
     if progress is not None:
         # The last report covers the whole window; a short window gets no other report.
-        progress(duration_s, tally, options.transactions)
+        progress(duration_s, metrics, options.transactions)
     if engine is not None:
         audited = await engine.audit()
     else:
-        async with AdminClient(topology, secret) as fleet:
-            audited = await audit(fleet)
+        async with AdminClient(topology, secret) as admin:
+            audited = await audit(admin)
     return {
-        **tally.report(duration_s),
+        **metrics.report(duration_s),
         "longest_without_success_ms": round(max(window.stalled_s for window in windows) * 1e3, 1),
         "generators": generators(windows),
         "machine_busy": machine_busy(windows),
@@ -156,7 +164,7 @@ async def _report_progress(
     """Report progress. ``so_far`` returns the counts, and their time on the monotonic clock."""
     while True:
         await asyncio.sleep(PROGRESS_S)
-        tally, until_s = so_far()
+        metrics, until_s = so_far()
         # A report right after the warm-up would cover too short a time for a rate.
-        if tally.started_s and until_s - tally.started_s >= PROGRESS_S / 2:
-            progress(until_s - tally.started_s, tally, operations)
+        if metrics.started_s and until_s - metrics.started_s >= PROGRESS_S / 2:
+            progress(until_s - metrics.started_s, metrics, operations)

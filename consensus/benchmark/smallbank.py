@@ -1,10 +1,12 @@
-"""SmallBank: six kinds of transaction on customers with a checking and a savings account.
+"""The SmallBank workload: six kinds of transaction on customers with a checking and a savings account.
 
-After Alomari, Cahill, Fekete and Röhm, "The Cost of Serializability on Platforms That Use Snapshot Isolation"
-(ICDE 2008), with the shares of the H-Store version. Two rules differ. A deposit or cheque has a second leg at
-a teller of the customer's cluster, because the bank never creates money. And no balance may be negative, so a
-cheque that exceeds the checking account takes the rest from savings, and one that exceeds both costs the
-penalty if the customer can pay it.
+It follows Alomari, Cahill, Fekete and Röhm, "The Cost of Serializability on Platforms That Use Snapshot
+Isolation" (ICDE 2008), with the operation shares of the H-Store version. Two rules differ:
+
+* The bank never creates money. So a deposit or cheque has a counterpart, a *vault* account in the customer's
+  cluster.
+* No balance may be negative. So a cheque that exceeds the checking account takes the rest from savings. A
+  cheque that exceeds both accounts is not paid, and costs the penalty if the customer can pay it.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ class SmallBank:
     """Generates random operations for the customers of one cluster.
 
     Args:
-        everywhere: the branch of each cluster.
+        everywhere: the customer and vault accounts of each cluster.
         cluster: the cluster of the customers that begin an operation.
         mix: ``cross_pct`` is the share of payments and amalgamations whose second customer is in another
             cluster, ``amount_max`` the maximum amount.
@@ -78,7 +80,7 @@ class SmallBank:
         return Operation("transact_savings", legs=legs)
 
     def _amalgamate(self) -> Operation:
-        checking, other = self._two()
+        checking, other = self._two_customers()
         accounts = (checking, checking + 1)
 
         def decide(seen: Sequence[Seen]) -> Write:
@@ -100,7 +102,7 @@ class SmallBank:
 
     def _payment(self) -> Operation:
         amount = self._amount()
-        payer, payee = self._two()
+        payer, payee = self._two_customers()
         return Operation("send_payment", legs=(payer, -amount, payee, amount))
 
     # --- drawing -----------------------------------------------------------------------
@@ -114,7 +116,7 @@ class SmallBank:
     def _checking(self, branch: Branch) -> AccountId:
         return branch.first + WIDTH * branch.pick(self._draw)
 
-    def _two(self) -> tuple[AccountId, AccountId]:
+    def _two_customers(self) -> tuple[AccountId, AccountId]:
         """Checking accounts of two different customers."""
         first = self._checking(self._own)
         if self._cross_share and self._draw() < self._cross_share:

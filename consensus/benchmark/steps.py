@@ -12,7 +12,7 @@ from consensus.client.results import COMMITTED, ReadValues, TxResult
 from consensus.protocol.messages.client import Level
 
 CHANGED: Final = "condition_failed"
-"""An account changed between the read and the write: the operation starts again."""
+"""The abort reason if an account changed between the read and the write. The operation is retried."""
 
 
 class StepClient(Client):
@@ -42,7 +42,7 @@ class StepClient(Client):
         self._submit()
 
     def _submit(self) -> None:
-        """The first step of an attempt."""
+        """Start an attempt: send the read, or the transaction if the operation needs no read."""
         operation = self._operation
         if not operation.reads:
             self._stream.client.submit_nowait(operation.legs, self._on_transfer, age_us=self._age_us)
@@ -50,8 +50,8 @@ class StepClient(Client):
         stream = self._stream
         accounts = operation.reads
         if len(stream.client.directory.clusters_of_accounts(accounts)) > 1:
-            # The customer's accounts are now in two clusters, and only a transaction reads both at the same
-            # time.
+            # A migration has split the customer's accounts over two clusters. Only a transaction can read
+            # both atomically, so send one that changes no balance.
             legs = tuple(value for account in accounts for value in (account, 0))
             stream.client.submit_nowait(legs, self._on_read_transaction, age_us=self._age_us)
             return
@@ -75,8 +75,8 @@ class StepClient(Client):
         if self._operation.decide is None or result.outcome != COMMITTED or result.stored is None:
             self._transfer_done(result)
             return
-        found = result.accounts
-        self._write([Seen(**found[account]) for account in self._operation.reads])
+        accounts = result.accounts
+        self._write([Seen(**accounts[account]) for account in self._operation.reads])
 
     def _write(self, seen: Sequence[Seen]) -> None:
         assert self._operation.decide is not None

@@ -1,8 +1,12 @@
-"""The load clients of one cluster that share a connection: operations in flight, retries and back-off.
+"""The clients of a load: their operations in flight, retries and back-off.
 
-A *client* has one transfer in flight. A transfer aborted by lock_conflict or lock_timeout is tried
-again under a new TxId with the age of its first attempt, up to a limit. It counts once, by the outcome of its
-last attempt, and its latency is measured from its scheduled start.
+A *client* has one operation in flight at a time. A *stream* is a group of clients that share a connection and
+whose senders are in one cluster. In an open loop (a load with a set rate), the stream's *pace* schedules the
+operations.
+
+A transfer that aborts with lock_conflict or lock_timeout is retried, up to a limit. The retry has a new TxId
+but keeps the age of the first attempt, which gives it priority in lock conflicts. The transfer counts once,
+with the outcome of its last attempt, and its latency is measured from its scheduled start.
 """
 
 from __future__ import annotations
@@ -27,7 +31,7 @@ RETRY_PAUSE_S: Final = 0.004
 """Mean pause before the second attempt, doubled for each further one."""
 RETRY_PAUSE_MAX_S: Final = 0.1
 EARLY_S: Final = 0.0005
-"""An operation due within this time begins now: the loop's timers have millisecond resolution."""
+"""An operation that is due within this time starts now, because event loop timers have 1 ms resolution."""
 
 
 class Draws(Protocol):
@@ -48,10 +52,10 @@ class Run(Protocol):
     stopping: bool
 
     def count(self) -> None:
-        """An operation ended in the measured window."""
+        """Count an operation that finished while measuring."""
 
     def one_idle(self) -> None:
-        """A client finished its last operation."""
+        """Record that one more client has stopped for good."""
 
 
 class Stream:
@@ -108,11 +112,11 @@ class Stream:
             self._dispatch()
 
     def more(self) -> None:
-        """Resume a stream whose pace had run out of operations."""
+        """Resume the stream after operations were added to its empty schedule."""
         self._dispatch()
 
     def over(self, now_s: float) -> None:
-        """End the measured window; clients with an operation in flight record their stall time."""
+        """End the measurement. Busy clients record how long they have gone without a success."""
         idle = set(self._idle)
         for client in self.clients:
             if client not in idle:
@@ -128,7 +132,7 @@ class Stream:
         self._idle = []
 
     def free(self, client: Client, now_s: float) -> None:
-        """Give ``client`` its next operation, or mark it idle, after it has finished one."""
+        """Handle a client that has finished an operation: give it the next one, or mark it idle."""
         if self.run.stopping:
             self.run.one_idle()
         elif self.pace is None:
@@ -144,16 +148,16 @@ class Stream:
             wait_s = self._started_s + due.at_s - time.monotonic()
             if wait_s > EARLY_S:
                 if self._timer is None:
-                    self._timer = asyncio.get_running_loop().call_later(wait_s, self._woken)
+                    self._timer = asyncio.get_running_loop().call_later(wait_s, self._on_timer)
                 return
             self.pace.take()
             client = self._idle.pop()
-            meant_s = self._started_s + due.at_s
+            scheduled_s = self._started_s + due.at_s
             # Idle time does not count as a stall.
-            client.progress_s = max(client.progress_s, meant_s)
-            client.next(meant_s, due.legs)
+            client.progress_s = max(client.progress_s, scheduled_s)
+            client.next(scheduled_s, due.legs)
 
-    def _woken(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         self._dispatch()
 
@@ -183,13 +187,17 @@ class Client:
         self._on_read = self._read_done
         self._legs: tuple[int, int, int, int] = (0, 0, 0, 0)
         self._meant_s = 0.0
+        """The scheduled start of the current operation, from which its latency is measured."""
         self._age_us = 0
         self._attempts = 0
         self.progress_s = 0.0
         self.stalled_s = 0.0
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
-        """Begin the operation that was due at ``meant_s``: the transfer ``legs``, or a random one."""
+        """Begin the operation that was due at ``meant_s``: the transfer ``legs``, or a random one.
+
+        ``meant_s`` is on the monotonic clock. The latency is measured from it, not from the actual start.
+        """
         stream = self._stream
         self._meant_s = meant_s
         if legs is None:
@@ -210,8 +218,8 @@ class Client:
     def _transfer_done(self, result: TxResult) -> None:
         stream = self._stream
         run = stream.run
-        lost = result.outcome == ABORTED and result.reason in self.retried
-        if lost and self._attempts <= stream.retries and not run.stopping:
+        retryable = result.outcome == ABORTED and result.reason in self.retried
+        if retryable and self._attempts <= stream.retries and not run.stopping:
             if run.measuring:
                 run.tally.retry(result)
             self._try_later(result)
@@ -235,9 +243,9 @@ class Client:
             self._age_us = age_now_us() - int(result.latency_ms * 1e3)
         pause_s = min(RETRY_PAUSE_S * (1 << min(self._attempts - 1, 8)), RETRY_PAUSE_MAX_S)
         # Jitter prevents the same transfers from colliding again.
-        asyncio.get_running_loop().call_later(pause_s * stream.pauses.uniform(0.5, 1.5), self._again)
+        asyncio.get_running_loop().call_later(pause_s * stream.pauses.uniform(0.5, 1.5), self._retry)
 
-    def _again(self) -> None:
+    def _retry(self) -> None:
         stream = self._stream
         if stream.run.stopping:
             stream.run.one_idle()

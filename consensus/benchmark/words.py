@@ -16,13 +16,13 @@ FIGURES: Final = {
     "replay": "File of transfers",
     "population": "Who pays whom",
 }
-"""Labels keyed by the parameter names used in results, in display order."""
+"""The label of each parameter, in display order. The keys are the parameter names used in results."""
 ZERO: Final = {"replay": "none", **{one.field: one.zero for one in PARAMETERS if one.zero and one.field}}
-"""Readable values of parameters that are 0 or empty."""
+"""The text to show for each parameter whose value 0 (or empty) has a special meaning."""
 
 
 def label(name: str) -> str:
-    """The label of a parameter; one without a label keeps its name."""
+    """The label of a parameter, or its name if it has no label."""
     return FIGURES.get(name, name.replace("_", " "))
 
 

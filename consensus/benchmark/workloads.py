@@ -1,6 +1,6 @@
 """Workloads that mix several kinds of operation; ``--mix`` selects one by name.
 
-To add one, write a class like :class:`~consensus.benchmark.operations.Operations` and add a row here.
+To add one, implement :class:`~consensus.benchmark.operations.Operations` and add an entry to ``WORKLOADS``.
 """
 
 from __future__ import annotations
@@ -18,13 +18,14 @@ from consensus.protocol.types import ClusterId
 
 
 class Workload(NamedTuple):
-    """A row of ``WORKLOADS``.
+    """One entry of ``WORKLOADS``.
 
     Attributes:
-        operations: makes the generator of one cluster's operations, from the customers of every cluster, the
-            cluster, the given shares and a seed.
-        width: accounts of each customer.
-        sentence: describes the operations as "they"; empty if the description is built from the shares.
+        operations: creates the operation generator for one cluster. Its arguments are the customer and vault
+            accounts of every cluster, the cluster's id, the operation shares and a seed.
+        width: the number of accounts per customer.
+        sentence: describes the operations to the user. It follows a sentence about them, so it calls them
+            "they". If it is empty, a description is built from the shares.
     """
 
     operations: Callable[[dict[ClusterId, Branch], ClusterId, Mix, str], Operations]

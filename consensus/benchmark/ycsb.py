@@ -1,9 +1,9 @@
-"""Mixes like those of the Yahoo Cloud Serving Benchmark, on accounts instead of records.
+"""Workloads modelled on the Yahoo Cloud Serving Benchmark (YCSB), with accounts in place of records.
 
-After Cooper, Silberstein, Tam, Ramakrishnan and Sears, "Benchmarking Cloud Serving Systems with YCSB"
-(SoCC 2010): workloads A, B, C and F, with Zipf's law of exponent 0.99. Here, an update of a record is a
-deposit or withdrawal at a teller, because the bank never creates money. A read-modify-write reads the account
-and then changes it, on the condition that it is unchanged.
+They follow workloads A, B, C and F of Cooper, Silberstein, Tam, Ramakrishnan and Sears, "Benchmarking Cloud
+Serving Systems with YCSB" (SoCC 2010), with a Zipf exponent of 0.99. The bank never creates money, so an
+update is a deposit from, or a withdrawal to, one of the bank's own *vault* accounts. A read-modify-write
+reads the account and then changes it, on the condition that it is unchanged.
 """
 
 from __future__ import annotations
@@ -17,10 +17,12 @@ from consensus.benchmark.operations import Branch, Operation, Seen, Write, uncha
 from consensus.protocol.types import AccountId, ClusterId
 
 WIDTH: Final = 1
+"""The number of accounts per customer."""
 SKEWNESS: Final = 0.99
 READ_SHARE: Final = {"ycsb-a": 0.5, "ycsb-b": 0.95, "ycsb-c": 1.0, "ycsb-f": 0.5}
 """The share of reads in each workload; the rest are updates (read-modify-writes in F)."""
 MODIFIES: Final = frozenset(("ycsb-f",))
+"""The workloads whose updates are read-modify-writes."""
 ANY: Final = "ycsb"
 """The workload that takes its shares from ``Mix``, used for YCSB property files."""
 
@@ -30,10 +32,10 @@ class Ycsb:
 
     Args:
         name: one of ``READ_SHARE``, or ``ANY``.
-        everywhere: the branch of each cluster.
+        everywhere: the customer and vault accounts of each cluster.
         cluster: the cluster of the accounts.
-        mix: ``cross_pct`` is the share of changes with a teller of another cluster, ``amount_max`` the
-            maximum amount; with ``ANY``, ``read_pct`` and ``modify_pct`` are used, too.
+        mix: ``cross_pct`` is the share of updates that use a vault in another cluster, and ``amount_max`` is
+            the maximum amount. With ``ANY``, ``read_pct`` and ``modify_pct`` are used, too.
         seed: the same seed gives the same sequence.
     """
 

@@ -57,15 +57,15 @@ class PropertyFile(NamedTuple):
     ignored: list[str]
 
     def under(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """The options, overridden by those in ``given`` that are not None."""
-        kept = {name: value for name, value in given.items() if value is not None}
-        found = dict(self.options)
-        if kept.keys() & {"duration", "transactions"}:
-            found.pop("duration", None)
-            found.pop("transactions", None)
-        if "distribution" in kept:
-            found.pop("skewness", None)
-        return {**found, **kept}
+        """Return the file's options, overridden by the values in ``given`` that are not None."""
+        overrides = {name: value for name, value in given.items() if value is not None}
+        merged = dict(self.options)
+        if overrides.keys() & {"duration", "transactions"}:
+            merged.pop("duration", None)
+            merged.pop("transactions", None)
+        if "distribution" in overrides:
+            merged.pop("skewness", None)
+        return {**merged, **overrides}
 
 
 def read_workload(path: str) -> dict[str, Any]:
@@ -75,10 +75,10 @@ def read_workload(path: str) -> dict[str, Any]:
         LoadError: the file cannot be read, or needs an operation that the bank lacks; the message names
             the property.
     """
-    found = _opened(path)
-    if found.impossible:
-        raise LoadError(f"workload: {path}: {refusal(found)}")
-    return found.options
+    workload = _opened(path)
+    if workload.impossible:
+        raise LoadError(f"workload: {path}: {refusal(workload)}")
+    return workload.options
 
 
 def refusal(found: PropertyFile) -> str:
@@ -97,7 +97,7 @@ def _opened(path: str) -> PropertyFile:
 
 
 def is_workload(text: str) -> bool:
-    """Whether a text is a property file and not a table, which may have a column ``target``."""
+    """Whether a text is a YCSB property file, as opposed to a table of transfers."""
     return len(text) <= FILE_CHARS_MAX and bool(_properties(text).keys() & {*SHARES, *SIGNS})
 
 
@@ -109,18 +109,18 @@ def parse_workload(text: str) -> PropertyFile:
     """
     if len(text) > FILE_CHARS_MAX:
         raise LoadError(f"it is longer than {FILE_CHARS_MAX:,} characters, which is the limit")
-    found = _properties(text)
-    if not found.keys() & {*NUMBERS, *SHARES}:
+    properties = _properties(text)
+    if not properties.keys() & {*NUMBERS, *SHARES}:
         raise LoadError("it has no property of YCSB like recordcount=1000 or readproportion=0.5")
-    ignored = [name for name in found if name not in {*NUMBERS, *SHARES, DISTRIBUTION, "workload"}]
+    ignored = [name for name in properties if name not in {*NUMBERS, *SHARES, DISTRIBUTION, "workload"}]
     options: dict[str, Any] = {"mix": ANY}
     for name, option in NUMBERS.items():
-        if value := _number(found, name, 0.0):
+        if value := _number(properties, name, 0.0):
             options[option] = value if option in ("duration", "rate") else int(value)
     if "transactions" in options and options.pop("duration", None):
         ignored.append("maxexecutiontime")
-    impossible = _shares(found, options)
-    wanted = found.get(DISTRIBUTION, "uniform").lower()
+    impossible = _shares(properties, options)
+    wanted = properties.get(DISTRIBUTION, "uniform").lower()
     if wanted not in DISTRIBUTIONS:
         impossible.append(f"{DISTRIBUTION}={wanted:.40}: must be one of {', '.join(DISTRIBUTIONS)}")
     options["distribution"] = DISTRIBUTIONS.get(wanted, ZIPF)
@@ -129,20 +129,20 @@ def parse_workload(text: str) -> PropertyFile:
     return PropertyFile(options, impossible, ignored)
 
 
-def _shares(found: dict[str, str], options: dict[str, Any]) -> list[str]:
+def _shares(properties: dict[str, str], options: dict[str, Any]) -> list[str]:
     """Add the share of each kind of operation to ``options``; returns the kinds that a bank does not have."""
-    shares = {name: _number(found, name, default) for name, default in SHARES.items()}
+    shares = {name: _number(properties, name, default) for name, default in SHARES.items()}
     if not sum(shares.values()):
         raise LoadError("all proportions are 0")
     impossible = []
     for name, reason in IMPOSSIBLE.items():
         if share := shares.pop(name):
             impossible.append(f"{name}={share:g}: {reason}")
-    whole = sum(shares.values())
-    if not whole:
+    total = sum(shares.values())
+    if not total:
         raise LoadError(f"{'; '.join(impossible)}; nothing else is left to run")
-    changes = whole - shares["readproportion"]
-    options["read_only"] = 100 * shares["readproportion"] / whole
+    changes = total - shares["readproportion"]
+    options["read_only"] = 100 * shares["readproportion"] / total
     options["read_modify_write"] = 100 * shares["readmodifywriteproportion"] / changes if changes else 0.0
     return impossible
 
@@ -154,8 +154,8 @@ def _properties(text: str) -> dict[str, str]:
     return {line[1].lower(): line[2].strip() for line in lines}
 
 
-def _number(found: dict[str, str], name: str, default: float) -> float:
-    text = found.get(name, "")
+def _number(properties: dict[str, str], name: str, default: float) -> float:
+    text = properties.get(name, "")
     if not text:
         return default
     try:

@@ -1,4 +1,7 @@
-"""Runs other systems under the same load, to compare the bank with them."""
+"""Runs other systems under the same load, to compare the bank with them.
+
+An *engine* is a system under test: the bank itself, PostgreSQL, etcd, or a program supplied by the user.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ TITLES: Final = {PAXOS: "Paxos Bank", POSTGRES: "PostgreSQL", ETCD: "etcd"}
 COMMAND: Final = "command:"
 """Prefix of an engine name that refers to a user's program; the rest of the name is its command line."""
 COMMAND_LINE_ONLY: Final = "a program can only be measured from a shell, with manage.py bench"
-"""Why the site refuses such an engine: its visitors must not run commands."""
+"""The site's error message for a ``command:`` engine. Visitors of the site must not run commands."""
 
 
 class EngineError(Exception):

@@ -1,4 +1,8 @@
-"""The base class for clients of other engines: it runs each call of a load generator in a task."""
+"""The base class for clients of the systems that the bank is compared with, such as etcd and PostgreSQL.
+
+The load generator uses a callback interface. This class implements it by running each call in an asyncio
+task, so a subclass only needs to provide coroutines.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +27,8 @@ class RefusedError(Exception):
 class EngineClient:
     """Takes the place of :class:`consensus.client.bank.BankClient` in a load.
 
-    ``failures``: the exceptions that a failed call raises. A transfer's kind and clusters follow from the
-    shards of ``topology``.
+    A subclass sets ``failures`` to the exception types that its failed calls raise. The shards in
+    ``topology`` determine whether a transfer is counted as intra-cluster or cross-cluster.
     """
 
     failures: ClassVar[tuple[type[Exception], ...]]
@@ -47,19 +51,20 @@ class EngineClient:
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
         """Run a transfer; returns None if it committed, otherwise the abort reason.
 
-        ``versions``: the version that each account must have, else the answer is
+        ``versions`` maps accounts to the versions that they must have. If one differs, the abort reason is
         :data:`~consensus.benchmark.steps.CHANGED`.
         """
         raise NotImplementedError
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        """Version and balance of each account, from one snapshot that is not older than the call."""
+        """Read the version and balance of each account from one snapshot, no older than the call."""
         raise NotImplementedError
 
     def named(self, failure: Exception) -> str:
+        """The reason under which a failed call is counted in the results."""
         return type(failure).__name__
 
-    # --- for a load --------------------------------------------------------------------------
+    # --- BankClient --------------------------------------------------------------------------
 
     async def ready(self, timeout_s: float = 10.0) -> bool:
         return True
@@ -77,7 +82,7 @@ class EngineClient:
         tx_id: TxId | None = None,
         age_us: int = 0,
     ) -> None:
-        """Run a transfer and call ``on_done`` once, on the loop. ``age_us`` has no effect."""
+        """Run a transfer and call ``on_done`` once, on the event loop. ``age_us`` is ignored."""
         self._spawn(self._submit(tuple(legs), _versions(conditions), on_done))
 
     def read_nowait(
@@ -89,7 +94,7 @@ class EngineClient:
         versions: tuple[int, ...] = (),
         deadline_s: float | None = None,
     ) -> None:
-        """Read accounts. The read is linearizable at every level."""
+        """Read accounts. The read is always linearizable, whatever ``level`` is."""
         self._spawn(self._read(accounts, on_done))
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -130,7 +135,7 @@ class EngineClient:
 
 
 def _versions(conditions: Sequence[int]) -> dict[int, int]:
-    """The versions that flat conditions require, by account."""
+    """Map each account to its required version. ``conditions`` is a flat list of (account, kind, value)."""
     kinds = set(conditions[1::3])
     assert kinds <= {Condition.VERSION_EQUALS}, f"the engine does not support conditions of kinds {kinds}"
     return dict(zip(conditions[::3], conditions[2::3], strict=True))

@@ -1,6 +1,6 @@
 """Runs etcd as a bank: one cluster of three members with all accounts, one key each.
 
-etcd has no shards, so there are not transfers across shards. The value of a key is the balance in decimal;
+etcd has no shards, so it has no cross-shard transfers. The value of a key is the balance in decimal;
 etcd counts its versions. Settings are etcd's defaults: every member syncs its log appends.
 """
 
@@ -38,16 +38,19 @@ MEMBERS: Final = 3
 START_S: Final = 60.0
 STOP_S: Final = 10.0
 SETTLE_S: Final = 20.0
+"""How long the audit waits for all members to reach the same state."""
 POLL_S: Final = 0.1
 OPERATIONS_MAX: Final = 128
 """etcd's default limit on the number of operations in one transaction."""
 PAGE: Final = 10_000
+"""The number of keys that the audit reads in one request."""
 PREFIX: Final = b"a"
 END: Final = b"b"
+"""The exclusive end of the key range that holds all accounts."""
 
 
 class EtcdBank(NamedTuple):
-    """A running etcd cluster. ``ports``: the members' client ports, the leader's first."""
+    """A running etcd cluster. ``ports`` lists the members' client ports, starting with the leader's."""
 
     topology: Topology
     ports: list[int]
@@ -76,7 +79,7 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
     processes: list[asyncio.subprocess.Process] = []
     try:
         for i, port in enumerate(client_ports):
-            processes += [await _member(program, home, i, port, peer_ports)]
+            processes += [await _start_member(program, home, i, port, peer_ports)]
         version, leader = await _wait_for_leader(client_ports, processes, home)
         bank = EtcdBank(topology, sorted(client_ports, key=lambda port: port != leader), version)
         await _load(bank)
@@ -98,7 +101,7 @@ def _name(member: int) -> str:
     return f"m{member + 1}"
 
 
-async def _member(
+async def _start_member(
     program: str, home: Path, member: int, port: int, peer_ports: list[int]
 ) -> asyncio.subprocess.Process:
     url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_ports[member]}"
@@ -137,15 +140,15 @@ async def _wait_for_leader(
                         log = (home / f"{_name(i)}.log").read_text("utf-8", "replace")[-500:]
                         raise RuntimeError(f"etcd ended with status {process.returncode}: {log}")
                 try:
-                    found = {port: await api.status(StatusRequest()) for port, api in members.items()}
+                    statuses = {port: await api.status(StatusRequest()) for port, api in members.items()}
                 except grpc.aio.AioRpcError as error:
                     if error.code() is not grpc.StatusCode.UNAVAILABLE:
                         raise
                 else:
-                    leaders = {status.leader for status in found.values()}
+                    leaders = {status.leader for status in statuses.values()}
                     if len(leaders) == 1 and 0 not in leaders:
-                        (leader,) = (p for p, s in found.items() if s.header.member_id in leaders)
-                        return found[leader].version, leader
+                        (leader,) = (p for p, s in statuses.items() if s.header.member_id in leaders)
+                        return statuses[leader].version, leader
                 await asyncio.sleep(POLL_S)
     finally:
         await asyncio.gather(*(api.close() for api in members.values()))
@@ -167,7 +170,10 @@ async def _load(bank: EtcdBank) -> None:
 
 
 async def audit(bank: EtcdBank) -> dict[str, Any]:
-    """Like :func:`consensus.benchmark.audit.audit`: checks the total money and compares the members."""
+    """Check the total money and compare the members.
+
+    The result has the same form as that of :func:`consensus.benchmark.audit.audit`.
+    """
     states = [await _state(port) for port in bank.ports]
     for _ in range(round(SETTLE_S / POLL_S)):
         if len(set(states)) == 1:

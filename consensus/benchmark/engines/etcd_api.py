@@ -59,13 +59,13 @@ def _classes() -> dict[str, Any]:
     for name, fields in _MESSAGES.items():
         message = file.message_type.add(name=name)
         for field, (number, kind) in fields.items():
-            one = message.field.add(name=field, number=number)
-            one.label = _FIELD.LABEL_REPEATED if kind.startswith("*") else _FIELD.LABEL_OPTIONAL
-            plain = kind.removeprefix("*")
-            if plain in _SCALARS:
-                one.type = _SCALARS[plain]
+            descriptor = message.field.add(name=field, number=number)
+            descriptor.label = _FIELD.LABEL_REPEATED if kind.startswith("*") else _FIELD.LABEL_OPTIONAL
+            type_name = kind.removeprefix("*")
+            if type_name in _SCALARS:
+                descriptor.type = _SCALARS[type_name]
             else:
-                one.type, one.type_name = _FIELD.TYPE_MESSAGE, f".{_PACKAGE}.{plain}"
+                descriptor.type, descriptor.type_name = _FIELD.TYPE_MESSAGE, f".{_PACKAGE}.{type_name}"
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     return {

@@ -1,7 +1,8 @@
-"""A load generator's client of etcd.
+"""The etcd client that the load generator uses.
 
-A transfer reads its accounts and puts both if neither has changed since. If one has, etcd returns the new
-values, and the transfer starts again with them.
+A transfer is an optimistic transaction. It reads its accounts, then writes the new balances on the condition
+that no account has changed since. If one has changed, etcd returns the current values and the client retries
+with them.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from consensus.benchmark.steps import CHANGED
 from consensus.protocol.types import ClusterId
 
 DEADLINE_S: Final = 3.0
+"""How long a transfer is retried after conflicts before it aborts with ``lock_conflict``."""
 CONNECTIONS: Final = 4
 
 
@@ -51,29 +53,30 @@ class EtcdClient(EngineClient):
         await asyncio.gather(*(connection.close() for connection in self._open))
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
-        until = time.monotonic() + DEADLINE_S
+        deadline = time.monotonic() + DEADLINE_S
         deltas = {**dict.fromkeys(versions, 0), **dict(zip(legs[::2], legs[1::2], strict=True))}
         connection = next(self._next)
         reads = _reads(deltas)
         answer = await connection.txn(TxnRequest(success=reads))
         while True:
-            found = [response.response_range.kvs for response in answer.responses]
-            if not all(found):
+            kv_lists = [response.response_range.kvs for response in answer.responses]
+            if not all(kv_lists):
                 return "unknown_account"
-            held = {account: kvs[0] for account, kvs in zip(deltas, found, strict=True)}
-            if any(_version(held[account]) != version for account, version in versions.items()):
+            current = {account: kvs[0] for account, kvs in zip(deltas, kv_lists, strict=True)}
+            if any(_version(current[account]) != version for account, version in versions.items()):
                 return CHANGED
-            after = {account: int(held[account].value) + delta for account, delta in deltas.items()}
-            if min(after.values()) < 0:
+            new_balances = {account: int(current[account].value) + delta for account, delta in deltas.items()}
+            if min(new_balances.values()) < 0:
                 return "insufficient_funds"
             answer = await connection.txn(
                 TxnRequest(
                     compare=[
-                        Compare(target=MOD, key=kv.key, mod_revision=kv.mod_revision) for kv in held.values()
+                        Compare(target=MOD, key=kv.key, mod_revision=kv.mod_revision)
+                        for kv in current.values()
                     ],
                     success=[
-                        RequestOp(request_put=PutRequest(key=held[account].key, value=b"%d" % balance))
-                        for account, balance in after.items()
+                        RequestOp(request_put=PutRequest(key=current[account].key, value=b"%d" % balance))
+                        for account, balance in new_balances.items()
                         if deltas[account]
                     ],
                     failure=reads,
@@ -81,13 +84,13 @@ class EtcdClient(EngineClient):
             )
             if answer.succeeded:
                 return None
-            if time.monotonic() > until:
+            if time.monotonic() > deadline:
                 return "lock_conflict"
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
         answer = await next(self._next).txn(TxnRequest(success=_reads(accounts)))
-        found = [response.response_range.kvs[0] for response in answer.responses]
-        return {account: (_version(kv), int(kv.value)) for account, kv in zip(accounts, found, strict=True)}
+        kvs = [response.response_range.kvs[0] for response in answer.responses]
+        return {account: (_version(kv), int(kv.value)) for account, kv in zip(accounts, kvs, strict=True)}
 
     def named(self, failure: Exception) -> str:
         assert isinstance(failure, grpc.aio.AioRpcError)

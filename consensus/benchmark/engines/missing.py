@@ -1,4 +1,4 @@
-"""Finds the programs and packages that other engines need, or names what to install."""
+"""Checks that PostgreSQL or etcd and its Python client are installed, and reports what is missing."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ def binaries() -> Path:
     Raises:
         MissingError: PostgreSQL is not installed.
     """
-    places = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: path.parts[-3])
-    found = str(places[-1]) if places else shutil.which("initdb")
-    if found is None:
+    candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: path.parts[-3])
+    initdb = str(candidates[-1]) if candidates else shutil.which("initdb")
+    if initdb is None:
         raise MissingError("PostgreSQL is not installed here; on Debian: apt-get install postgresql")
-    return Path(found).parent
+    return Path(initdb).parent
 
 
 def binary() -> str:
@@ -36,10 +36,10 @@ def binary() -> str:
     Raises:
         MissingError: etcd is not installed.
     """
-    found = shutil.which("etcd")
-    if found is None:
+    path = shutil.which("etcd")
+    if path is None:
         raise MissingError("etcd is not installed here; on Debian: apt-get install etcd-server")
-    return found
+    return path
 
 
 def require(engine: str) -> None:
@@ -66,11 +66,11 @@ def _has(module: str) -> bool:
 
 
 def missing() -> dict[str, str]:
-    """The engines that cannot run here, and for each the sentence that says what to install."""
-    found = {}
+    """Map each engine that cannot run on this machine to a message that says what to install."""
+    messages = {}
     for engine in (POSTGRES, ETCD):
         try:
             require(engine)
         except MissingError as error:
-            found[engine] = str(error)
-    return found
+            messages[engine] = str(error)
+    return messages

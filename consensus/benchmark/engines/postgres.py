@@ -1,10 +1,11 @@
 """Runs PostgreSQL as a sharded bank: for each cluster a primary with two standbys.
 
-A transfer within a shard is one call of a function. For a transfer across shards, the client runs PREPARE
-TRANSACTION on each primary, then commits on each. A commit waits until one of the two standbys has synced it,
-too (``synchronous_standby_names = 'ANY 1'``), so it is on two of three disks, like a chosen slot of the bank.
-
-Unlike the bank, it has no failover if a primary fails or a client crashes between prepare and commit.
+A transfer within a shard is one call of the SQL function ``pay``. For a transfer across shards, the client
+runs PREPARE TRANSACTION on each primary, then commits on each. A commit waits until one of the two standbys
+has synced it, too (``synchronous_standby_names = 'ANY 1'``), so it is on two of three disks, as in the bank.
+Unlike the
+bank, this setup has no failover, and it does not recover from a client that crashes between prepare and
+commit.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ POLL_S: Final = 0.1
 USER: Final = "postgres"
 DATABASE: Final = "postgres"
 SETTLE_S: Final = 20.0
+"""How long the audit waits for the standbys to catch up with their primary."""
 SCHEMA: Final = """
 CREATE TABLE accounts (
   id integer PRIMARY KEY, balance bigint NOT NULL CHECK (balance >= 0), version integer NOT NULL
@@ -53,6 +55,11 @@ BEGIN
     FROM unnest(ids, deltas) AS l (id, delta) WHERE a.id = l.id;
   RETURN '';
 END $$;
+"""
+"""The accounts table, and the function ``pay``.
+
+``pay`` adds ``deltas`` to the accounts ``ids``, provided that the accounts ``seen`` still have ``versions``.
+It returns the abort reason, or an empty string on success.
 """
 
 
@@ -78,7 +85,7 @@ class Shard(NamedTuple):
 
 
 class PostgresBank(NamedTuple):
-    """The running servers. ``socket``: the folder of their Unix sockets."""
+    """The running servers. ``socket`` is the folder that holds their Unix sockets."""
 
     topology: Topology
     shards: dict[ClusterId, Shard]
@@ -156,8 +163,8 @@ class _Commands:
             )
             if await process.wait() and check:
                 output.seek(0)
-                words = output.read().decode("utf-8", "replace")[-500:]
-                raise RuntimeError(f"{name} failed: {words}")
+                output_tail = output.read().decode("utf-8", "replace")[-500:]
+                raise RuntimeError(f"{name} failed: {output_tail}")
 
     async def start(self, server: Server, started: list[Server]) -> None:
         log = server.folder / "server.log"
@@ -234,7 +241,7 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
     The result is like that of :func:`consensus.benchmark.audit.audit`.
     """
     total = 0
-    found: list[dict[str, Any]] = []
+    clusters: list[dict[str, Any]] = []
     for cluster, shard in bank.shards.items():
         states = [await _state(bank, server) for server in (shard.primary, *shard.standbys)]
         for _ in range(round(SETTLE_S / POLL_S)):
@@ -243,13 +250,14 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
             await asyncio.sleep(POLL_S)
             states = [await _state(bank, server) for server in (shard.primary, *shard.standbys)]
         total += states[0][0]
+        # Each state is (total, digest, prepared transactions); the primary's comes first.
         agree = len(set(states)) == 1 and not states[0][2]
-        found.append({"cluster": cluster, "agree": agree, "total": states[0][0], "prepared": states[0][2]})
+        clusters.append({"cluster": cluster, "agree": agree, "total": states[0][0], "prepared": states[0][2]})
     expected = bank.topology.accounts * bank.topology.initial_balance
     return {
         "conserved": total == expected,
-        "replicas_agree": all(entry["agree"] for entry in found),
-        "audit": {"total": total, "expected_total": expected, "clusters": found},
+        "replicas_agree": all(entry["agree"] for entry in clusters),
+        "audit": {"total": total, "expected_total": expected, "clusters": clusters},
     }
 
 

@@ -1,4 +1,4 @@
-"""A load generator's client of a sharded PostgreSQL."""
+"""The load generator's client for the sharded PostgreSQL that :mod:`.postgres` starts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ LOCKED: Final = (asyncpg.LockNotAvailableError, asyncpg.DeadlockDetectedError)
 
 
 class _Part(NamedTuple):
-    """The part of a transfer on one shard: the arguments of ``pay``."""
+    """The part of a transfer that falls on one shard, as the arguments of the SQL function ``pay``.
+
+    ``seen`` lists the accounts that must still have the ``versions`` that were read earlier.
+    """
 
     accounts: list[int]
     deltas: list[int]
@@ -32,15 +35,19 @@ class _AbortError(Exception):
     """The function ``pay`` refused the transfer."""
 
 
-async def _keep(connection: Any) -> None:
+async def _skip_reset(connection: Any) -> None:
     """Skip the pool's connection reset: it costs a query, and transfers leave no transaction open."""
 
 
 class PostgresClient(EngineClient):
-    """``clients``: the maximum number of operations in flight; each uses its own connections."""
+    """Sends transfers and reads to the primaries.
+
+    ``clients`` is the maximum number of operations in flight. Each primary gets a pool of that many
+    connections.
+    """
 
     failures = (asyncpg.PostgresError, OSError, asyncpg.InterfaceError)
-    _names = itertools.count()
+    _transaction_numbers = itertools.count()
 
     def __init__(self, bank: PostgresBank, clients: int) -> None:
         super().__init__(bank.topology)
@@ -49,7 +56,7 @@ class PostgresClient(EngineClient):
         self._pools: dict[ClusterId, Any] = {}
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        """Open every connection; PostgreSQL has a process for each."""
+        """Open all connections in advance, because PostgreSQL starts a process for each one."""
         for cluster, shard in self._bank.shards.items():
             self._pools[cluster] = await asyncpg.create_pool(
                 host=str(self._bank.socket),
@@ -58,7 +65,7 @@ class PostgresClient(EngineClient):
                 database=DATABASE,
                 min_size=self._clients,
                 max_size=self._clients,
-                reset=_keep,
+                reset=_skip_reset,
             )
 
     async def disconnect(self) -> None:
@@ -68,7 +75,7 @@ class PostgresClient(EngineClient):
         parts = self._parts(legs, versions)
         try:
             if len(parts) > 1:
-                await self._across(parts)
+                await self._two_phase_commit(parts)
                 return None
             ((cluster, part),) = parts.items()
             async with self._pools[cluster].acquire() as connection:
@@ -93,18 +100,18 @@ class PostgresClient(EngineClient):
             return parts.setdefault(cluster, _Part([], [], [], []))
 
         for account, delta in zip(legs[::2], legs[1::2], strict=True):
-            found = part(account)
-            found.accounts.append(account)
-            found.deltas.append(delta)
+            shard_part = part(account)
+            shard_part.accounts.append(account)
+            shard_part.deltas.append(delta)
         for account, version in versions.items():
-            found = part(account)
-            found.seen.append(account)
-            found.versions.append(version)
+            shard_part = part(account)
+            shard_part.seen.append(account)
+            shard_part.versions.append(version)
         return parts
 
-    async def _across(self, parts: dict[ClusterId, _Part]) -> None:
+    async def _two_phase_commit(self, parts: dict[ClusterId, _Part]) -> None:
         """Run two-phase commit: prepare on every primary at the same time, then commit on each."""
-        name = f"p{os.getpid()}-{next(self._names)}"
+        name = f"p{os.getpid()}-{next(self._transaction_numbers)}"
         connections = {cluster: await self._pools[cluster].acquire() for cluster in sorted(parts)}
         try:
             prepared = await asyncio.gather(
@@ -113,10 +120,12 @@ class PostgresClient(EngineClient):
             )
             failed = [error for error in prepared if isinstance(error, BaseException)]
             verb = "ROLLBACK" if failed else "COMMIT"
-            held = [
+            prepared_clusters = [
                 c for c, answer in zip(parts, prepared, strict=True) if not isinstance(answer, BaseException)
             ]
-            await asyncio.gather(*(connections[c].execute(f"{verb} PREPARED '{name}'") for c in held))
+            await asyncio.gather(
+                *(connections[c].execute(f"{verb} PREPARED '{name}'") for c in prepared_clusters)
+            )
             if failed:
                 raise failed[0]
         finally:

@@ -1,1 +1,4 @@
-"""Replays traces: files of transfers in the formats that banks, researchers and spreadsheets write."""
+"""Replays *traces*: files of recorded transfers from banks, research data sets and spreadsheets.
+
+Start with :func:`.trace.prepare`, which parses a file and writes its transfers to disk in order of time.
+"""

@@ -1,4 +1,8 @@
-"""Maps the accounts of a trace to account numbers of the bank."""
+"""Maps the accounts of a trace to account numbers of the bank.
+
+A *trace* is a file of recorded transfers. Each account name in it is hashed to a 64-bit *key*, and each
+distinct key gets an *index*, counted from 0 in order of first appearance.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from consensus.benchmark.replay.rows import RowError
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 
 SLOTS: Final = 1 << 16
+"""The initial size of the hash table."""
 NEW: Final = -1
 """Marks an account that has no index yet."""
 
@@ -19,8 +24,8 @@ NEW: Final = -1
 class Accounts:
     """All accounts of a trace, in the order of their first appearance.
 
-    They are in an open-addressing hash table that is at most half full. A slot's key and index are side by
-    side, so that one memory access reads both.
+    The accounts are stored in an open-addressing hash table that is at most half full. A slot's key and index
+    are adjacent, so that one memory access reads both.
 
     Attributes:
         count: the number of accounts.
@@ -33,7 +38,7 @@ class Accounts:
         """The names as numbers; None once a name is not a number."""
 
     def add(self, keys: Words, numbers: Places) -> Places:
-        """The index of the account of each key.
+        """Register the keys that are new, and return the account index for every key.
 
         Args:
             keys: the keys in the order of appearance, without ``NO_ACCOUNT``.
@@ -43,43 +48,43 @@ class Accounts:
             self._grow()
         slots = self._slots(keys)
         indexes = self._indexes[slots]
-        fresh = np.flatnonzero(indexes == NEW)
-        if len(fresh):
+        unindexed = np.flatnonzero(indexes == NEW)
+        if len(unindexed):
             # Written in reverse, so that each slot ends up with the position of the first appearance.
-            places, taken = np.arange(len(fresh)), slots[fresh]
-            self._indexes[taken[::-1]] = places[::-1]
-            is_first = self._indexes[taken] == places
-            new = fresh[is_first]
+            positions, unindexed_slots = np.arange(len(unindexed)), slots[unindexed]
+            self._indexes[unindexed_slots[::-1]] = positions[::-1]
+            is_first = self._indexes[unindexed_slots] == positions
+            new = unindexed[is_first]
             self._indexes[slots[new]] = np.arange(self.count, self.count + len(new))
             self.count += len(new)
             if self._numbers is not None and (numbers[new] >= 0).all():
                 self._numbers.append(numbers[new])
             else:
                 self._numbers = None
-            indexes[fresh] = self._indexes[taken]
+            indexes[unindexed] = self._indexes[unindexed_slots]
         return indexes
 
     def numbers(self, accounts: int) -> Places | None:
-        """The number of each account; None if a name is not a number from 1 to ``accounts``."""
+        """The names as account numbers, by index. None unless all are numbers from 1 to ``accounts``."""
         if not self._numbers:
             return None
         numbers = np.concatenate(self._numbers)
         return numbers if numbers.min() >= 1 and numbers.max() <= accounts else None
 
     def _slots(self, keys: Words) -> Places:
-        """The slot of each key; a new key gets a free one."""
-        last = len(self._keys) - 1
-        slots = (keys & np.uint64(last)).astype(np.int64)
-        left = np.arange(len(keys))
-        while len(left):
-            at, wanted = slots[left], keys[left]
-            held = self._keys[at]
-            free = np.flatnonzero(held == NO_ACCOUNT)
+        """Find the slot of each key by linear probing. A new key is stored in a free slot."""
+        mask = len(self._keys) - 1
+        slots = (keys & np.uint64(mask)).astype(np.int64)
+        pending = np.arange(len(keys))
+        while len(pending):
+            at, wanted = slots[pending], keys[pending]
+            stored = self._keys[at]
+            free = np.flatnonzero(stored == NO_ACCOUNT)
             # If several new keys share a slot, the last one gets it and the others try the next.
             self._keys[at[free]] = wanted[free]
-            held[free] = self._keys[at[free]]
-            left = left[held != wanted]
-            slots[left] = (slots[left] + 1) & last
+            stored[free] = self._keys[at[free]]
+            pending = pending[stored != wanted]
+            slots[pending] = (slots[pending] + 1) & mask
         return slots
 
     def _make(self, slots: int) -> None:
@@ -89,8 +94,8 @@ class Accounts:
         self._indexes[:] = NEW
 
     def _grow(self) -> None:
-        taken = self._keys != NO_ACCOUNT
-        keys, indexes = self._keys[taken], self._indexes[taken]
+        occupied = self._keys != NO_ACCOUNT
+        keys, indexes = self._keys[occupied], self._indexes[occupied]
         self._make(4 * len(self._keys))
         self._indexes[self._slots(keys)] = indexes
 

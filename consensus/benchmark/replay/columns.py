@@ -1,4 +1,4 @@
-"""Finds the columns of payer, payee, amount and time in a trace."""
+"""Finds the payer, payee, amount and time columns in the header of a trace (a file of transfers)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ PARTS: Final[dict[str, tuple[str, ...]]] = {
     "to": ("receiver", "recipient", "benef", "payee", "dest", "target", "counterparty", "creditor"),
     "amount": ("amount", "amt", "value"),
 }
-"""Substrings that identify a column if no other column name contains them."""
+"""Fallback for ``NAMES``: substrings that identify a column if exactly one column name contains them."""
 
 
 def plain(name: str) -> str:
@@ -68,31 +68,35 @@ def named(header: Sequence[str]) -> list[str]:
     names: list[str] = []
     for cell in header:
         name = cell.strip()
-        again = sum(other == name or other.startswith(f"{name}.") for other in names) if name else 0
-        names.append(f"{name}.{again}" if again else name)
+        repeats = sum(other == name or other.startswith(f"{name}.") for other in names) if name else 0
+        names.append(f"{name}.{repeats}" if repeats else name)
     return names
 
 
 def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
-    """Find the indexes of the four columns by their given or common names; missing ones are omitted."""
-    plains = [plain(name) for name in names]
+    """Map ``time``, ``from``, ``to`` and ``amount`` to their column indexes, omitting any that is not found.
+
+    ``names`` is the header. ``given`` has the column names that the user specified; the other columns are
+    recognised by their common names.
+    """
+    normalised = [plain(name) for name in names]
     columns: dict[str, int] = {}
     for field, name in given.items():
-        index = _column_named(names, plains, name)
+        index = _column_named(names, normalised, name)
         if index is None:
             return columns
         columns[field] = index
-    for table, fits in ((NAMES, _is), (PARTS, _has)):
+    for table, is_match in ((NAMES, _equals), (PARTS, _has)):
         for field in COLUMNS:
             if field in columns:
                 continue
             for word in table[field]:
                 matches = [
                     index
-                    for index, name in enumerate(plains)
-                    if index not in columns.values() and fits(name, word)
+                    for index, name in enumerate(normalised)
+                    if index not in columns.values() and is_match(name, word)
                 ]
-                if len(matches) == 1 or (matches and fits is _is):
+                if len(matches) == 1 or (matches and is_match is _equals):
                     columns[field] = matches[0]
                     break
     return columns
@@ -100,8 +104,8 @@ def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
 
 def kind(names: Sequence[str]) -> int | None:
     """The index of the column with the type of transaction."""
-    plains = [plain(name) for name in names]
-    return plains.index("type") if "type" in plains else None
+    normalised = [plain(name) for name in names]
+    return normalised.index("type") if "type" in normalised else None
 
 
 def is_clock(name: str) -> bool:
@@ -109,7 +113,7 @@ def is_clock(name: str) -> bool:
     return any(part in plain(name) for part in ("time", "hour", "clock"))
 
 
-def _is(name: str, word: str) -> bool:
+def _equals(name: str, word: str) -> bool:
     return name == word
 
 
@@ -117,10 +121,10 @@ def _has(name: str, word: str) -> bool:
     return word in name
 
 
-def _column_named(names: Sequence[str], plains: Sequence[str], name: str) -> int | None:
+def _column_named(names: Sequence[str], normalised: Sequence[str], name: str) -> int | None:
     """Find a column by its name, its normalised name, or its 1-based number."""
     if name in names:
         return names.index(name)
-    if plain(name) in plains:
-        return plains.index(plain(name))
+    if plain(name) in normalised:
+        return normalised.index(plain(name))
     return int(name) - 1 if name.isdecimal() and 1 <= int(name) <= len(names) else None

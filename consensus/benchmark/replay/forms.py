@@ -1,4 +1,8 @@
-"""Parses the two trace formats: the project's own four columns, and tables from other sources."""
+"""Parses the rows of a trace (a file of recorded transfers) into NumPy records.
+
+There are two formats. :class:`OwnForm` strictly parses this project's ``time,from,to,amount``.
+:class:`TraceForm` parses tables from other sources, and skips the rows that it cannot use.
+"""
 
 from __future__ import annotations
 
@@ -24,10 +28,12 @@ from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
 
 OWN_TIME_MAX_S: Final = 1e11
-"""Larger times are UNIX times in milliseconds."""
+"""The limit for times in the project's own format. Larger values are UNIX times in milliseconds."""
 PAID_IN: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
-"""Types of transactions in which money comes from the second account: cash paid in at PaySim's agents, and
-credits in the PKDD'99 bank data."""
+"""Transaction types in which the money flows from the payee column to the payer column.
+
+These are cash deposits in the PaySim data set, and credits (``PRIJEM``) in the PKDD'99 bank data set.
+"""
 
 
 class OwnForm:
@@ -45,24 +51,28 @@ class OwnForm:
             RowError: a row is invalid; ``place`` is the offset of its time cell.
         """
         cells = {field: block.column(index) for field, index in self._columns.items()}
-        found = np.zeros(block.rows, RECORD)
+        records = np.zeros(block.rows, RECORD)
         times, powers, valid = block.numbers(cells["time"], self._point)
-        found["at_s"] = times * 10.0**powers
+        records["at_s"] = times * 10.0**powers
         for field, name in (("from", "payer"), ("to", "payee")):
-            numbers, good = block.whole(cells[field])
-            valid &= good & (numbers >= 1) & (numbers <= ACCOUNTS_MAX)
-            found[name] = np.where(valid, numbers, 0)
-        digits, powers, good = block.numbers(cells["amount"], self._numbers.mark, NOISE_DIGITS[0] - 1)
-        valid &= good & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
-        found["amount"], found["power"] = digits, powers
-        valid &= (found["payer"] != found["payee"]) & (found["at_s"] >= 0) & (found["at_s"] < OWN_TIME_MAX_S)
-        kept = np.ones(block.rows, np.bool_)
+            numbers, parsed = block.whole(cells[field])
+            valid &= parsed & (numbers >= 1) & (numbers <= ACCOUNTS_MAX)
+            records[name] = np.where(valid, numbers, 0)
+        digits, powers, parsed = block.numbers(cells["amount"], self._numbers.mark, NOISE_DIGITS[0] - 1)
+        valid &= parsed & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
+        records["amount"], records["power"] = digits, powers
+        valid &= (
+            (records["payer"] != records["payee"])
+            & (records["at_s"] >= 0)
+            & (records["at_s"] < OWN_TIME_MAX_S)
+        )
+        keep = np.ones(block.rows, np.bool_)
         for row in np.flatnonzero(~valid).tolist():
             texts = block.row(row)
-            kept[row] = not is_nothing(texts, max(self._columns.values()))
-            if kept[row]:
-                found[row] = self._parse_unusual(texts, int(cells["time"].starts[row]))
-        return found[kept][:most]
+            keep[row] = not is_nothing(texts, max(self._columns.values()))
+            if keep[row]:
+                records[row] = self._parse_unusual(texts, int(cells["time"].starts[row]))
+        return records[keep][:most]
 
     def _parse_unusual(self, row: Sequence[str], place: int) -> tuple[float, int, int, int, int]:
         """Parse a row in an unusual notation.
@@ -73,9 +83,9 @@ class OwnForm:
         try:
             return self._transfer(row)
         except (RowError, ValueError) as error:
-            stopping = RowError(str(error), stops=True)
-            stopping.place = place
-            raise stopping from error
+            fatal = RowError(str(error), stops=True)
+            fatal.place = place
+            raise fatal from error
 
     def _transfer(self, row: Sequence[str]) -> tuple[float, int, int, int, int]:
         if len(row) <= max(self._columns.values()):
@@ -125,7 +135,7 @@ class TraceForm:
         self._before = 0
 
     def read(self, block: Block, most: int) -> NDArray[Any]:
-        """Like :meth:`OwnForm.read`, with indexes instead of account numbers.
+        """Parse the first ``most`` transfers of a block. Payers and payees are indexes into ``accounts``.
 
         Raises:
             RowError: a cell is ambiguous, or there are too many accounts.
@@ -139,31 +149,32 @@ class TraceForm:
             skipped_rows.FITS,
         )
         rows = np.flatnonzero(reasons == skipped_rows.FITS)
-        first, second = (self._names.read(block, cells.of(rows)) for cells in (payer, payee))
+        payers, payees = (self._names.read(block, cells.of(rows)) for cells in (payer, payee))
         reasons[rows] = np.select(
-            [first.keys == NO_ACCOUNT, second.keys == NO_ACCOUNT, first.keys == second.keys],
+            [payers.keys == NO_ACCOUNT, payees.keys == NO_ACCOUNT, payers.keys == payees.keys],
             [skipped_rows.NO_PAYER, skipped_rows.NO_PAYEE, skipped_rows.SELF],
             skipped_rows.FITS,
         )
-        fits = np.flatnonzero(reasons[rows] == skipped_rows.FITS)[:most]
-        if len(fits) == most:
-            reasons = reasons[: rows[fits[-1]] + 1]
+        usable = np.flatnonzero(reasons[rows] == skipped_rows.FITS)[:most]
+        if len(usable) == most:
+            reasons = reasons[: rows[usable[-1]] + 1]
         self._count(block, reasons)
-        found = np.zeros(len(fits), RECORD)
-        rows = rows[fits]
-        found["at_s"], found["amount"], found["power"] = at_s[rows], digits[rows], powers[rows]
+        records = np.zeros(len(usable), RECORD)
+        rows = rows[usable]
+        records["at_s"], records["amount"], records["power"] = at_s[rows], digits[rows], powers[rows]
         # Payers and payees alternate, in their order in the file.
-        keys = np.stack((first.keys[fits], second.keys[fits]), 1).ravel()
-        numbers = np.stack((first.numbers[fits], second.numbers[fits]), 1).ravel()
+        keys = np.stack((payers.keys[usable], payees.keys[usable]), 1).ravel()
+        numbers = np.stack((payers.numbers[usable], payees.numbers[usable]), 1).ravel()
         indexes = self.accounts.add(keys, numbers)
         if self.accounts.count > ACCOUNTS_MAX:
             raise too_many(self._before + int(np.argmax(indexes >= ACCOUNTS_MAX)) // 2)
-        self._before += len(fits)
-        found["payer"], found["payee"] = indexes[::2], indexes[1::2]
-        self._turn(block, rows, found)
-        return found
+        self._before += len(usable)
+        records["payer"], records["payee"] = indexes[::2], indexes[1::2]
+        self._reverse_deposits(block, rows, records)
+        return records
 
     def _amounts(self, block: Block) -> tuple[Places, Places, Flags]:
+        """Parse the amounts as (digits, powers of ten, validity). Without that column, every amount is 1."""
         if "amount" in self._table.columns:
             return amounts(block, block.column(self._table.columns["amount"]), self._numbers)
         ones = np.ones(block.rows, np.int64)
@@ -175,14 +186,14 @@ class TraceForm:
             at_s = at_s + times_of_day(block, block.column(self._table.clock))
         return at_s
 
-    def _turn(self, block: Block, rows: Places, found: NDArray[Any]) -> None:
+    def _reverse_deposits(self, block: Block, rows: Places, records: NDArray[Any]) -> None:
         """Swap payer and payee where cash was paid in."""
         if self._table.kind is None:
             return
         paid_in = np.isin(block.heads(block.column(self._table.kind).of(rows)), PAID_IN)
-        found["payer"], found["payee"] = (
-            np.where(paid_in, found["payee"], found["payer"]),
-            np.where(paid_in, found["payer"], found["payee"]),
+        records["payer"], records["payee"] = (
+            np.where(paid_in, records["payee"], records["payer"]),
+            np.where(paid_in, records["payer"], records["payee"]),
         )
         self.reversed += int(np.count_nonzero(paid_in))
 
@@ -197,12 +208,14 @@ class TraceForm:
         if not self.left_out.first and self.left_out.rows:
             row = int(np.argmax(reasons > skipped_rows.NOTHING))
             place = int(block.column(0).starts[row])
-            self.left_out.first = f"line {block.line(place)}: {self._why(int(reasons[row]), block.row(row))}"
+            self.left_out.first = (
+                f"line {block.line(place)}: {self._skip_reason(int(reasons[row]), block.row(row))}"
+            )
 
     def _is_nothing(self, row: list[str]) -> bool:
         return is_nothing(row, max(self._table.columns.values()))
 
-    def _why(self, reason: int, row: list[str]) -> str:
+    def _skip_reason(self, reason: int, row: list[str]) -> str:
         if len(row) <= max(self._table.columns.values()):
             return f"it has {len(row)} cells only"
         cells = {field: shown(row[index]) for field, index in self._table.columns.items()}
@@ -229,8 +242,14 @@ def is_own(table: Table, row: Sequence[str]) -> bool:
         return False
     cells = {field: row[index] for field, index in table.columns.items() if index < len(row)}
     when = cells.get("time", "").strip()
-    late = when.isdecimal() and int(when[:40]) >= OWN_TIME_MAX_S
-    named = any(
+    is_unix_ms = when.isdecimal() and int(when[:40]) >= OWN_TIME_MAX_S
+    has_account_names = any(
         letter.isalpha() and letter not in "eE" for letter in cells.get("from", "") + cells.get("to", "")
     )
-    return not (named or late or is_date(when) or table.clock is not None or "amount" not in table.columns)
+    return not (
+        has_account_names
+        or is_unix_ms
+        or is_date(when)
+        or table.clock is not None
+        or "amount" not in table.columns
+    )

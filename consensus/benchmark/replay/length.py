@@ -1,30 +1,30 @@
-"""Describes the length of a trace and of its replay."""
+"""Formats how long a trace (a file of recorded transfers) lasts, and how long its replay will take."""
 
 from __future__ import annotations
 
 from typing import Final
 
 PATIENCE_S: Final = 1_800.0
-"""The proposed speed makes a replay shorter than this."""
+"""The speed that is proposed to the user makes a replay shorter than this."""
 UNITS: Final = (("days", 86_400.0), ("h", 3_600.0), ("min", 60.0), ("s", 1.0))
 
 
 def length(seconds: float, speed: float) -> str:
     """Describe the length of a trace and of its replay at ``speed``; for a long one, propose a speed."""
-    whole = f"{lasting(seconds)} of trace"
+    description = f"{lasting(seconds)} of trace"
     if speed != 1:
-        return f"{whole}; --speed {speed:.15g} makes that {lasting(seconds / speed)}"
+        return f"{description}; --speed {speed:.15g} makes that {lasting(seconds / speed)}"
     if seconds < 60:
-        return whole
-    return f"{whole}; {proposal(seconds)}"
+        return description
+    return f"{description}; {proposal(seconds)}"
 
 
 def proposal(seconds: float) -> str:
     """Propose a speed, a power of ten, for a long trace."""
-    faster = 10
-    while seconds / faster >= PATIENCE_S:
-        faster *= 10
-    return f"--speed {faster} makes that {lasting(seconds / faster)}"
+    speed = 10
+    while seconds / speed >= PATIENCE_S:
+        speed *= 10
+    return f"--speed {speed} makes that {lasting(seconds / speed)}"
 
 
 def lasting(seconds: float) -> str:

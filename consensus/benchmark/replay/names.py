@@ -1,4 +1,8 @@
-"""Parses account names, even after a spreadsheet has reformatted them."""
+"""Parses the account names in a file of transfers, even after a spreadsheet has reformatted them.
+
+Each name is reduced to a 64-bit hash, its *key*. Different spellings of one name, such as 7 and 7.0, get the
+same key.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from consensus.benchmark.replay.cells import Block, Cells, Places, Words, packed
 from consensus.benchmark.replay.rows import DIVIDER, RowError, shown
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
+"""Cell values, in lower case, that mean "no account"."""
 _ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
 """The errors that spreadsheets show for a value that they cannot compute."""
 _WHOLE: Final = re.compile(r"(\d+)\.0+")
@@ -59,11 +64,10 @@ class Names:
         numbers = self._numbers(block, cells)
         unusual = np.flatnonzero(block.unusual(cells) & (keys != NO_ACCOUNT))
         if len(unusual):
-            parsed, back = block.distinct(cells.of(unusual), self._parsed)
-            keys[unusual] = np.array([key for key, _ in parsed], np.uint64)[back]
-            numbers[unusual] = np.array([number for _, number in parsed])[back]
-        # After the first name that is not a number, accounts get new numbers, and names are not parsed as
-        # numbers.
+            parsed, inverse = block.distinct(cells.of(unusual), self._parsed)
+            keys[unusual] = np.array([key for key, _ in parsed], np.uint64)[inverse]
+            numbers[unusual] = np.array([number for _, number in parsed])[inverse]
+        # If any name is not a number, all accounts will be renumbered, so stop parsing names as numbers.
         self._numeric = self._numeric and bool(((numbers >= 0) | (keys == NO_ACCOUNT)).all())
         return Named(keys, numbers)
 
@@ -76,13 +80,13 @@ class Names:
         return np.where(good & ~padded, numbers, -1)
 
     def _parsed(self, text: str) -> tuple[int, int]:
-        found = self._spellings.get(text)
-        if found is None:
+        parsed = self._spellings.get(text)
+        if parsed is None:
             name = canonical(text)
             is_number = name.isdecimal() and name[0] != "0" and len(name) < 18
-            found = _key(name) if name else int(NO_ACCOUNT), int(name) if is_number else -1
-            self._spellings[text] = found
-        return found
+            parsed = _key(name) if name else int(NO_ACCOUNT), int(name) if is_number else -1
+            self._spellings[text] = parsed
+        return parsed
 
 
 def _key(name: str) -> int:

@@ -15,7 +15,7 @@ COMMA: Final = "comma"
 MARKS: Final = {POINT: ".", COMMA: ","}
 POWER_MAX: Final = 60
 DIGITS_MAX: Final = 17
-"""The significant digits of an amount; the bank's largest amount has 16."""
+"""The number of significant digits that are kept. The bank's largest amount has 16."""
 CHARS_MAX: Final = 80
 """Length limit for a number; the regular expression would be slow on longer strings."""
 _NUMBER: Final = re.compile(r"([+-]?)([\d.,]*\d[\d.,]*)(?:[eE]([+-]?\d{1,4}))?")
@@ -65,22 +65,22 @@ class Numbers:
         # Large amounts often have this form, and checking all notations takes several times as long.
         grouped = _GROUPED[self.mark].fullmatch(text) if self.mark else None
         if grouped and len(text) < DIGITS_MAX:
-            whole, rest = grouped[1].replace(",", "").replace(".", ""), grouped[2] or ""
-            return int(whole + rest), -len(rest)
+            whole, fraction = grouped[1].replace(",", "").replace(".", ""), grouped[2] or ""
+            return int(whole + fraction), -len(fraction)
         number = self.value(text)
         if number is None:
             raise RowError(f"{shown(cell)} is no number")
         sign, digits, power = number.as_tuple()
         assert isinstance(power, int)
-        over = max(0, len(digits) - DIGITS_MAX)
-        value = int("".join(map(str, digits))) // 10**over
-        return (-value if sign else value), power + over
+        excess_digits = max(0, len(digits) - DIGITS_MAX)
+        value = int("".join(map(str, digits))) // 10**excess_digits
+        return (-value if sign else value), power + excess_digits
 
     def value(self, cell: str) -> Decimal | None:
         """Parse a number; None if the cell is not a number.
 
         Raises:
-            RowError: the cell is ambiguous, like 1.234 if nothing shows the file's decimal mark.
+            RowError: the cell is ambiguous, like 1.234 while the file's decimal mark is still unknown.
         """
         if _HEXADECIMAL.fullmatch(cell.strip()):
             return Decimal(int(cell, 16))
@@ -89,16 +89,16 @@ class Numbers:
             return None
         sign, digits, power = match.groups()
         mark = self._mark(digits, cell, scientific=power is not None)
-        whole, _, rest = digits.rpartition(mark) if mark and mark in digits else (digits, "", "")
+        whole, _, fraction = digits.rpartition(mark) if mark and mark in digits else (digits, "", "")
         group = "," if "," in whole else "."
         if group in whole and not re.fullmatch(rf"\d{{1,3}}(?:\{group}\d{{3}})+", whole):
             return None
-        if abs(int(power or 0)) > POWER_MAX or (rest and not rest.isdecimal()):
+        if abs(int(power or 0)) > POWER_MAX or (fraction and not fraction.isdecimal()):
             return None
         whole = whole.replace(group, "") or "0"
-        number = Decimal(f"{sign}{whole}.{rest}E{power or 0}")
-        noise = _NOISE.fullmatch(rest)
-        if noise and NOISE_DIGITS[0] <= len((whole + rest).lstrip("0")) <= NOISE_DIGITS[1] and not power:
+        number = Decimal(f"{sign}{whole}.{fraction}E{power or 0}")
+        noise = _NOISE.fullmatch(fraction)
+        if noise and NOISE_DIGITS[0] <= len((whole + fraction).lstrip("0")) <= NOISE_DIGITS[1] and not power:
             return round(number, len(noise[1]))
         return number
 

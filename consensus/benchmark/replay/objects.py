@@ -1,4 +1,4 @@
-"""Converts traces with a JSON object per line to tables."""
+"""Converts a JSON Lines file of transfers to delimited rows, so that the table parser can read it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def is_objects(lines: Sequence[str]) -> bool:
     """Whether a file that begins with these lines has JSON objects.
 
     Raises:
-        LoadError: it has a JSON array, which would have to be in memory as a whole.
+        LoadError: the file is one JSON array, which would have to be loaded into memory whole.
     """
     first = next(filter(str.strip, lines), "").lstrip()
     if first.startswith(("[{", "[\n")):
@@ -27,7 +27,7 @@ def is_objects(lines: Sequence[str]) -> bool:
 
 
 class ObjectRows:
-    """Rows for :mod:`table`: the keys of the first object, then the values of each.
+    """A file-like view of JSON lines: a header with the first object's keys, then one row per object.
 
     Raises:
         LoadError: a line is not a JSON object; every method may raise this.
@@ -60,13 +60,13 @@ class ObjectRows:
                     yield "\n"  # keeps the line numbers right
                 continue
             try:
-                found = decode(line)
+                record = decode(line)
             except (msgspec.DecodeError, UnicodeEncodeError) as error:
                 raise LoadError(f"replay: line {number} is no JSON object: {error}") from error
             if not names:
-                names = list(found)
+                names = list(record)
                 yield _row(names)
-            yield _row([found.get(name) for name in names])
+            yield _row([record.get(name) for name in names])
 
 
 def _row(cells: Iterable[Any]) -> str:

@@ -1,4 +1,4 @@
-"""The exception for a bad trace row, and the formatting of cells in messages."""
+"""The exception for a bad row in a file of transfers, and the formatting of cells in error messages."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from typing import Final
 from consensus.spreadsheets import printable
 
 DIVIDER: Final = "\x1f"
-"""Separates the cells of rows that another parser has split."""
+"""The cell separator (ASCII unit separator) in rows that the CSV or JSON parser has already split."""
 
 
 class RowError(ValueError):
     """A row is not a transfer; the message names the value.
 
     Attributes:
-        stops: the row is ambiguous or wrong, so the file is refused; False: the row is left out and counted.
-        place: the position of the cell in its block (see :mod:`cells`).
+        stops: if true, the whole file is rejected. If false, the row is skipped and counted.
+        place: the byte offset of the cell in its block of rows (see :mod:`cells`).
     """
 
     def __init__(self, text: str, *, stops: bool = False) -> None:

@@ -1,4 +1,4 @@
-"""Counts the rows of a trace that are not transfers, by reason."""
+"""Counts the rows that are skipped in a file of transfers, by reason."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import numpy as np
 from consensus.benchmark.replay.cells import Places
 
 FITS: Final = 0
+"""Reason code for a valid transfer, which is not skipped."""
 NOTHING: Final = 1
 """Reason code for a blank row or a comment; these are not counted."""
 NO_AMOUNT: Final = 2
@@ -42,7 +43,7 @@ class LeftOut:
         self._counts: Counter[int] = Counter()
 
     def add(self, reasons: Places) -> None:
-        """Count the rows of a block by their reasons."""
+        """Count skipped rows. ``reasons`` has one reason code per row."""
         for reason, count in enumerate(np.bincount(reasons).tolist()):
             if reason in REASONS and count:
                 self._counts[reason] += count

@@ -1,4 +1,4 @@
-"""Stores sorted runs of transfers on disk, and merges them by time with bounded memory."""
+"""An external merge sort: stores sorted runs of transfers on disk, and merges them by time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 RECORD: Final = np.dtype(
     [("at_s", "<f8"), ("payer", "<i4"), ("payee", "<i4"), ("amount", "<i8"), ("power", "<i4")]
 )
-"""A transfer. Its value is ``amount * 10**power``; once the file is read, it is in the bank's units."""
+"""One transfer. Its value is ``amount * 10**power``. In the final file, ``power`` is always 0."""
 MARKS_EVERY: Final = 1 << 10
 """Every ``MARKS_EVERY``-th timestamp is kept in memory, so finding a time in a run takes one disk read."""
 
@@ -23,7 +23,7 @@ class SortedRuns:
     def __init__(self, path: Path) -> None:
         self._file = path.open("w+b")
         self._sizes: list[int] = []
-        self._marks: list[NDArray[np.float64]] = []
+        self._sampled_times: list[NDArray[np.float64]] = []
 
     def add(self, run: NDArray[Any]) -> None:
         """Write transfers that are in order of time.
@@ -33,29 +33,32 @@ class SortedRuns:
         """
         self._file.write(run.tobytes())
         self._sizes.append(len(run))
-        self._marks.append(run["at_s"][::MARKS_EVERY].copy())
+        self._sampled_times.append(run["at_s"][::MARKS_EVERY].copy())
 
     def close(self) -> None:
         """Close the file."""
         self._file.close()
 
     def merged(self, size: int) -> Iterator[NDArray[Any]]:
-        """All transfers in order of time, in parts of about ``size``; equal times are in one part."""
-        marks = np.sort(np.concatenate(self._marks))
-        bounds = np.unique(marks[:: max(1, size // MARKS_EVERY)])[1:]
-        done = [0] * len(self._sizes)
+        """Yield all transfers in order of time, in chunks of about ``size``.
+
+        Transfers with the same time are always in the same chunk.
+        """
+        sampled_times = np.sort(np.concatenate(self._sampled_times))
+        bounds = np.unique(sampled_times[:: max(1, size // MARKS_EVERY)])[1:]
+        starts = [0] * len(self._sizes)
         for bound in (*bounds.tolist(), np.inf):
-            ends = [self._end(run, bound) for run in range(len(done))]
+            ends = [self._end(run, bound) for run in range(len(starts))]
             pieces = [
-                self._read(run, a, b) for run, (a, b) in enumerate(zip(done, ends, strict=True)) if a < b
+                self._read(run, a, b) for run, (a, b) in enumerate(zip(starts, ends, strict=True)) if a < b
             ]
             part = np.concatenate(pieces)
             yield part[np.argsort(part["at_s"], kind="stable")] if len(pieces) > 1 else part
-            done = ends
+            starts = ends
 
     def _end(self, run: int, bound: float) -> int:
         """The number of transfers of a run before the time ``bound``."""
-        place = int(np.searchsorted(self._marks[run], bound)) * MARKS_EVERY
+        place = int(np.searchsorted(self._sampled_times[run], bound)) * MARKS_EVERY
         if not place:
             return 0
         start = place - MARKS_EVERY

@@ -19,7 +19,7 @@ PAYSIM: Final = (
     "step", "type", "amount", "nameOrig", "oldbalanceOrg", "newbalanceOrig", "nameDest", "oldbalanceDest",
     "newbalanceDest", "isFraud", "isFlaggedFraud",
 )  # fmt: skip
-"""The columns of PaySim, for files without a header line."""
+"""The columns of the PaySim data set (simulated mobile payments), for files without a header line."""
 PAYSIM_TYPES: Final = frozenset(("PAYMENT", "TRANSFER", "CASH_OUT", "CASH_IN", "DEBIT"))
 HEADER_LINES: Final = 50
 """Number of lines searched for the header, because exports may have titles and notes above it."""
@@ -45,8 +45,8 @@ class ColumnsError(LoadError):
     """No line has the names of all columns of a transfer.
 
     Attributes:
-        names: the columns of the likeliest header, as in ``Trace.names``.
-        found: the name of each column that was recognised, as in ``Trace.columns``.
+        names: the column names in the line that is most likely the header.
+        found: maps each recognised field (``time``, ``from``, ``to``, ``amount``) to its column name.
     """
 
     def __init__(self, text: str, names: list[str], found: dict[str, str]) -> None:
@@ -62,7 +62,7 @@ class Table(NamedTuple):
         separator: the separator of cells.
         lines: the number of lines before the first row.
         names: the names of all columns.
-        columns: the index of each of ``COLUMNS``; without ``amount`` each transfer moves 1.
+        columns: the column index of each field in ``COLUMNS``. Without an ``amount``, each transfer moves 1.
         kind: the index of the column with the type of transaction, if there is one.
         clock: the index of a column with the time of day, if ``time`` has only the day.
     """
@@ -92,21 +92,23 @@ def find_table(path: str, lines: Sequence[str], given: Mapping[str, str]) -> Tab
         ColumnsError: no line names all columns; the message lists the columns of the likeliest header.
     """
     csv.field_size_limit(CELL_CHARS_MAX)
+    # The likeliest header so far: (recognised fields, cells, column names, index of each field).
     best: tuple[int, int, list[str], dict[str, int]] = (0, 0, [], {})
     for separator in SEPARATORS:
         before = 0
         for row, line in read_rows(lines[:HEADER_LINES], separator):
             names = columns.named(row)
-            found = columns.found(names, given)
-            if _is_whole(found, names) and all(names[index] for index in found.values()):
-                if _is_number(row[found.get("amount", found["time"])]):
+            indexes = columns.found(names, given)
+            if _has_required_columns(indexes, names) and all(names[index] for index in indexes.values()):
+                if _is_number(row[indexes.get("amount", indexes["time"])]):
+                    # This row is data, not a header: the user has given the columns by number.
                     names, line = [str(index + 1) for index in range(len(row))], before
-                return Table(separator, line, names, found, kind=columns.kind(names))
-            best = max(best, (len(found), len(row), names, found), key=lambda one: one[:2])
+                return Table(separator, line, names, indexes, kind=columns.kind(names))
+            best = max(best, (len(indexes), len(row), names, indexes), key=lambda candidate: candidate[:2])
             before = line
     if not given and (table := _table_without_header(lines)):
         return table
-    raise _missing(path, best[2], best[3], given)
+    raise _columns_error(path, best[2], best[3], given)
 
 
 def read_rows(lines: Sequence[str], separator: str) -> Iterator[tuple[list[str], int]]:
@@ -130,8 +132,8 @@ def with_clock(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     return table._replace(clock=next((index for index in named if is_clock(cells[index])), None))
 
 
-def _is_whole(found: Mapping[str, int], names: Sequence[str]) -> bool:
-    """Whether a row has all columns of a transfer; if there are only three, none of them is an amount."""
+def _has_required_columns(found: Mapping[str, int], names: Sequence[str]) -> bool:
+    """Whether a header has all four columns of a transfer, or exactly three: time, payer and payee."""
     if len(found) == len(COLUMNS):
         return True
     # Plain time,from,to is the project's own format, which requires an amount.
@@ -141,22 +143,25 @@ def _is_whole(found: Mapping[str, int], names: Sequence[str]) -> bool:
 def _table_without_header(lines: Sequence[str]) -> Table | None:
     """The table of a file without a header, if its rows show clearly which column is which."""
     for separator in SEPARATORS:
-        found = [(row, line) for row, line in read_rows(lines, separator) if not is_remark(row)]
-        sizes = {len(row) for row, _ in found}
+        numbered_rows = [(row, line) for row, line in read_rows(lines, separator) if not is_remark(row)]
+        sizes = {len(row) for row, _ in numbered_rows}
         if len(sizes) != 1 or not 3 <= (size := sizes.pop()) <= len(PAYSIM):
             continue
-        rows = [row for row, _ in found]
+        rows = [row for row, _ in numbered_rows]
         names = [str(index + 1) for index in range(size)]
         if size == len(PAYSIM) and all(row[1].strip() in PAYSIM_TYPES for row in rows):
-            return Table(separator, found[0][1] - 1, list(PAYSIM), columns.found(PAYSIM, {}), kind=1)
+            return Table(separator, numbered_rows[0][1] - 1, list(PAYSIM), columns.found(PAYSIM, {}), kind=1)
         if size > 4 or not all(map(_is_number, rows[0])):
             continue
-        # SNAP's networks: source, target, perhaps a rating, and the time.
+        # The networks of the Stanford SNAP collection have source, target, an optional rating, and time.
+        # Accept the last column as the time if it rises or looks like UNIX seconds (1e8 to 1e11).
         times = [float(row[-1]) for row in rows if row[-1].replace(".", "", 1).isdecimal()]
         rising = size == 3 and len(times) > 2 and times == sorted(times) and times[0] < times[-1]
         if len(times) == len(rows) and (rising or 1e8 <= times[0] < 1e11):
             order = ("from", "to", "time") if size == 3 else ("from", "to", "amount", "time")
-            return Table(separator, found[0][1] - 1, names, {name: at for at, name in enumerate(order)})
+            return Table(
+                separator, numbered_rows[0][1] - 1, names, {name: at for at, name in enumerate(order)}
+            )
     return None
 
 
@@ -172,7 +177,9 @@ def _is_number(cell: str) -> bool:
         return True
 
 
-def _missing(path: str, names: list[str], found: Mapping[str, int], given: Mapping[str, str]) -> ColumnsError:
+def _columns_error(
+    path: str, names: list[str], found: Mapping[str, int], given: Mapping[str, str]
+) -> ColumnsError:
     known = [printable(name)[:SHOWN_MAX] for name in names[:SHOWN_MAX] if name]
     listed = ", ".join(known)
 
@@ -191,7 +198,7 @@ def _missing(path: str, names: list[str], found: Mapping[str, int], given: Mappi
             f"Say which column is which by its number, as in --columns {numbered}"
         )
     missing = ", ".join(field for field in COLUMNS if field not in found)
-    what = "Say which is which with --columns from=NAME,to=NAME,amount=NAME,time=NAME"
+    advice = "Say which is which with --columns from=NAME,to=NAME,amount=NAME,time=NAME"
     if len(names) < 3:
-        what = "A transfer needs a payer, a payee and a time; without an amount it moves 1"
-    return error(f"replay: {path} has no column {missing}; it has {listed}. {what}")
+        advice = "A transfer needs a payer, a payee and a time; without an amount it moves 1"
+    return error(f"replay: {path} has no column {missing}; it has {listed}. {advice}")

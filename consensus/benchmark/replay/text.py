@@ -1,4 +1,4 @@
-"""Opens a trace, and refuses one with too many rows."""
+"""Opens a trace (a file of recorded transfers) as text, and rejects a trace that has too many rows."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def open_text(path: str) -> TextIO:
 
 
 def check_lines(path: str) -> None:
-    """Refuse a file with more lines than can be replayed, without reading the rest.
+    """Reject a file that has too many lines to replay. Reading stops as soon as the answer is clear.
 
     Raises:
         LoadError: the file has too many lines.
@@ -38,6 +38,7 @@ def check_lines(path: str) -> None:
         with Path(path).open("rb") as file:
             while block := file.read(BLOCK_BYTES):
                 lines += block.count(b"\n")
+                # Extrapolate the number of lines from the part that has been read.
                 if lines * Path(path).stat().st_size < file.tell() * due.REPLAY_ROWS_MAX / 2:
                     return  # clearly below the limit, unless the first lines are much longer than the others
                 if lines > due.REPLAY_ROWS_MAX + 1:

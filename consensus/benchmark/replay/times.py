@@ -1,4 +1,4 @@
-"""Converts the times of a trace to seconds: steps, days, UNIX times, dates."""
+"""Converts the time column of a file of transfers to seconds: simulator steps, UNIX times or dates."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ UNIX_FROM: Final = (("nanoseconds", 1e17), ("microseconds", 1e14), ("millisecond
 COMPACT: Final = (19_000_101, 21_001_231)
 """Numbers in this range, such as 20170131, are dates if the column name contains "date"."""
 SHORT: Final = (100_101, 991_231)
-"""The same range without the century: 930131."""
+"""Like ``COMPACT``, but for dates without the century, such as 930131."""
 _DATE: Final = re.compile(
     r"(\d{1,4})([-/.])(\d{1,2})\2(\d{1,4})"
     r"(?:[T ,]+(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,]\d+)?)?)?\s*([AaPp][Mm])?\s*(?:UTC|GMT|Z)?"
@@ -85,7 +85,7 @@ def recognised(column: str, others: Collection[str], cells: Iterable[str], numbe
     cells = [cell for cell in cells if cell.strip()]
     for cell in cells:
         if is_date(cell):
-            return _order(cells)
+            return _date_order(cells)
         try:
             number = numbers.value(cell)
         except RowError:
@@ -99,7 +99,11 @@ def is_date(cell: str) -> bool:
     """Whether the cell starts with a numeric date, or contains a date with a month name."""
     if re.match(r"\s*\d{1,4}([-/.])\d{1,2}\1\d{1,4}(?!\d)", cell):
         return True
-    return len(cell) < CHARS_MAX and _MONTH.search(cell) is not None and not math.isnan(_named(cell))
+    return (
+        len(cell) < CHARS_MAX
+        and _MONTH.search(cell) is not None
+        and not math.isnan(_date_with_month_name(cell))
+    )
 
 
 def is_day(cell: str) -> bool:
@@ -117,12 +121,12 @@ def clock(cell: str) -> float:
     match = _CLOCK.fullmatch(cell.strip())
     if match is None:
         return math.nan
-    hour, minute, second, half = match.groups()
-    return _hour(int(hour), half) * 3_600.0 + int(minute) * 60 + float(second or 0)
+    hour, minute, second, am_pm = match.groups()
+    return _hour(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float(second or 0)
 
 
-def _hour(hour: int, half: str | None) -> int:
-    return hour % 12 + (12 if half.lower() == "pm" else 0) if half else hour
+def _hour(hour: int, am_pm: str | None) -> int:
+    return hour % 12 + (12 if am_pm.lower() == "pm" else 0) if am_pm else hour
 
 
 def _unit(column: str, others: Collection[str], value: float) -> str:
@@ -131,8 +135,8 @@ def _unit(column: str, others: Collection[str], value: float) -> str:
     for unit, least in UNIX_FROM:
         if value >= least:
             return unit
-    # Simulators count steps: an hour in PaySim; a day in AMLSim, whose files have a column for alerts, and in
-    # BankSim, whose customers pay merchants.
+    # Payment simulators count time in steps. A step is an hour in PaySim, and a day in AMLSim and BankSim.
+    # AMLSim files are recognised by their alert columns, and BankSim files by "zipMerchant".
     daily = any(name in others for name in ("alertid", "issar", "zipmerchant"))
     if column == "step":
         return "days" if daily else "hours"
@@ -149,7 +153,7 @@ def _unit(column: str, others: Collection[str], value: float) -> str:
     return "seconds"
 
 
-def _order(cells: Iterable[str]) -> str:
+def _date_order(cells: Iterable[str]) -> str:
     """Detect whether the day or the month comes first, from the first value above 12."""
     for cell in cells:
         match = _DATE.match(cell.strip())
@@ -162,19 +166,19 @@ def _order(cells: Iterable[str]) -> str:
 
 
 def _date(cell: str, order: str) -> float:
-    """Seconds since 1970, or NaN. A time without a zone counts as UTC, in which no hour occurs twice."""
+    """Parse a date as seconds since 1970, or NaN. The default zone is UTC, in which no hour occurs twice."""
     text = cell.strip()
     try:
-        found = datetime.fromisoformat(_OFFSET.sub("", text.removesuffix(" UTC").removesuffix(" GMT")))
+        parsed = datetime.fromisoformat(_OFFSET.sub("", text.removesuffix(" UTC").removesuffix(" GMT")))
     except ValueError:
-        spelled = _numeric_date(text, order)
-        if spelled is None:
-            return _named(text)
-        found = spelled
-    return (found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp()
+        numeric = _numeric_date(text, order)
+        if numeric is None:
+            return _date_with_month_name(text)
+        parsed = numeric
+    return (parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp()
 
 
-def _named(text: str) -> float:
+def _date_with_month_name(text: str) -> float:
     """Seconds since 1970 of a date like 31 Jan 2024 13:45 +0100 or Jan 31, 2024; NaN for others."""
     if len(text) >= CHARS_MAX or not _MONTH.search(text):
         return math.nan
@@ -193,13 +197,13 @@ def _numeric_date(text: str, order: str) -> datetime | None:
             return datetime.strptime(text, "%y%m%d").replace(tzinfo=UTC) if len(text) == 6 else None
         except ValueError:
             return None
-    first, mark, second, third, hour, minute, second_of, half = match.groups()
+    first, separator, second, third, hour, minute, seconds, am_pm = match.groups()
     if len(first) == 4:
         year, month, day = int(first), int(second), int(third)
     else:
         year, month, day = int(third), int(second), int(first)
         year += 2_000 if len(third) == 2 else 0
-        if mark != "." and order == DATES and day != month:
+        if separator != "." and order == DATES and day != month:
             raise RowError(
                 f"the date {shown(text)} may begin with its day or its month; "
                 f"say which with --time-format {DAY_FIRST} or --time-format {MONTH_FIRST}",
@@ -207,8 +211,8 @@ def _numeric_date(text: str, order: str) -> datetime | None:
             )
         if order == MONTH_FIRST:
             month, day = day, month
-    hours = _hour(int(hour or 0), half)
+    hours = _hour(int(hour or 0), am_pm)
     try:
-        return datetime(year, month, day, hours, int(minute or 0), int(second_of or 0), tzinfo=UTC)
+        return datetime(year, month, day, hours, int(minute or 0), int(seconds or 0), tzinfo=UTC)
     except ValueError:
         return None

@@ -1,4 +1,8 @@
-"""Prepares a trace: checks every row once, and writes its transfers to disk in order of time."""
+"""Prepares a trace: checks every row once, and writes its transfers to disk in order of time.
+
+A *trace* is a file of recorded transfers. It is either in the project's own format (``time,from,to,amount``,
+with seconds and account numbers) or a table from another source, whose columns and notations are detected.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +54,7 @@ class Reading(msgspec.Struct, frozen=True):
         columns: ``from=nameOrig,to=nameDest,amount=amount,time=step``, or a part of it.
         times: one of ``times.FORMATS``.
         decimal: ``point`` or ``comma``.
-        rows: the number of transfers to read from the beginning of the file; 0: all.
+        rows: the number of transfers to read from the beginning of the file, or 0 for all.
     """
 
     columns: str = ""
@@ -72,7 +76,7 @@ class Trace(msgspec.Struct, frozen=True):
         left_out, first_left_out: the number of skipped rows, and why the first one was skipped.
         accounts: the number of accounts in its transfers; 0 for the project's own format.
         highest: the highest account number.
-        numbered: whether accounts are numbered in the order of their first appearance.
+        numbered: whether the accounts were renumbered, in order of first appearance.
         power: amounts are in units of ``10**-power``.
         rounded: the number of amounts that are not exact in that unit.
         balance: the initial balance with which no payment fails for lack of money.
@@ -80,7 +84,7 @@ class Trace(msgspec.Struct, frozen=True):
         first: payer, payee and amount of the first transfers.
         left_out_for: the number of skipped rows, by reason.
         clock: the column with the time of day, if the column ``time`` has only the day.
-        reversed: transfers that move money from the second account to the first, like cash paid in.
+        reversed: the number of transfers whose payer and payee were swapped, such as cash deposits.
     """
 
     path: str
@@ -117,12 +121,12 @@ def prepare(
         path: a table as text, or JSON lines, compressed or not.
         folder: the folder for temporary files, which need two 28-byte records per row.
         reading: how to parse the file.
-        accounts: the number of accounts of the bank. If every name is a number up to this one, accounts keep
-            their numbers.
+        accounts: the number of accounts of the bank. If every account name in the file is a number from 1 to
+            ``accounts``, the accounts keep their numbers.
         on_progress: called with the rows read so far, about once a second.
 
     Raises:
-        LoadError: the file cannot be read or replayed; the message names line, value and what to do.
+        LoadError: the file cannot be read or replayed; the message gives the line, the value and a remedy.
     """
     reading = reading or Reading()
     if not reading.rows:
@@ -140,10 +144,10 @@ def prepare(
                 _copy(path, plan, _blocks(plan.table, lines, rest), writer, reading.rows, on_progress)
                 if not writer.count:
                     left_out = plan.left_out
-                    none = f"1 to {due.REPLAY_ROWS_MAX} can be replayed"
-                    cause = f": {left_out.first}" if left_out.rows else f"; {none}"
+                    limit = f"1 to {due.REPLAY_ROWS_MAX} can be replayed"
+                    cause = f": {left_out.first}" if left_out.rows else f"; {limit}"
                     raise LoadError(f"replay: {path} has 0 transfers{cause}")
-                return _finished(path, Path(folder), plan, writer, accounts)
+                return _finish(path, Path(folder), plan, writer, accounts)
         except (*BROKEN, csv.Error) as error:
             raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
@@ -162,7 +166,7 @@ class _Plan(NamedTuple):
 
     @property
     def steps_s(self) -> tuple[float, ...]:
-        """The possible resolutions of the file's times; none for the project's own, exact format."""
+        """The possible resolutions of the file's times. Empty for the project's own, exact format."""
         if isinstance(self.form, OwnForm):
             return ()
         unit_s = times.SECONDS.get(self.times, 0.0)
@@ -234,21 +238,21 @@ def _copy(
     writer.flush()
 
 
-def _finished(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: int) -> Trace:
+def _finish(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: int) -> Trace:
     """Number the accounts, choose the unit of amounts, and put the transfers in order."""
-    traced, table, left_out = plan.accounts, plan.table, plan.left_out
-    numbers = None if traced is None else traced.numbers(accounts)
-    numbered = traced is not None and numbers is None
-    if traced is not None and numbers is None:
-        numbers = np.arange(1, traced.count + 1)
+    trace_accounts, table, left_out = plan.accounts, plan.table, plan.left_out
+    numbers = None if trace_accounts is None else trace_accounts.numbers(accounts)
+    numbered = trace_accounts is not None and numbers is None
+    if trace_accounts is not None and numbers is None:
+        numbers = np.arange(1, trace_accounts.count + 1)
     highest = writer.highest if numbers is None else int(numbers.max())
     # In the project's own format, integer amounts are already in the bank's units and are never scaled.
-    power = 0 if traced is None and writer.decimals <= 0 else writer.power(highest)
-    ready = folder / f"trace{SUFFIX}"
-    summary = writer.sort(ready, power, numbers)
-    legs = [due.legs for due in itertools.islice(Transfers(str(ready)).dues(), FIRST) if due.legs]
+    power = 0 if trace_accounts is None and writer.decimals <= 0 else writer.power(highest)
+    sorted_path = folder / f"trace{SUFFIX}"
+    summary = writer.sort(sorted_path, power, numbers)
+    legs = [due.legs for due in itertools.islice(Transfers(str(sorted_path)).dues(), FIRST) if due.legs]
     return Trace(
-        path=str(ready),
+        path=str(sorted_path),
         source=path,
         names=[printable(name) for name in table.names if name],
         columns={field: printable(table.names[index]) for field, index in table.columns.items()},
@@ -256,7 +260,7 @@ def _finished(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: in
         transfers=writer.count,
         left_out=left_out.rows,
         first_left_out=left_out.first,
-        accounts=traced.count if traced else 0,
+        accounts=trace_accounts.count if trace_accounts else 0,
         highest=highest,
         numbered=numbered,
         power=power,

@@ -1,4 +1,8 @@
-"""Stores the transfers of a trace on disk, in order of time, for load generators."""
+"""Stores the transfers of a trace on disk, in order of time, for load generators.
+
+A *trace* is a file of recorded transfers. :class:`Writer` sorts the parsed rows and scales their amounts to
+integers. :class:`Transfers` reads the result during the run.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ SUFFIX: Final = ".transfers"
 BLOCK: Final = 1 << 17
 """The number of transfers in memory while a file is parsed."""
 READ: Final = 1 << 12
-"""The number of transfers in memory while they run."""
+"""The number of transfers that are read from disk at a time during a replay."""
 CENTS: Final = 2
 """Minimum number of decimal places for fractional amounts."""
 STEPS_S: Final = (86_400.0, 3_600.0, 60.0, 1.0)
@@ -50,8 +54,8 @@ class Writer:
 
     Attributes:
         count: the number of transfers so far.
-        highest: the highest payer or payee.
-        decimals: the decimals that the amounts need; 0 or less for whole ones.
+        highest: the highest account index of any payer or payee.
+        decimals: the number of decimal places that the amounts need; 0 or less if all are integers.
     """
 
     def __init__(self, path: Path, steps_s: Sequence[float] = ()) -> None:
@@ -88,7 +92,7 @@ class Writer:
         self._blocks.clear()
         if (np.diff(block["at_s"]) < 0).any():
             block = block[np.argsort(block["at_s"], kind="stable")]
-        _shorten(block)
+        _strip_trailing_zeros(block)
         self._steps_s = tuple(step_s for step_s in self._steps_s if not (block["at_s"] % step_s).any())
         self.highest = max(self.highest, int(block["payer"].max()), int(block["payee"].max()))
         self.decimals = max(self.decimals, -int(block["power"].min()))
@@ -115,7 +119,7 @@ class Writer:
         Args:
             path: the new file.
             power: the power of ten that amounts are multiplied by.
-            numbers: the account number of each index; None: indexes are account numbers.
+            numbers: the account number for each index, or None if the indexes already are account numbers.
         """
         table = None if numbers is None else numbers.astype(np.int32)
         began_s, ended_s, rounded = math.nan, 0.0, 0
@@ -146,7 +150,7 @@ class Transfers:
         self.count = Path(path).stat().st_size // RECORD.itemsize
 
     def dues(self, number: int = 0, of: int = 1, speed: float = 1.0) -> Iterator[Due]:
-        """Every ``of``-th transfer from ``number`` on, ``speed`` times as fast as in the trace."""
+        """Yield every ``of``-th transfer, starting at index ``number``, with times divided by ``speed``."""
         with self._file as file:
             first = number
             while data := file.read(READ * RECORD.itemsize):
@@ -157,12 +161,12 @@ class Transfers:
 
 
 def _spread(at_s: NDArray[np.float64], step_s: float) -> NDArray[np.float64]:
-    """Spread the transfers of each step evenly over it; the times are in order."""
+    """Spread transfers with the same timestamp evenly over the next ``step_s``. ``at_s`` must be sorted."""
     _, first, step, sizes = np.unique(at_s, return_index=True, return_inverse=True, return_counts=True)
     return at_s + (np.arange(len(at_s)) - first[step]) / sizes[step] * step_s
 
 
-def _shorten(block: NDArray[Any]) -> None:
+def _strip_trailing_zeros(block: NDArray[Any]) -> None:
     """Remove trailing zeros of fractions: 4.0 becomes 4, and 12.500 becomes 12.50."""
     amount, power = block["amount"], block["power"]
     while (long := (power < -CENTS) & (amount % 10 == 0)).any():

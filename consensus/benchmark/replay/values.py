@@ -1,4 +1,7 @@
-"""Parses amounts and times of many rows at once, and unusual notations cell by cell."""
+"""Parses the amount and time columns of a file of transfers.
+
+Plain notations are parsed for many rows at once, with NumPy. The remaining cells are parsed one by one.
+"""
 
 from __future__ import annotations
 
@@ -33,12 +36,12 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[Places, Place
                 raise
             return 0, NONE
 
-    digits, powers, good = block.numbers(cells, numbers.mark, NOISE_DIGITS[0] - 1)
-    odd = np.flatnonzero(~good)
-    if len(odd):
-        found, which = block.distinct(cells.of(odd), split)
-        values = np.array(found, np.int64)[which]
-        digits[odd], powers[odd] = values[:, 0], values[:, 1]
+    digits, powers, valid = block.numbers(cells, numbers.mark, NOISE_DIGITS[0] - 1)
+    unparsed = np.flatnonzero(~valid)
+    if len(unparsed):
+        parsed, inverse = block.distinct(cells.of(unparsed), split)
+        values = np.array(parsed, np.int64)[inverse]
+        digits[unparsed], powers[unparsed] = values[:, 0], values[:, 1]
     return digits, powers, powers != NONE
 
 
@@ -49,26 +52,26 @@ def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
         RowError: a date is ambiguous.
     """
     if times.unit_s:
-        digits, powers, good = block.numbers(cells, times.numbers.mark or ".")
+        digits, powers, valid = block.numbers(cells, times.numbers.mark or ".")
         at_s: Seconds = digits * 10.0**powers * times.unit_s
     else:
         # A trace has few different days, but many different times.
         days = Cells(cells.starts, np.minimum(cells.starts + DAY_CHARS, cells.ends))
-        at_s, good = block.clocks(Cells(days.ends + 1, cells.ends))
-        found, which = block.distinct(days.of(good), times.read)
-        at_s[good] += np.array(found)[which]
-    odd = np.flatnonzero(~good)
-    if len(odd):
-        found, which = block.distinct(cells.of(odd), times.read)
-        at_s[odd] = np.array(found)[which]
+        at_s, valid = block.clocks(Cells(days.ends + 1, cells.ends))
+        parsed, inverse = block.distinct(days.of(valid), times.read)
+        at_s[valid] += np.array(parsed)[inverse]
+    unparsed = np.flatnonzero(~valid)
+    if len(unparsed):
+        parsed, inverse = block.distinct(cells.of(unparsed), times.read)
+        at_s[unparsed] = np.array(parsed)[inverse]
     return at_s
 
 
 def times_of_day(block: Block, cells: Cells) -> Seconds:
     """Parse a column of times of day as seconds since midnight; NaN for a cell without one."""
-    at_s, good = block.clocks(cells)
-    odd = np.flatnonzero(~good)
-    if len(odd):
-        found, which = block.distinct(cells.of(odd), clock)
-        at_s[odd] = np.array(found)[which]
+    at_s, valid = block.clocks(cells)
+    unparsed = np.flatnonzero(~valid)
+    if len(unparsed):
+        parsed, inverse = block.distinct(cells.of(unparsed), clock)
+        at_s[unparsed] = np.array(parsed)[inverse]
     return at_s
