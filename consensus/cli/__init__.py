@@ -1,1 +1,5 @@
-"""The implementation of the commands of ``manage.py``: arguments, private banks, output, the shell."""
+"""Implements the commands of ``manage.py`` and ``paxos-bank``, and the ``make bench-*`` programs.
+
+A *private bank* is a temporary bank that a command starts for itself. The *site* is the Django application,
+and the *live bank* is the running bank that it shows.
+"""

@@ -1,6 +1,7 @@
 """``make bench``: compares throughput and latency of the bank with the floor's, under the same load.
 
-The floor (:mod:`consensus.benchmark.floor`) has the bank's messages and disk writes, but no protocol.
+The *floor* (:mod:`consensus.benchmark.floor`) is a stripped-down imitation of the bank. It has the same
+messages and disk writes but no protocol logic, so it shows what the machine allows.
 """
 
 from __future__ import annotations
@@ -61,7 +62,11 @@ LOADS: Final = (
 
 
 def load_like(load: Load) -> Load:
-    """The row of ``LOADS`` with the clients, shares and sizes of ``load``, else ``load`` itself."""
+    """Return the entry of ``LOADS`` that has the same parameters as ``load``, so that its targets apply.
+
+    If there is no such entry, return ``load`` itself.
+    """
+    # Fields 1 to 6 are clients, cross_pct, read_pct, clusters, nodes and connections.
     shape = load[1:7]
     return next((row for row in LOADS if row[1:7] == shape and not load.connections), load)
 
@@ -78,7 +83,7 @@ async def against_floor(
     """Measure the floor and a new bank alternately under each load.
 
     Args:
-        site: start the bank with its site, which watches and records, as ``runbank`` does.
+        site: also run the Django site, which monitors the bank and records its events, as ``runbank`` does.
     """
     report = Report()
     for load in loads:
@@ -92,7 +97,7 @@ async def against_floor(
     return report
 
 
-async def _floor(load: Load, duration_s: float, turn: int) -> FloorResult:
+async def _floor(load: Load, duration_s: float, round_number: int) -> FloorResult:
     return await run_floor(
         FloorOptions(
             clients=load.clients,
@@ -108,7 +113,7 @@ async def _floor(load: Load, duration_s: float, turn: int) -> FloorResult:
 
 
 async def _bank(
-    load: Load, accounts: int, balance: int, duration_s: float, site: bool, turn: int
+    load: Load, accounts: int, balance: int, duration_s: float, site: bool, round_number: int
 ) -> dict[str, Any]:
     topology = topology_of(load.clusters, load.nodes, accounts, balance)
     options = BenchOptions(
@@ -118,7 +123,7 @@ async def _bank(
         warmup_s=WARMUP_S,
         cross_pct=load.cross_pct,
         read_pct=load.read_pct,
-        seed=turn,
+        seed=round_number,
     )
     if site:
         async with served_bank(topology) as served:

@@ -1,4 +1,4 @@
-"""``paxos-bank backup FILE`` and ``restore FILE``: the whole state of a running bank, in one file."""
+"""``paxos-bank backup FILE`` and ``restore FILE``: save and restore the whole state of a running bank."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from consensus.supervisor.backup import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.supervisor.temporary_bank import to_stderr
 
-SAVE_HELP: Final = "Save the state of a running bank in one file. Transfers go on meanwhile."
+SAVE_HELP: Final = "Save the state of a running bank in one file. The bank keeps serving transfers."
 RESTORE_HELP: Final = "Replace the state of a running bank by a backup. Everything since then is lost."
 
 
@@ -34,30 +34,32 @@ def restore(options: dict[str, Any]) -> int:
 
 
 async def _save(options: dict[str, Any]) -> int:
-    async with target_bank.connected(options, "backup", "A backup") as fleet:
+    async with target_bank.connected(options, "backup", "A backup") as admin:
         try:
-            about = await backup.save(fleet, options["file"], to_stderr)
+            summary = await backup.save(admin, options["file"], to_stderr)
         except (BackupError, CutError) as error:
             sys.stderr.write(f"backup: {error}\n")
             return command.EXIT_FAILED
     size = options["file"].stat().st_size
     sys.stdout.write(
-        f"{options['file']}: {about.total:,} in {about.accounts:,} accounts, {size / 1e6:.1f} MB\n"
+        f"{options['file']}: {summary.total:,} in {summary.accounts:,} accounts, {size / 1e6:.1f} MB\n"
         f"To go back to this state: {project.command('restore')} {options['file']}\n"
     )
     return 0
 
 
 async def _restore(options: dict[str, Any]) -> int:
-    async with target_bank.connected(options, "restore", "A restore") as fleet:
+    async with target_bank.connected(options, "restore", "A restore") as admin:
         try:
-            about = await backup.restore(fleet, options["file"], to_stderr)
-            cut = await take_cut(fleet.topology, fleet.ask_one, lambda cluster: cluster.members)
+            summary = await backup.restore(admin, options["file"], to_stderr)
+            cut = await take_cut(admin.topology, admin.ask_one, lambda cluster: cluster.members)
         except (BackupError, CutError) as error:
             sys.stderr.write(f"restore: {error}\n")
             return command.EXIT_FAILED
-    if cut.total != about.total:
-        sys.stderr.write(f"restore: the bank has {cut.total:,}, the backup had {about.total:,}\n")
+    if cut.total != summary.total:
+        sys.stderr.write(f"restore: the bank has {cut.total:,}, the backup had {summary.total:,}\n")
         return command.EXIT_FAILED
-    sys.stdout.write(f"the bank has its state of {about.made_at} again: {about.total:,} in all accounts\n")
+    sys.stdout.write(
+        f"the bank has its state of {summary.made_at} again: {summary.total:,} in all accounts\n"
+    )
     return 0

@@ -1,4 +1,4 @@
-"""``manage.py bankshell``: the shell on a private bank, or on the bank behind a site."""
+"""``manage.py bankshell``: an interactive shell for a temporary bank, or for the bank of a running site."""
 
 from __future__ import annotations
 

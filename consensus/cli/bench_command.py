@@ -1,4 +1,10 @@
-"""``manage.py bench``: measures a bank under a load, alone or alternating with the floor."""
+"""``manage.py bench``: puts a load on a bank, and reports throughput and latency.
+
+By default the command starts a temporary (*private*) bank. It can also measure a bank that is already running
+(``--bank``, ``--site``) or another system (``--engine``). ``--sweep`` repeats the run at rising rates.
+``--against-floor`` compares the bank with the *floor*, an imitation that has the same messages and disk
+writes but no protocol logic.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +51,7 @@ if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
 SWEEP_CLIENTS: Final = 4
-"""Maximum number of operations in flight in a sweep, per client of the closed loop."""
+"""The fixed-rate runs of a sweep use this many times the clients of its first run."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -60,9 +66,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_sizes(parser, balance=SIZES["balance"])
     _add_files(parser)
     parser.add_argument(
-        "--bank", metavar="DIR", default="", help="load the bank that runs in this data folder"
+        "--bank", metavar="DIR", default="", help="measure the bank that runs in this data folder"
     )
-    parser.add_argument("--site", default="", help="let the site at this address load its live bank")
+    parser.add_argument(
+        "--site", default="", help="have the site at this address run the load on its own bank"
+    )
     parser.add_argument("--token", default="", help=f"token of the site (default: ${TOKEN_VARIABLE})")
     parser.add_argument("--progress", action="store_true", help="progress as lines of JSON on stderr")
     parser.add_argument(
@@ -92,14 +100,15 @@ def _add_floor(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--against-floor",
         action="store_true",
-        help="measure the floor and the bank in turn: under the given load, or under each load with a target",
+        help="alternate between the bank and the floor (its messages and disk writes without the protocol), "
+        "under the given load or under each load that has a target",
     )
     parser.add_argument(
         "--rounds", type=int, metavar="N", help="with --against-floor: rounds of each load (3)"
     )
     parser.add_argument("--quick", action="store_true", help="with --against-floor: one short round")
     parser.add_argument(
-        "--no-site", action="store_true", help="with --against-floor: no site beside the bank, no recording"
+        "--no-site", action="store_true", help="with --against-floor: run the bank without site and recording"
     )
 
 
@@ -122,23 +131,27 @@ async def _main(options: dict[str, Any]) -> int:
         bench_engines.check(options, bench)
     if options["site"]:
         return await _at_site(options)
-    found = running_bank(options["bank"]) if options["bank"] else None
-    with bench_replay.prepared(options, found[0].accounts if found else options["accounts"]) as trace:
-        return await _here(options, bench, trace, found)
+    running = running_bank(options["bank"]) if options["bank"] else None
+    with bench_replay.prepared(options, running[0].accounts if running else options["accounts"]) as trace:
+        return await _measure_locally(options, bench, trace, running)
 
 
-async def _here(
-    options: dict[str, Any], bench: BenchOptions, trace: Trace | None, found: tuple[Topology, str] | None
+async def _measure_locally(
+    options: dict[str, Any], bench: BenchOptions, trace: Trace | None, running: tuple[Topology, str] | None
 ) -> int:
-    """Measure a bank on this machine: the running one that was ``found``, or a new private one."""
+    """Measure a bank on this machine.
+
+    ``running`` is the topology and secret of a bank that is already running. If it is None, a bank is started
+    for this run.
+    """
     began = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
     on_progress: Progress = Documents() if options["progress"] else print_progress
     load = bench_replay.with_trace(bench, trace)
-    if found is not None:
-        topology, secret = found
+    if running is not None:
+        topology, secret = running
         bench_replay.check_bank(trace, topology)
-        about = {"what": "benchmark", "title": f"A benchmark (process {os.getpid()})"}
-        async with claimed(Path(options["bank"]), about, to_stderr):
+        lock_info = {"what": "benchmark", "title": f"A benchmark (process {os.getpid()})"}
+        async with claimed(Path(options["bank"]), lock_info, to_stderr):
             result = await measured(topology, secret, load, on_progress, options["sweep"])
     else:
         shape = {**{name: options[name] for name in SIZES}, **bench_replay.sizes(options, trace)}
@@ -195,7 +208,7 @@ def delivered(options: dict[str, Any], result: dict[str, Any]) -> int:
 
 
 def with_workload(options: dict[str, Any]) -> dict[str, Any]:
-    """Add the options that a property file sets.
+    """Add the options from the YCSB property file that ``--workload`` names.
 
     Raises:
         LoadError: it is not a property file, or has operations that the bank does not offer.
@@ -206,11 +219,11 @@ def with_workload(options: dict[str, Any]) -> dict[str, Any]:
     for name in ("preset", "mix", "replay"):
         if options[name]:
             raise UsageError(f"--workload: the file decides the load; leave out --{name}")
-    found = PropertyFile(read_workload(options["workload"]), [], [])
+    workload = PropertyFile(read_workload(options["workload"]), [], [])
     given = {name: value for name, value in options.items() if value is not None}
     if given["accounts"] == SIZES["accounts"]:
         del given["accounts"]
-    return {**options, **found.under(given)}
+    return {**options, **workload.under(given)}
 
 
 def bench_options(options: dict[str, Any]) -> BenchOptions:
@@ -235,15 +248,20 @@ async def _at_site(options: dict[str, Any]) -> int:
     """Let the site run the benchmark on its live bank, so that its pages show the load."""
     if options["bank"]:
         raise UsageError("--bank: the site loads its own bank; leave out --bank or --site")
-    order = {one.name: options[one.name] for one in PARAMETERS if one.group != BANK and one.name != "engine"}
-    order = {name: value for name, value in order.items() if value not in (None, "")}
-    for name in order:
+    request = {
+        parameter.name: options[parameter.name]
+        for parameter in PARAMETERS
+        if parameter.group != BANK and parameter.name != "engine"
+    }
+    request = {name: value for name, value in request.items() if value not in (None, "")}
+    for name in request:
         if not BY_NAME[name].at_site:
             raise UsageError(f"{BY_NAME[name].flag}: a site has no such parameter; leave it out, or --site")
-    order |= bench_replay.request_fields(options) | ({"sweep": True} if options["sweep"] else {})
+    request |= bench_replay.request_fields(options) | ({"sweep": True} if options["sweep"] else {})
     try:
         site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
-        body = await site.benchmark({**order, "bank": "shown"}, _print_site_progress)
+        # "shown" is the REST API's name for the site's live bank.
+        body = await site.benchmark({**request, "bank": "shown"}, _print_site_progress)
     except BackendError as error:
         raise UsageError(str(error)) from error
     result = body["result"]
@@ -298,6 +316,7 @@ async def measured(
         )
         for name in {"conserved", "replicas_agree", "balances_right"} & step.keys():
             both = (result[name], step[name])
+            # A check fails if it failed in any run, and is unknown (None) if any run skipped it.
             result[name] = False if False in both else None if None in both else True
         if "notes" in step:
             result["notes"] = list(dict.fromkeys([*result["notes"], *step["notes"]]))

@@ -1,4 +1,4 @@
-"""``bench --engine``: starts another system for one load, and stops it afterwards."""
+"""``bench --engine``: starts etcd, PostgreSQL or a user's program for one load, and stops it afterwards."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CONDITIONAL: Final = frozenset((SMALLBANK, *MODIFIES))
 
 
 class Engines(tuple[str, ...]):
-    """The values of ``--engine``: names, and ``command:`` with any command line."""
+    """The ``choices`` of ``--engine``. It also accepts any value that starts with ``command:``."""
 
     __slots__ = ()
 
@@ -80,7 +80,10 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
 
 
 def shape(engine: str, sizes: dict[str, int]) -> dict[str, int]:
-    """The size of the bank. An external program gets equal ranges, so the account count is rounded up."""
+    """Adjust the bank's sizes for an engine.
+
+    A user's program needs the same number of accounts in every cluster, so the account count is rounded up.
+    """
     if not engine.startswith(COMMAND):
         return sizes
     return {**sizes, "accounts": sizes["accounts"] + -sizes["accounts"] % max(1, sizes["clusters"])}
@@ -108,8 +111,8 @@ async def running(engine: str, topology: Topology, bench: BenchOptions) -> Async
             yield program
         return
     try:
-        async with _postgres(topology, bench) if engine == POSTGRES else _etcd(topology) as found:
-            yield found
+        async with _postgres(topology, bench) if engine == POSTGRES else _etcd(topology) as system:
+            yield system
     except MissingError as error:
         raise UsageError(f"--engine {engine}: {error}") from error
 

@@ -10,7 +10,7 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 
 def print_progress(seconds: float, tally: RunMetrics, of: int) -> None:
-    """Print the progress as text."""
+    """Print a line of progress. ``of`` is the planned number of operations, or 0 for a timed run."""
     share = f" of {of:,}" if of else ""
     rate = tally.ended / max(seconds, 1e-9)
     to_stderr(f"  {seconds:5.1f} s: {tally.ended:,}{share} operations, {rate:,.0f} per second")
@@ -20,7 +20,8 @@ class Documents:
     """Prints the progress as lines ``{"progress": {…}}``: totals, and latencies since the last line.
 
     Attributes:
-        step: in a sweep, the current ``step``, the number of ``steps`` and the ``rate``; else empty.
+        step: extra fields for each line. In a sweep (a series of runs at rising rates) they are ``step``,
+            ``steps`` and ``rate``. Otherwise there are none.
     """
 
     def __init__(self) -> None:
@@ -28,29 +29,29 @@ class Documents:
         self._before: dict[int, int] = {}
 
     def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
-        every = tally.every()
-        if every.count < sum(self._before.values()):
+        latencies = tally.every()
+        if latencies.count < sum(self._before.values()):
             self._before = {}  # another run began: the next step of a sweep
-        fresh = Latencies()
-        fresh.merge({us: n - self._before.get(us, 0) for us, n in every.counts.items()})
-        self._before = dict(every.counts)
+        recent = Latencies()
+        recent.merge({us: n - self._before.get(us, 0) for us, n in latencies.counts.items()})
+        self._before = dict(latencies.counts)
         document = {
             "seconds": round(seconds, 2),
             "ended": tally.ended,
             "of": of,
             "succeeded": tally.committed + tally.reads.succeeded,
             "aborted": tally.aborted.total(),
-            "p50_ms": every.quantile(0.5),
-            "p99_ms": every.quantile(0.99),
-            "recent_p50_ms": fresh.quantile(0.5),
-            "recent_p99_ms": fresh.quantile(0.99),
+            "p50_ms": latencies.quantile(0.5),
+            "p99_ms": latencies.quantile(0.99),
+            "recent_p50_ms": recent.quantile(0.5),
+            "recent_p99_ms": recent.quantile(0.99),
             **self.step,
         }
         to_stderr(json.dumps({"progress": document}))
 
 
 def next_step(on_progress: Progress, step: int, steps: int, rate: float) -> None:
-    """Announce the next step of a sweep, with ``rate`` operations a second; 0 is a closed loop."""
+    """Announce the next run of a sweep. ``rate`` is in operations per second; 0 means no limit."""
     if isinstance(on_progress, Documents):
         on_progress.step = {"step": step, "steps": steps, "rate": rate}
     else:

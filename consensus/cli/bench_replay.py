@@ -1,4 +1,7 @@
-"""``manage.py bench --replay``: describes a trace before the run, and its outcome afterwards."""
+"""``manage.py bench --replay``: describes a trace before the run, and its outcome afterwards.
+
+A *trace* is a file of recorded transfers. A *private bank* is a temporary one, started for this run.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +28,10 @@ if TYPE_CHECKING:
 SITE_BYTES_MAX: Final = 4 << 20
 """Maximum size of a request body sent to a site."""
 OTHER_FIELDS: Final = 8 << 10
+"""The bytes of the request body that are reserved for fields other than the trace."""
 FIELDS: Final = ("from", "to", "amount", "time")
 FRACTIONS: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}
+"""The name of the unit of amounts, by its number of decimal places."""
 
 
 def check(options: dict[str, Any]) -> None:
@@ -46,7 +51,7 @@ def check(options: dict[str, Any]) -> None:
 def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
     """Parse the trace to replay, describe it on stderr and yield it; yields None without ``--replay``.
 
-    ``accounts``: the number of accounts in the bank.
+    ``accounts`` is the number of accounts in the bank.
 
     Raises:
         LoadError: the file cannot be replayed.
@@ -140,18 +145,18 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
 
 def about(trace: Trace, speed: float) -> list[str]:
     """Lines that describe a trace: its columns, formats, first transfers and length."""
-    taken = trace.columns
+    columns = trace.columns
     unit = FRACTIONS.get(trace.power, f"units of 1e{-trace.power}")
     lines = [
         f"{trace.source}: {trace.transfers:,} transfers",
         f"  columns: {', '.join(trace.names)}",
-        f"  read as: {', '.join(f'{field}={taken[field]}' for field in FIELDS if field in taken)}",
+        f"  read as: {', '.join(f'{field}={columns[field]}' for field in FIELDS if field in columns)}",
         f"  amounts in {unit}, times in {trace.times}",
         "  first: " + ", ".join(f"{payer} to {payee}: {amount}" for payer, payee, amount in trace.first),
     ]
     if trace.numbered:
         lines.append(f"  accounts: numbered 1 to {trace.accounts:,} in the order of their first appearance")
-    if "amount" not in taken:
+    if "amount" not in columns:
         lines.append("  no column of amounts: each transfer moves 1")
     if trace.clock:
         lines.append(f"  times of day: {trace.clock}")

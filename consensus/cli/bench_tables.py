@@ -53,12 +53,12 @@ def show_result(console: Console, result: dict[str, Any]) -> None:
         console.print(
             f"replayed: {replay['committed']:,} of {replay['transfers']:,} transfers committed{left_out}"
         )
-    for word, counts in (
+    for label, counts in (
         ("aborted", result["aborted"]),
         ("tried again", result["retried"]),
     ):
         if counts:
-            console.print(f"{word}: " + ", ".join(f"{reason} {n:,}" for reason, n in sorted(counts.items())))
+            console.print(f"{label}: " + ", ".join(f"{reason} {n:,}" for reason, n in sorted(counts.items())))
     console.print(
         f"transfers {result['transfers']:,} in {result['attempts']:,} attempts; longest time of a client "
         f"without success {result['longest_without_success_ms']:,.0f} ms"

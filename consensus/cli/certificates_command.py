@@ -15,7 +15,7 @@ from consensus.supervisor import certificates
 NAME: Final = "certificates"
 HELP: Final = (
     "Make the certificates and the secret of a bank over several hosts. Each host gets a folder to copy "
-    "there; another call with the same output renews the certificates."
+    "there. Run the command again with the same --output to renew the certificates."
 )
 
 
@@ -57,13 +57,13 @@ def main(options: dict[str, Any]) -> int:
     nodes = nodes_by_host(topology)
     for folder in folders:
         numbers = ", ".join(map(str, nodes.get(folder.name, [])))
-        what = (
+        purpose = (
             "for programs"
             if folder.name == certificates.CLIENT
             else f"nodes {numbers}"
             if numbers
             else "site"
         )
-        sys.stdout.write(f"{folder}: {what}\n")
+        sys.stdout.write(f"{folder}: {purpose}\n")
     sys.stdout.write(f"keep {output / certificates.AUTHORITY} to yourself: its key signs certificates\n")
     return 0

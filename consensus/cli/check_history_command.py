@@ -1,4 +1,4 @@
-"""``manage.py check-history``: the checker's verdict on a recorded history."""
+"""``manage.py check-history``: checks a recorded history of client operations for consistency violations."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Run the command. Exit status 0: no violation; 1: a violation; 2: the file is not a history."""
-    # A million objects live until the end; garbage collection would take half of the time.
+    # A large history creates a million objects that all stay alive. Garbage collection would free nothing and
+    # take half of the run time.
     gc.disable()
     try:
         with opened(arguments.file) as lines:

@@ -28,6 +28,7 @@ EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
 EXIT_INTERRUPTED: Final = 130
 PIPE_WIDTH: Final = 10_000
+"""The console width when output is piped: large enough that no line is wrapped."""
 
 
 class UsageError(Exception):
@@ -35,10 +36,14 @@ class UsageError(Exception):
 
 
 def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, default: Any = None) -> None:
-    """Add the option of a benchmark parameter. ``default``: its value if it is left out."""
-    shown = parameter.default if default is None else default
+    """Add a benchmark parameter as an option. ``default`` is its value if the user omits it."""
+    effective_default = parameter.default if default is None else default
     default_text = (
-        parameter.zero or "0" if shown in (0, "") else f"{shown:g}" if parameter.kind is float else shown
+        parameter.zero or "0"
+        if effective_default in (0, "")
+        else f"{effective_default:g}"
+        if parameter.kind is float
+        else effective_default
     )
     parser.add_argument(
         parameter.flag,
@@ -51,9 +56,9 @@ def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, defa
 
 
 def add_sizes(parser: argparse.ArgumentParser, *, balance: int | None = None) -> None:
-    """Add the options for the size of a private bank.
+    """Add the options for the size of the temporary bank that a command starts.
 
-    ``balance``: the default of ``--balance``; None leaves the option out.
+    ``balance`` is the default of ``--balance``. If it is None, that option is not added.
     """
     for name in names(BANK):
         default = balance if name == "balance" else BY_NAME[name].default
@@ -68,10 +73,10 @@ def run(name: str, work: Coroutine[Any, Any, int]) -> int:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             return runner.run(work)
     except (UsageError, TopologyError, FaultError, LoadError) as error:
-        _say(name, error)
+        _print_error(name, error)
         return EXIT_USAGE
     except (KeyboardInterrupt, asyncio.CancelledError):
-        _say(name, "interrupted")
+        _print_error(name, "interrupted")
         return EXIT_INTERRUPTED
     except (
         StartError,
@@ -84,11 +89,11 @@ def run(name: str, work: Coroutine[Any, Any, int]) -> int:
         TimeoutError,
         OSError,
     ) as error:
-        _say(name, error)
+        _print_error(name, error)
         return EXIT_FAILED
 
 
-def _say(name: str, cause: object) -> None:
+def _print_error(name: str, cause: object) -> None:
     sys.stderr.write(f"{name}: {cause}\n")
 
 

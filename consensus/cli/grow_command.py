@@ -17,7 +17,7 @@ from consensus.protocol.topology import Node, Topology
 from consensus.protocol.topology_keys import TopologyError
 
 NAME: Final = "grow"
-HELP: Final = "Add a cluster to a bank on several hosts. The bank goes on meanwhile."
+HELP: Final = "Add a cluster to a bank on several hosts. The bank stays available."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -63,7 +63,8 @@ def grown(topology: Topology, hosts: Sequence[str]) -> Topology:
     nodes = [
         Node(first + index, host, port + index, listen, template.tls) for index, host in enumerate(hosts)
     ]
-    # ``init`` forms the new cluster, even in a bank started with --bootstrap. Nodes with data ignore it.
+    # With this flag, the new nodes wait for ``paxos-bank init`` to form their cluster, even if the bank was
+    # first started with --bootstrap. Nodes that already have data ignore the flag.
     changed = msgspec.structs.replace(topology, init=True)
     changed = changed.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
     topology_file.validate(changed)

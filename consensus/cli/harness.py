@@ -1,7 +1,7 @@
 """Runs benchmark programs: interleaves measurements, compares medians with targets, prints a table or JSON.
 
-A program describes groups of measurements and the metrics computed from them. The harness takes the
-measurements of a group in turn, round after round, so that other load on the machine affects all of them.
+A program describes groups of measurements and the metrics computed from them. In each round the harness takes
+every measurement of a group once, so that other load on the machine affects all of them alike.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 ROUNDS_MAX: Final = 100
 MORE: Final = 5
-"""A group runs up to this multiple of its rounds while a median is too close to its target to judge."""
+"""A group may run up to this many times its planned rounds if a median is too close to its target."""
 MEDIAN_ERROR: Final = math.sqrt(math.pi / 2)
 """Ratio of the median's standard error to the mean's, for normally distributed values."""
 CERTAIN: Final = 2.0
@@ -44,7 +44,7 @@ class Figure(NamedTuple):
 
 
 class Group(NamedTuple):
-    """Measurements that are taken in turn.
+    """Measurements that are compared with each other, and are therefore interleaved.
 
     Attributes:
         measurements: async functions by name; each takes the round number.
@@ -104,19 +104,23 @@ class Report:
         The group takes ``rounds`` rounds, and more while a median is too close to its target, up to ``MORE``
         times ``rounds``. A single round gives no error estimate, so it is never extended.
         """
-        most = rounds if rounds == 1 else min(MORE * rounds, ROUNDS_MAX)
-        found: list[list[Figure]] = []
+        max_rounds = rounds if rounds == 1 else min(MORE * rounds, ROUNDS_MAX)
+        figures_by_round: list[list[Figure]] = []
         rows: list[Row] = []
-        while len(found) < rounds or (len(found) < most and any(row.is_open for row in rows)):
-            turn = len(found) + 1
-            of = f"{rounds}" if turn <= rounds else f"at most {most}, as the targets are close"
+        while len(figures_by_round) < rounds or (
+            len(figures_by_round) < max_rounds and any(row.is_open for row in rows)
+        ):
+            round_number = len(figures_by_round) + 1
+            total = (
+                f"{rounds}" if round_number <= rounds else f"at most {max_rounds}, as the targets are close"
+            )
             results = {}
-            for name, take in group.measurements.items():
-                to_stderr(f"{group.name}: {name}, round {turn} of {of}")
-                results[name] = await take(turn)
+            for name, measurement in group.measurements.items():
+                to_stderr(f"{group.name}: {name}, round {round_number} of {total}")
+                results[name] = await measurement(round_number)
                 self._check(results[name])
-            found.append(list(group.figures(results)))
-            rows = [Row(group.name, list(figures)) for figures in zip(*found, strict=True)]
+            figures_by_round.append(list(group.figures(results)))
+            rows = [Row(group.name, list(figures)) for figures in zip(*figures_by_round, strict=True)]
         self.rows += rows
 
     def _check(self, result: Any) -> None:
@@ -170,9 +174,10 @@ class Report:
         console.print(f"conserved: {yes(self.conserved)}, replicas agree: {yes(self.replicas_agree)}")
 
     def deliver(self, as_json: bool, strict: bool = False) -> int:
-        """Print the report; returns the exit status, 0 unless money was lost or replicas differ.
+        """Print the report, and return the exit status.
 
-        ``strict``: a missed target is a failure, too.
+        The status is 1 if money was not conserved or replicas differ. With ``strict``, it is also 1 if a
+        target was missed.
         """
         if as_json:
             print_json(self.document())
@@ -200,7 +205,9 @@ def run_program(
         rounds: default of ``--rounds``.
         strict: a missed target is a failure.
     """
-    parser.add_argument("--rounds", type=int, default=rounds, metavar="N", help=f"rounds in turn ({rounds})")
+    parser.add_argument(
+        "--rounds", type=int, default=rounds, metavar="N", help=f"number of rounds ({rounds})"
+    )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
     options = parser.parse_args(argv)
 
@@ -220,7 +227,7 @@ def check_rounds(rounds: int) -> None:
 
 
 def number(value: float) -> str:
-    """Format a value with three or more digits; whole numbers get no decimals."""
+    """Format a value with at least three digits. Whole numbers get no decimals."""
     size = abs(value)
     return f"{value:,.0f}" if size >= 100 or value == int(value) else f"{value:.{1 if size >= 10 else 2}f}"
 
@@ -232,7 +239,7 @@ def _verdict(row: Row) -> str:
 
 
 def yes(value: bool | None) -> str:
-    """``yes`` or ``no``, coloured; None: not checked."""
+    """Format the result of a check as a coloured ``yes`` or ``no``, or as ``not checked`` for None."""
     if value is None:
         return "not checked"
     return "[green]yes[/green]" if value else "[red]no[/red]"

@@ -1,4 +1,4 @@
-"""``paxos-bank init``: forms a bank over several hosts, once."""
+"""``paxos-bank init``: bootstraps (*forms*) a multi-host bank from running nodes that have no data yet."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from consensus.protocol.topology import Topology
 NAME: Final = "init"
 HELP: Final = "Form a bank over several hosts, once. Every node must run and be empty."
 LEADERS_S: Final = 30.0
+"""How long to wait for every cluster to elect a leader."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -24,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: the bank is formed, now or before; 1: it is not; 2: wrong usage."""
+    """Run the command. Exit status 0: the bank is formed or already was; 1: it failed; 2: wrong usage."""
     return command.run(NAME, _run(options["topology"]))
 
 

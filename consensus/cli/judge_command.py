@@ -1,4 +1,8 @@
-"""``manage.py judge``: grades a user's bank implementation, written in any language."""
+"""``manage.py judge``: grades a user's bank implementation, written in any language.
+
+The program runs *test sets*: numbered lists of transfers and node failures, in the CSV format of the
+university course that this project comes from. It earns *marks* (points) for each set.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ from consensus.course.testset.banks import BankSize
 from consensus.course.testset.parser import TestSet, parse
 from consensus.supervisor.temporary_bank import to_stderr
 
-HELP: Final = "Mark a bank that somebody wrote, in any language, on test sets."
+HELP: Final = "Grade a bank implementation, written in any language, on test sets."
 BALANCE: Final = 10
 
 
@@ -41,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--file", type=Path, metavar="FILE", default=SHIPPED, help="test sets (the shipped ones)"
     )
-    parser.add_argument("--seed", type=int, help="further sets, drawn from this number")
+    parser.add_argument("--seed", type=int, help="add random sets generated from this seed")
     parser.add_argument("--sets", default="", metavar="1,3", help="only these sets (all)")
     add_sizes(parser, balance=BALANCE)
     parser.add_argument("--isolate", action="store_true", help="run it as another user, without a network")
@@ -51,13 +55,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="GB",
         help="limit for all its processes (three quarters of what is free)",
     )
-    parser.add_argument("--minutes", type=float, default=60.0, help="no further set begins after these (60)")
+    parser.add_argument("--minutes", type=float, default=60.0, help="start no set after this time (60)")
     parser.add_argument("--lines", action="store_true", help="print each line sent and received on stderr")
     parser.add_argument(
         "--results",
         type=Path,
         metavar="FILE",
-        help="write the marks as Gradescope reads them; of a folder, a folder",
+        help="write the marks in Gradescope's format; for a folder of programs, give a folder",
     )
     parser.add_argument(
         "--save",
@@ -70,7 +74,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--wrapper",
         action=PrintWrapper,
         choices=sorted(wrappers()),
-        help="print a program in this language that speaks the protocol for a bank, and do nothing else",
+        help="print an adapter in this language that connects a bank to the judge, and exit",
     )
 
 
@@ -87,42 +91,44 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     folder = Path(options["program"])
-    many = bool(options["program"].strip()) and folder.is_dir()
-    found = submissions(folder) if many else [Submission(options["program"], None)]
-    if not found:
+    is_folder = bool(options["program"].strip()) and folder.is_dir()
+    entries = submissions(folder) if is_folder else [Submission(options["program"], None)]
+    if not entries:
         raise UsageError(f"{folder}: the folder holds no executable file and no folder with one")
     plan, results_path = _plan(options), options["results"]
     if options.get("save") is not None:
-        saver = Saver(options["save"], folder if many else None, write_page)
+        saver = Saver(options["save"], folder if is_folder else None, write_page)
         plan = msgspec.structs.replace(plan, save=saver.save)
-    if results_path is not None and not (results_path if many else results_path.parent).is_dir():
-        raise UsageError(f"--results: there is no folder {results_path if many else results_path.parent}")
-    isolation_error = why_not() if many or options["isolate"] else ""
+    if results_path is not None and not (results_path if is_folder else results_path.parent).is_dir():
+        raise UsageError(
+            f"--results: there is no folder {results_path if is_folder else results_path.parent}"
+        )
+    isolation_error = why_not() if is_folder or options["isolate"] else ""
     if isolation_error and options["isolate"]:
         raise UsageError(f"--isolate: {isolation_error}")
     if isolation_error:
         to_stderr(f"the programs run as you, with your network: {isolation_error}")
     judged = []
-    for each in found:
-        if each.fault:
-            judged.append(Judged(each.name, remarks=[each.fault]))
+    for entry in entries:
+        if entry.fault:
+            judged.append(Judged(entry.name, remarks=[entry.fault]))
             continue
-        command = [str(each.program.absolute())] if each.program else command_of(each.name)
-        if (many or options["isolate"]) and not isolation_error:
-            command = isolated(command, *_places(each, folder))
-        judged.append(await _judge(str(each.program or each.name), command, plan, options["lines"]))
+        command = [str(entry.program.absolute())] if entry.program else command_of(entry.name)
+        if (is_folder or options["isolate"]) and not isolation_error:
+            command = isolated(command, *_isolation_paths(entry, folder))
+        judged.append(await _judge(str(entry.program or entry.name), command, plan, options["lines"]))
         if results_path is not None:
-            path = results_path / f"{each.name}.json" if many else results_path
+            path = results_path / f"{entry.name}.json" if is_folder else results_path
             path.write_bytes(msgspec.json.format(msgspec.json.encode(results(judged[-1]))))
     if options["json"]:
-        documents = [_document(each) for each in judged]
-        print_json({"programs": documents} if many else documents[0])
+        documents = [_document(entry) for entry in judged]
+        print_json({"programs": documents} if is_folder else documents[0])
     else:
-        (show_all(table_console(), judged) if many else show(table_console(), judged[0]))
-    return 0 if all(each.sets and each.marks == each.of for each in judged) else EXIT_FAILED
+        (show_all(table_console(), judged) if is_folder else show(table_console(), judged[0]))
+    return 0 if all(entry.sets and entry.marks == entry.of for entry in judged) else EXIT_FAILED
 
 
-def _places(submission: Submission, folder: Path) -> tuple[Path, Path | None]:
+def _isolation_paths(submission: Submission, folder: Path) -> tuple[Path, Path | None]:
     """The file or folder that an isolated program can see, and the folder that is hidden from it."""
     if submission.program is None:
         return Path.cwd(), None
@@ -153,9 +159,9 @@ def _plan(options: dict[str, Any]) -> Plan:
 async def _judge(name: str, command: list[str], plan: Plan, lines: bool) -> Judged:
     """Judge a program, with a line of progress for each set."""
 
-    def on_line(way: str, line: str) -> None:
+    def on_line(direction: str, line: str) -> None:
         if lines:
-            to_stderr(f"{way} {line}")
+            to_stderr(f"{direction} {line}")
 
     def on_set(marks: SetMarks) -> None:
         to_stderr(f"{name}, set {marks.number}: {marks.marks} of {marks.of} marks ({marks.seconds:g} s)")
@@ -184,14 +190,14 @@ def _sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
 
 def _again(options: dict[str, Any], program: str, number: int) -> str:
     """The command that judges one set again and prints every line."""
-    called = Path(sys.argv[0]).name
-    words = ["python", called] if called.endswith(".py") else [called]
-    words += ["judge", program, "--sets", str(number), "--lines"]
+    script = Path(sys.argv[0]).name
+    arguments = ["python", script] if script.endswith(".py") else [script]
+    arguments += ["judge", program, "--sets", str(number), "--lines"]
     if options["seed"] is not None and number >= FIRST_NUMBER:
-        words += ["--seed", str(options["seed"])]
+        arguments += ["--seed", str(options["seed"])]
     if options["file"] != SHIPPED:
-        words += ["--file", str(options["file"])]
+        arguments += ["--file", str(options["file"])]
     for name, default in {**SIZES, "balance": BALANCE}.items():
         if options[name] != default:
-            words += [f"--{name}", str(options[name])]
-    return shlex.join(words)
+            arguments += [f"--{name}", str(options[name])]
+    return shlex.join(arguments)

@@ -1,4 +1,4 @@
-"""``judge --save``: writes each set that lost a mark as a recording and as a web page."""
+"""``judge --save``: saves each test set in which a program lost points, as a recording and a web page."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Prints the marks of judged programs as tables."""
+"""Prints the results of ``manage.py judge``: the marks (points) of each program for each test set."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from consensus.course.judge.protocol import nodes_text
 
 
 def show(console: Console, judged: Judged) -> None:
-    """Print the marks of each set, its balances beside the reference, and each lost mark."""
+    """Print the marks of each set, the program's balances next to the expected ones, and each lost mark."""
     for marks in judged.sets:
         console.print(
             f"\n[bold]Set {marks.number}: {marks.marks} of {marks.of}[/bold]  {escape(marks.title)}"
@@ -29,12 +29,12 @@ def show(console: Console, judged: Judged) -> None:
 
 
 def _balances(marks: SetMarks) -> Table:
-    """The program's PrintBalance output beside the reference values of the report form."""
+    """A table of the balances that the program printed (PrintBalance) and the expected ones."""
     table = Table("account", "PrintBalance", "reference", box=None, header_style="bold")
     for account, printed in marks.balances.items():
         reference = marks.reference.get(account, {})
-        beside = "the same" if printed == reference else nodes_text(reference)
-        table.add_row(str(account), nodes_text(printed), beside)
+        expected = "the same" if printed == reference else nodes_text(reference)
+        table.add_row(str(account), nodes_text(printed), expected)
     return table
 
 
@@ -43,7 +43,7 @@ def show_all(console: Console, programs: Sequence[Judged]) -> None:
     numbers = [marks.number for marks in max(programs, key=lambda judged: len(judged.sets)).sets]
     table = Table("program", *(f"set {number}" for number in numbers), "marks", box=None, header_style="bold")
     for judged in programs:
-        marks = [str(each.marks) for each in judged.sets] or ["–"] * len(numbers)
+        marks = [str(set_marks.marks) for set_marks in judged.sets] or ["–"] * len(numbers)
         table.add_row(escape(judged.program), *marks, f"{judged.marks} of {judged.of}")
     console.print(table)
     for judged in programs:

@@ -1,4 +1,4 @@
-"""The command line and memory limit of a user's program."""
+"""Builds the command line and the memory limit for a user's program that is judged or benchmarked."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ def command_of(text: str) -> list[str]:
     if not text.strip():
         raise UsageError("the program is missing; name it as in: ./my-bank")
     try:
-        words = [text] if Path(text).exists() else shlex.split(text)
+        arguments = [text] if Path(text).exists() else shlex.split(text)
     except ValueError as error:
         raise UsageError(f"{text}: {error}") from error
-    program = Path(words[0])
+    program = Path(arguments[0])
     if program.is_file() and not os.access(program, os.X_OK):
         raise UsageError(
             f"{program} is not executable; run chmod +x, or name its interpreter: 'python3 {program}'"
         )
-    found = str(program.absolute()) if program.is_file() else shutil.which(words[0])
-    if found is None:
-        raise UsageError(f"there is no program {words[0]}")
-    return [found, *words[1:]]
+    executable = str(program.absolute()) if program.is_file() else shutil.which(arguments[0])
+    if executable is None:
+        raise UsageError(f"there is no program {arguments[0]}")
+    return [executable, *arguments[1:]]

@@ -1,8 +1,8 @@
-"""``make bench-laptop``: what a bank costs a laptop, and what is felt there.
+"""``make bench-laptop``: measures start-up time, CPU use and responsiveness, as a laptop user sees them.
 
-Each row runs on a private bank, beside whatever else the machine does. Processor time is that of all named
-processes, user and system. The row says how long a fixed calculation took meanwhile: processor time and the
-time of a start grow with it.
+Each row of the report runs on a temporary bank, while the machine does its other work. CPU time is user plus
+system time. Each row also shows how long a fixed calculation took before and after it. This indicates the
+machine's current speed, on which CPU times and start-up times depend.
 """
 
 from __future__ import annotations
@@ -46,12 +46,16 @@ BALANCE: Final = 100_000
 SETTLE_S: Final = 5.0
 """Delay before measuring, so that a bank and its site can finish their start-up work."""
 PAGE_S: Final = 30.0
+"""The timeout for loading a page."""
 IMPORTS: Final = 3
+"""The number of timed imports in the ``import`` row."""
 RATE: Final = 100.0
 """Transfers per second in the ``transfer`` row."""
 KILLS: Final = 9
+"""The number of leaders that the ``failover`` row kills."""
 FAILOVER_S: Final = 10.0
 SOCKETS: Final = 100
+"""The number of websocket readers in the ``watchers`` row."""
 CLIENTS: Final = 100
 READER_S: Final = 20.0
 
@@ -59,7 +63,13 @@ Take = Callable[[float], Awaitable[list[Figure]]]
 
 
 class Row(NamedTuple):
-    """One measurement. ``seconds``: its default duration; 0 means that it runs to completion."""
+    """One measurement of the report.
+
+    Attributes:
+        words: its label in progress messages.
+        seconds: its default duration, or 0 if it runs to completion.
+        take: takes the measurement, given the duration.
+    """
 
     words: str
     seconds: float
@@ -87,7 +97,7 @@ async def _run(*command: str, env: dict[str, str]) -> None:
 
 
 def _read_page(url: str) -> None:
-    """Fetch the first page as a browser does. Raises: OSError."""
+    """Fetch the first page as a browser does, with cookies. Raises OSError on failure."""
     with build_opener(HTTPCookieProcessor()).open(url, timeout=PAGE_S) as answer:
         answer.read()
 
@@ -119,17 +129,17 @@ async def _start(seconds: float) -> list[Figure]:
 
 
 async def _import(seconds: float) -> list[Figure]:
-    used: list[float] = []
-    took: list[float] = []
+    cpu_s: list[float] = []
+    wall_s: list[float] = []
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as home:
         env = {**clean_environment(), "PAXOS_BANK_DATA": home}
         for _ in range(IMPORTS + 1):  # the first import creates the folder and the bytecode
             ended_s, began_s = ended_children_s(), time.monotonic()
             await _run("-c", "import bankweb.asgi", env=env)
-            used.append(ended_children_s() - ended_s)
-            took.append(time.monotonic() - began_s)
-    details = {"wall s": median(took[1:])}
-    return [Figure("import bankweb.asgi, processor s", median(used[1:]), 2.0, details=details)]
+            cpu_s.append(ended_children_s() - ended_s)
+            wall_s.append(time.monotonic() - began_s)
+    details = {"wall s": median(wall_s[1:])}
+    return [Figure("import bankweb.asgi, processor s", median(cpu_s[1:]), 2.0, details=details)]
 
 
 # --- nodes -----------------------------------------------------------------------------------------
@@ -193,24 +203,24 @@ async def _transfer(seconds: float) -> list[Figure]:
 
 async def _failover(seconds: float) -> list[Figure]:
     topology = _nine_nodes()
-    took: list[float] = []
+    failover_ms: list[float] = []
     async with (
         private_bank(topology, lambda _: None) as bank,
         AdminClient(topology, bank.secret) as admin,
     ):
-        for turn in range(KILLS):
+        for kill_number in range(KILLS):
             await asyncio.sleep(1.0)
-            cluster = topology.clusters[turn % len(topology.clusters)]
+            cluster = topology.clusters[kill_number % len(topology.clusters)]
             leader = leaders_in(await admin.statuses(cluster.members))[cluster.id]
             others = [node for node in cluster.members if node != leader]
             began_s = time.monotonic()
             bank.kill(leader)
             await admin.wait_leaders([cluster.id], others, FAILOVER_S)
-            took.append(1e3 * (time.monotonic() - began_s))
+            failover_ms.append(1e3 * (time.monotonic() - began_s))
             bank.restart(leader)
             await bank.wait_ready()
-    details = {"median": median(took), "kills": len(took)}
-    return [Figure("a killed leader is replaced, ms at most", max(took), 300.0, details=details)]
+    details = {"median": median(failover_ms), "kills": len(failover_ms)}
+    return [Figure("a killed leader is replaced, ms at most", max(failover_ms), 300.0, details=details)]
 
 
 # --- site ------------------------------------------------------------------------------------------
@@ -227,15 +237,15 @@ async def _open_page(url: str) -> AsyncIterator[list[int]]:
     )
     assert process.stdin is not None and process.stdout is not None
     process.stdin.write(f"{url}\n".encode())
-    drawn: list[int] = []
+    frame_count: list[int] = []
     try:
         async with asyncio.timeout(2 * PAGE_S):
             if await process.stdout.readline() != b"live\n":
                 raise UsageError("the page did not open; this row needs make setup, a checkout and Chromium")
-        yield drawn
+        yield frame_count
         process.stdin.close()
         async with asyncio.timeout(PAGE_S):
-            drawn.append(int(await process.stdout.readline()))
+            frame_count.append(int(await process.stdout.readline()))
             await process.wait()
     finally:
         if process.returncode is None:
@@ -245,8 +255,10 @@ async def _open_page(url: str) -> AsyncIterator[list[int]]:
 
 async def _elections(admin: AdminClient) -> tuple[int, int]:
     """Elections started and won since the nodes started."""
-    found = [status["counters"] for status in (await admin.statuses(timeout_s=FAILOVER_S)).values()]
-    started, won = (sum(counters[f"elections_{name}"] for counters in found) for name in ("started", "won"))
+    node_counters = [status["counters"] for status in (await admin.statuses(timeout_s=FAILOVER_S)).values()]
+    started, won = (
+        sum(counters[f"elections_{name}"] for counters in node_counters) for name in ("started", "won")
+    )
     return int(started), int(won)
 
 
@@ -257,7 +269,7 @@ async def _browser(seconds: float) -> list[Figure]:
         AdminClient(topology, bank.secret) as admin,
     ):
         processes = Processes.below(bank.pid)
-        async with _open_page(bank.url) as drawn:
+        async with _open_page(bank.url) as frame_count:
             started, won = await _elections(admin)
             before, began_s = processes.nodes().seconds, time.monotonic()
             await asyncio.sleep(seconds)
@@ -267,7 +279,7 @@ async def _browser(seconds: float) -> list[Figure]:
         "in s": took_s,
         "campaigns": started_after - started,
         "nodes, % of a core": 100 * (after - before) / took_s,
-        "frames drawn a second": drawn[0] / took_s,
+        "frames drawn a second": frame_count[0] / took_s,
     }
     return [
         Figure("leader changes while a browser draws the Cluster page", won_after - won, 0.0, details=details)
@@ -304,12 +316,15 @@ async def _watchers(seconds: float) -> list[Figure]:
         async with reader(bank.url, 1, SOCKETS) as counts:
             watched = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
         after = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-    alone = (before + after) / 2
+    unwatched = (before + after) / 2
     frames, size, age_ms = counts
-    details = {"alone, per second": alone, "watched": watched, "frames": frames, "MB": size / 1e6}
+    details = {"alone, per second": unwatched, "watched": watched, "frames": frames, "MB": size / 1e6}
     return [
         Figure(
-            f"{SOCKETS} watch the Cluster page, cost in %", 100 * (1 - watched / alone), 10.0, details=details
+            f"{SOCKETS} watch the Cluster page, cost in %",
+            100 * (1 - watched / unwatched),
+            10.0,
+            details=details,
         ),
         Figure("age of what they see, s", age_ms / 1e3, 1.0),
     ]
@@ -337,8 +352,8 @@ async def measure(report: Report, names: list[str], rounds: int, seconds: float 
         return [figure._replace(details={**figure.details, **speed}) for figure in figures]
 
     def figures(results: Any) -> list[Figure]:
-        (found,) = results.values()
-        return list(found)
+        (row_figures,) = results.values()
+        return list(row_figures)
 
     for name in names:
         row = ROWS[name]

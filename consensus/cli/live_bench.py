@@ -1,8 +1,8 @@
-"""``make bench-live``: measures how much throughput a reader of ``/ws/live/`` costs.
+"""``make bench-live``: measures how much throughput a reader of the site's websocket ``/ws/live/`` costs.
 
-A private bank runs with its site, which records. The reader is a separate process that receives and
-acknowledges every frame, as a page does, but draws nothing; a browser on the same cores also costs the time
-to draw.
+A temporary bank runs with its Django site, which records the bank's events. The reader is a separate process
+that receives and acknowledges frames as a page does, but renders nothing. A real browser on the same cores
+would cost the rendering time as well.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 ALONE: Final = "without a reader"
 LEVELS: Final = {"a page is open": 1, "a page shows single messages": 2}
-"""Readers, and the level of detail that each asks for."""
+"""The level of detail that each kind of reader subscribes to."""
 START_S: Final = 20.0
 STOP_S: Final = 10.0
 
@@ -37,7 +37,8 @@ STOP_S: Final = 10.0
 async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[int]]:
     """Read the live data of the site at ``url`` over ``sockets`` connections.
 
-    On exit, the list holds the frame count, the byte count, and the age of events on arrival in ms.
+    The context manager yields an empty list. On exit, the list holds the frame count, the byte count, and the
+    age of events on arrival in ms.
     """
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "consensus.cli.live_reader"),
@@ -47,7 +48,7 @@ async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[i
         cwd=PROJECT,
     )
     assert process.stdin is not None and process.stdout is not None
-    process.stdin.write(f"{url}\n".encode())  # not as an argument: other users could read it
+    process.stdin.write(f"{url}\n".encode())  # not in argv, where others could read the token
     counts: list[int] = []
     try:
         async with asyncio.timeout(START_S):
@@ -63,7 +64,7 @@ async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[i
 
 
 async def measure(report: Report, topology: Topology, bench: BenchOptions, rounds: int) -> None:
-    """Measure one bank without a reader and with a reader of each level, in turn."""
+    """Measure one bank alternately without a reader and with a reader at each level of detail."""
     bench.check()
     async with served_bank(topology) as bank:
 

@@ -1,6 +1,7 @@
-"""Reads ``/ws/live/`` of a site until stdin ends.
+"""Reads a site's event stream, the websocket ``/ws/live/``, until standard input is closed.
 
-Prints ``reading``, and at the end the number of frames, their bytes, and the age of their events in ms.
+Benchmarks use it in place of a browser. It prints ``reading`` once it is connected. At the end it prints the
+number of frames, their total size in bytes, and the 95th percentile of the events' age in ms.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ class _Event(msgspec.Struct):
 
 
 class _Frame(msgspec.Struct):
+    """The fields of a frame that this reader needs. ``f`` is the frame number."""
+
     f: int
     events: list[_Event]
 
@@ -103,19 +106,20 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
 
 
 async def _take(socket: ClientConnection, counts: Counts) -> None:
-    taken = 0
+    """Receive and count frames forever, and acknowledge every ``ACK_EVERY``-th one."""
+    received = 0
     while True:
         data: Any = await socket.recv(decode=False)
         number = counts.add(data)
-        taken += 1
-        if taken % ACK_EVERY == 0 and number >= 0:
+        received += 1
+        if received % ACK_EVERY == 0 and number >= 0:
             await socket.send(json.dumps({"type": "ack", "f": number}))
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m consensus.cli.live_reader", description=__doc__)
     parser.add_argument(
-        "url", nargs="?", help="of the site, with its token (default: the first line of stdin)"
+        "url", nargs="?", help="URL of the site, with its token (default: the first line of stdin)"
     )
     parser.add_argument("--level", type=int, choices=(1, 2), default=1)
     parser.add_argument("--sockets", type=int, default=1, help="connections that read (1)")

@@ -1,4 +1,8 @@
-"""``manage.py maelstrom``: runs nodes that were written for Maelstrom, and judges them."""
+"""``manage.py maelstrom``: runs nodes that were written for Maelstrom, and judges them.
+
+Maelstrom is Jepsen's workbench for toy distributed systems, whose nodes exchange JSON messages over standard
+input and output.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ _CONCURRENCY: Final = re.compile(r"(\d+)(n?)", re.ASCII)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("workload", choices=WORKLOADS, help="what clients ask, and how it is judged")
+    parser.add_argument("workload", choices=WORKLOADS, help="the requests to send and the checks to run")
     parser.add_argument(
         "program", help="the program of a node, or a command in quotes ('java -jar node.jar')"
     )
@@ -46,10 +50,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--latency", type=float, default=0.0, metavar="MS", help="mean delay between nodes (0)"
     )
     parser.add_argument(
-        "--latency-dist", choices=(CONSTANT, UNIFORM, EXPONENTIAL), default=CONSTANT, help="its distribution"
+        "--latency-dist",
+        choices=(CONSTANT, UNIFORM, EXPONENTIAL),
+        default=CONSTANT,
+        help="delay distribution",
     )
     parser.add_argument(
-        "--loss", type=float, default=0.0, metavar="SHARE", help="of the messages between nodes, 0 to 1 (0)"
+        "--loss", type=float, default=0.0, metavar="SHARE", help="message loss between nodes, 0 to 1 (0)"
     )
     parser.add_argument("--nemesis", choices=(PARTITION,), help="partition the nodes again and again")
     parser.add_argument(
@@ -57,10 +64,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=float,
         default=10.0,
         metavar="SECONDS",
-        help="between begin and end of a partition (10, and at most a quarter of the time limit)",
+        help="duration of a partition (10, and at most a quarter of the time limit)",
     )
     parser.add_argument(
-        "--topology", choices=TOPOLOGIES, default="grid", help="neighbours that broadcast suggests (grid)"
+        "--topology", choices=TOPOLOGIES, default="grid", help="layout suggested to broadcast nodes (grid)"
     )
     parser.add_argument(
         "--availability", metavar="SHARE", help="requests that must succeed: 0 to 1, or total (any share)"
@@ -74,7 +81,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--save", type=Path, metavar="FILE", help="write the messages as a recording and as a web page"
     )
-    parser.add_argument("--logs", type=Path, metavar="FOLDER", help="for the standard error of each node")
+    parser.add_argument("--logs", type=Path, metavar="FOLDER", help="where to store each node's stderr")
     parser.add_argument(
         "--log-stderr", action="store_true", help="print the standard error of the nodes, too"
     )
@@ -91,7 +98,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def main(options: dict[str, Any], data: Path, write_page: WritePage) -> int:
     """Exit status 0 if the run passed, 1 if it failed, 2 if nothing could be judged.
 
-    ``data``: the folder where logs are kept unless ``--logs`` names another.
+    The nodes' logs are stored under the folder ``data``, unless ``--logs`` is given.
     """
     return run("maelstrom", _main(options, data, write_page))
 
@@ -101,8 +108,8 @@ async def _main(options: dict[str, Any], data: Path, write_page: WritePage) -> i
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     plan = _plan(options, data)
-    draw = random.Random()
-    workload = WORKLOADS[plan.workload](draw, plan.clients)
+    rng = random.Random()
+    workload = WORKLOADS[plan.workload](rng, plan.clients)
     if isinstance(workload, Transactions):
         workload.model = MODELS[options["consistency_models"]]
 
@@ -111,10 +118,10 @@ async def _main(options: dict[str, Any], data: Path, write_page: WritePage) -> i
             to_stderr(f"{node}: {line}")
 
     to_stderr(f"{plan.seconds:g} s of {plan.workload}; the logs of the nodes are in {plan.logs}")
-    result, recording = await play(plan, workload, draw, on_log)
+    result, recording = await play(plan, workload, rng, on_log)
     files: list[Path] = []
     if recording is not None:
-        files = _saved(options["save"])
+        files = _save_paths(options["save"])
         await asyncio.to_thread(recording.write, files[0])
         await asyncio.to_thread(write_page, *files)
     if options["json"]:
@@ -132,8 +139,8 @@ def _show(result: Result, files: list[Path]) -> None:
     verdict, nodes = "ok" if result.ok else "failed", f"{result.nodes} node{'s' if result.nodes > 1 else ''}"
     console.print(f"{verdict}: {result.workload} on {nodes}", markup=False)
     for kind, counts in result.counts.items():
-        words = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
-        console.print(f"  {kind}: {words}", markup=False)
+        summary = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
+        console.print(f"  {kind}: {summary}", markup=False)
     for name, text in result.figures.items():
         console.print(f"  {name}: {text}", markup=False)
     for remark in result.remarks:
@@ -151,7 +158,7 @@ def _show(result: Result, files: list[Path]) -> None:
             console.print(f"  {line}", markup=False)
 
 
-def _saved(file: Path) -> list[Path]:
+def _save_paths(file: Path) -> list[Path]:
     """The files that ``--save`` writes: the recording and the page."""
     name = file.name.removesuffix(PAGE_SUFFIX).removesuffix(SEGMENT_SUFFIX)
     return [file.with_name(f"{name}{SEGMENT_SUFFIX}"), file.with_name(f"{name}{PAGE_SUFFIX}")]
@@ -211,10 +218,10 @@ def _within(name: str, value: Any, least: float, most: float) -> Any:
 
 
 def _clients(text: str, nodes: int) -> int:
-    found = _CONCURRENCY.fullmatch(text)
-    if found is None:
+    match = _CONCURRENCY.fullmatch(text)
+    if match is None:
         raise UsageError(f"--concurrency: {text} is neither a number nor one like 2n")
-    clients: int = _within("--concurrency", int(found[1]) * (nodes if found[2] else 1), 1, CLIENTS_MAX)
+    clients: int = _within("--concurrency", int(match[1]) * (nodes if match[2] else 1), 1, CLIENTS_MAX)
     return clients
 
 

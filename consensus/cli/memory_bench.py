@@ -1,7 +1,7 @@
 """``make bench-memory``: measures the memory of a bank and its site under ten minutes of load.
 
-The figures are the resident memory of all processes. A leak would still grow in the second half, so the
-growth from half time to the end has a target.
+The figures are the resident memory of all processes. Memory that still grows in the second half of the run
+suggests a leak, so the target limits that growth.
 """
 
 from __future__ import annotations
@@ -35,29 +35,29 @@ LOAD: Final = "bank under load"
 
 def resident(pid: int) -> dict[str, float]:
     """Resident memory in MB of the process tree of ``pid``: node workers, and all others (``site``)."""
-    held = {"nodes": 0.0, "site": 0.0}
+    memory_mb = {"nodes": 0.0, "site": 0.0}
     parent = psutil.Process(pid)
     for process in (parent, *parent.children(recursive=True)):
         try:
             name = "nodes" if WORKER in " ".join(process.cmdline()) else "site"
-            held[name] += process.memory_info().rss / MB
+            memory_mb[name] += process.memory_info().rss / MB
         except psutil.NoSuchProcess:
             to_stderr(f"process {process.pid} is gone")
-    return held
+    return memory_mb
 
 
 async def measured(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
-    """Run the load; ``seen`` in the result holds a time and memory sample for every ``EVERY_S`` seconds."""
+    """Run the load, and sample the memory every ``EVERY_S``. The samples are in the result's ``seen``."""
     bench.check()
-    seen: list[dict[str, float]] = []
+    samples: list[dict[str, float]] = []
 
     async def watch(pid: int) -> None:
         began = time.monotonic()
         while True:
-            held = await asyncio.to_thread(resident, pid)
-            held = {"s": round(time.monotonic() - began, 1), **held}
-            seen.append(held)
-            to_stderr("{s:6.1f} s: nodes {nodes:.0f} MB, site {site:.0f} MB".format(**held))
+            sample = await asyncio.to_thread(resident, pid)
+            sample = {"s": round(time.monotonic() - began, 1), **sample}
+            samples.append(sample)
+            to_stderr("{s:6.1f} s: nodes {nodes:.0f} MB, site {site:.0f} MB".format(**sample))
             await asyncio.sleep(EVERY_S)
 
     async with served_bank(topology) as bank:
@@ -69,18 +69,18 @@ async def measured(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
             # An error that ended the task earlier is raised here.
             with contextlib.suppress(asyncio.CancelledError):
                 await watching
-    return {**result, "seen": seen}
+    return {**result, "seen": samples}
 
 
 def figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     result = results[LOAD]
-    seen = result["seen"]
-    half = min(seen, key=lambda held: abs(held["s"] - result["duration_s"] / 2))
+    samples = result["seen"]
+    half = min(samples, key=lambda sample: abs(sample["s"] - result["duration_s"] / 2))
     for name in ("nodes", "site"):
-        most = max(held[name] for held in seen)
-        moments = {"begin MB": seen[0][name], "half": half[name], "end": seen[-1][name], "most": most}
-        grown = 100 * (seen[-1][name] / half[name] - 1)
-        yield Figure(f"{name}, growth in the second half in %", grown, GROWTH_PCT, details=moments)
+        peak = max(sample[name] for sample in samples)
+        details = {"begin MB": samples[0][name], "half": half[name], "end": samples[-1][name], "most": peak}
+        growth_pct = 100 * (samples[-1][name] / half[name] - 1)
+        yield Figure(f"{name}, growth in the second half in %", growth_pct, GROWTH_PCT, details=details)
     yield Figure("transfers per second", result["throughput_tps"], details={"committed": result["committed"]})
 
 

@@ -1,8 +1,8 @@
-"""``make bench-partition``: measures the partitioner's cuts, and the cost, effect and time of plans.
+"""``make bench-partition``: measures the quality and speed of the partitioner and of redistribution plans.
 
-It compares cuts with those of Mt-KaHyPar, if that is installed here or for the interpreter that
-``MTKAHYPAR_PYTHON`` names; otherwise the rows say that it is missing. The exit status is 1 if a target is
-missed.
+Quality is measured as km1, the connectivity metric: a transaction that spans k clusters costs k − 1. Results
+are compared with Mt-KaHyPar if it is installed, either for this interpreter or for the one in
+``MTKAHYPAR_PYTHON``. The exit status is 1 if a target is missed.
 """
 
 from __future__ import annotations
@@ -46,6 +46,7 @@ RSS_BYTES: Final = 1 if sys.platform == "darwin" else 1_024
 
 
 def draw(traffic: Traffic, count: int) -> Window:
+    """Generate ``count`` transactions, as the window of recent traffic that the planner works from."""
     drawn = traffic.transfers(count)
     return window(traffic.accounts, drawn.start, drawn.accounts)
 
@@ -81,9 +82,9 @@ def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -
         source, output = Path(folder) / "a.hgr", Path(folder) / "a.part"
         hmetis.write(source, weighted)
         for seed in range(SEEDS):
-            words = [str(source), str(k), str(epsilon), str(seed), str(output)]
+            arguments = [str(source), str(k), str(epsilon), str(seed), str(output)]
             subprocess.run(
-                [python, "-m", "consensus.redistribution.partitioner.mtkahypar_engine", *words],
+                [python, "-m", "consensus.redistribution.partitioner.mtkahypar_engine", *arguments],
                 check=True, cwd=ROOT, stdout=subprocess.DEVNULL, timeout=ENGINE_TIMEOUT_S,
             )  # fmt: skip
             results.append(costs(graph, hmetis.read_partition(output, graph.vertices, k), k)[0])
@@ -99,15 +100,18 @@ def own_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool, start: 
     limit = limits(graph, k, None if by_load else epsilon, epsilon if by_load else None)
     results = []
     for seed in range(SEEDS):
-        found = partition(graph, k, limit, seed, current=start)
-        if found.overload > 0:
-            raise RuntimeError(f"k {k}, seed {seed}: imbalance {imbalances(graph, found.part, k)}")
-        results.append(found.km1)
+        result = partition(graph, k, limit, seed, current=start)
+        if result.overload > 0:
+            raise RuntimeError(f"k {k}, seed {seed}: imbalance {imbalances(graph, result.part, k)}")
+        results.append(result.km1)
     return results
 
 
 def compared(name: str, mine: list[int], theirs: list[int] | None, target: float) -> Figure:
-    """The mean divided by that of Mt-KaHyPar, or the mean itself if Mt-KaHyPar is missing."""
+    """A figure for the mean of ``mine`` relative to the mean of Mt-KaHyPar's results, ``theirs``.
+
+    If Mt-KaHyPar is not installed (``theirs`` is None), the figure is the plain mean.
+    """
     if theirs is None:
         return Figure(f"{name} (mtkahypar is missing)", float(np.mean(mine)))
     details = {"mean": float(np.mean(mine)), "mtkahypar": float(np.mean(theirs))}
@@ -155,18 +159,18 @@ def plans() -> Iterator[Figure]:
     current = ranges(ACCOUNTS, 3)
     for kind, target in (("planted", 7.1), ("lfr", 11.6)):
         traffic = Traffic(kind, ACCOUNTS, 1)
-        made = plan(draw(traffic, TRANSFERS), current, Options(3))
-        observed = cross_shard_pct(draw(traffic, TRANSFERS), placement_after(current, made))
-        yield Figure(f"{kind} 50k: % across before", made.before.cross_shard_pct)
+        new_plan = plan(draw(traffic, TRANSFERS), current, Options(3))
+        observed = cross_shard_pct(draw(traffic, TRANSFERS), placement_after(current, new_plan))
+        yield Figure(f"{kind} 50k: % across before", new_plan.before.cross_shard_pct)
         yield Figure(f"{kind} 50k: % across on the next 50k", observed, target)
         yield Figure(
-            f"{kind} 50k: points from the prediction", abs(observed - made.predicted.cross_shard_pct), 1.0
+            f"{kind} 50k: points from the prediction", abs(observed - new_plan.predicted.cross_shard_pct), 1.0
         )
-        worst = max(made.predicted.load_imbalance_pct, made.predicted.account_imbalance_pct)
+        worst = max(new_plan.predicted.load_imbalance_pct, new_plan.predicted.account_imbalance_pct)
         yield Figure(f"{kind} 50k: worse imbalance, %", worst, 3.0)
     for kind, count in (("uniform", TRANSFERS), ("planted", 5_000)):
-        made = plan(draw(Traffic(kind, ACCOUNTS, 1), count), current, Options(3))
-        yield Figure(f"{kind} {count}: moves ({made.status})", float(len(made.moves)), 0)
+        new_plan = plan(draw(Traffic(kind, ACCOUNTS, 1), count), current, Options(3))
+        yield Figure(f"{kind} {count}: moves ({new_plan.status})", float(len(new_plan.moves)), 0)
 
 
 def drift() -> Iterator[Figure]:
@@ -174,23 +178,23 @@ def drift() -> Iterator[Figure]:
     traffic = Traffic("planted", ACCOUNTS, 1)
     first = plan(draw(traffic, TRANSFERS), ranges(ACCOUNTS, 3), Options(3))
     settled = placement_after(ranges(ACCOUNTS, 3), first)
-    part, shares, worse = settled, [], []
+    part, shares, excess_pct = settled, [], []
     for epoch in range(6):
         traffic.drift(0.05)
-        seen = draw(traffic, TRANSFERS)
-        made = plan(seen, part, Options(3, flat_only=True, seed=epoch))
-        anew = plan(seen, part, Options(3, price=0, seed=epoch))
+        observed = draw(traffic, TRANSFERS)
+        flat_plan = plan(observed, part, Options(3, flat_only=True, seed=epoch))
+        full_plan = plan(observed, part, Options(3, price=0, seed=epoch))
         after = draw(traffic, TRANSFERS)
-        whole = cross_shard_pct(after, placement_after(part, anew))
-        part = placement_after(part, made)
-        shares.append(100 * len(made.moves) / ACCOUNTS)
-        worse.append(cross_shard_pct(after, part) - whole)
+        full_pct = cross_shard_pct(after, placement_after(part, full_plan))
+        part = placement_after(part, flat_plan)
+        shares.append(100 * len(flat_plan.moves) / ACCOUNTS)
+        excess_pct.append(cross_shard_pct(after, part) - full_pct)
     yield Figure("drift 5 %: % of accounts moved per epoch", float(np.mean(shares)), 3.5)
-    yield Figure("drift 5 %: points above full repartition", float(np.mean(worse)), 0.8)
-    calm, total, part = Traffic("planted", ACCOUNTS, 1), 0, settled
+    yield Figure("drift 5 %: points above full repartition", float(np.mean(excess_pct)), 0.8)
+    stationary, total, part = Traffic("planted", ACCOUNTS, 1), 0, settled
     for epoch in range(10):
-        made = plan(draw(calm, TRANSFERS), part, Options(3, flat_only=True, seed=epoch))
-        part, total = placement_after(part, made), total + len(made.moves)
+        flat_plan = plan(draw(stationary, TRANSFERS), part, Options(3, flat_only=True, seed=epoch))
+        part, total = placement_after(part, flat_plan), total + len(flat_plan.moves)
     yield Figure("stationary, ten epochs: % of accounts moved", 100 * total / ACCOUNTS, 0.5)
 
 
@@ -202,9 +206,9 @@ def times() -> Iterator[Figure]:
         (100_000, 1_000_000, 4.0),
         (1_000_000, 5_000_000, 30.0),
     ):
-        seen = draw(Traffic("planted", accounts, 1), count)
+        observed = draw(Traffic("planted", accounts, 1), count)
         began = time.perf_counter()
-        plan(seen, ranges(accounts, 3), Options(3))
+        plan(observed, ranges(accounts, 3), Options(3))
         yield Figure(f"plan, {accounts} accounts, {count} transfers, s", time.perf_counter() - began, target)
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * RSS_BYTES / 1e9
     yield Figure("peak memory, GB", peak, 1.5)
@@ -240,7 +244,7 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument(
         "--only", choices=(*PARTS, "netlist"), action="append", help="only this part; may be repeated"
     )
-    parser.add_argument("--hypergraph", type=Path, metavar="FILE", help="halve this hMETIS file, too")
+    parser.add_argument("--hypergraph", type=Path, metavar="FILE", help="also bisect this hMETIS file")
     parser.add_argument("--best-cut", type=int, metavar="N", help="its best known cut")
     return run_program("bench-partition", parser, argv, _benchmark, strict=True)
 

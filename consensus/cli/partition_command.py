@@ -1,4 +1,8 @@
-"""``manage.py partition FILE.hgr``: partitions a hypergraph, prints the costs, writes one block per line."""
+"""``manage.py partition FILE.hgr``: partitions a hypergraph into k blocks, and prints the costs.
+
+``cut`` is the total weight of the nets that span several blocks. ``km1`` counts each such net once for every
+block beyond its first. The output file has one line per vertex, with the number of its block.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--k", type=int, required=True, help=f"blocks, 2 to {K_MAX}")
     parser.add_argument("--epsilon", type=float, default=EPSILON, help="allowed imbalance (0.03)")
     parser.add_argument("--seed", type=int, default=0, help="the same seed gives the same partition (0)")
-    parser.add_argument("--from", type=Path, dest="start", metavar="FILE.part", help="start from it")
+    parser.add_argument("--from", type=Path, dest="start", metavar="FILE.part", help="initial partition")
     parser.add_argument("--output", type=Path, metavar="FILE", help="write one block per line")
     parser.add_argument("--engine", choices=ENGINES, default="portfolio", help="the partitioner (portfolio)")
     parser.add_argument("--json", action="store_true", help="print one JSON document")
@@ -72,7 +76,7 @@ def _partition(graph: Hypergraph, options: dict[str, Any], start: Ids | None) ->
     k, epsilon, seed = options["k"], options["epsilon"], options["seed"]
     if options["engine"] == "mtkahypar":
         return mtkahypar_engine.partition(graph, k, epsilon, seed)
-    # The vertex weights of a file are balanced, not the number of vertices.
+    # Balance the vertex weights from the file, and put no limit on the number of vertices per block.
     limit = limits(graph, k, None, epsilon)
     progress = _Progress(graph, start is not None) if options.get("progress") else None
     return partition(graph, k, limit, seed, current=start, observer=progress).part

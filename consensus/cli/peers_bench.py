@@ -1,6 +1,7 @@
-"""``make bench-peers``: measures the bank and other systems under the same load, in turn.
+"""``make bench-peers``: compares the bank with etcd and PostgreSQL, alternating them under the same load.
 
-Each of them syncs every commit on a majority, or on a standby. Systems that are not installed are left out.
+Every system syncs each commit to disk on a majority of replicas before acknowledging it. Systems that are not
+installed are left out.
 """
 
 from __future__ import annotations
@@ -45,13 +46,13 @@ def _installed() -> list[str]:
     lacking = missing()
     for text in lacking.values():
         to_stderr(text)
-    found = [name for name in ENGINES if name != PAXOS and name not in lacking]
-    if not found:
+    installed = [name for name in ENGINES if name != PAXOS and name not in lacking]
+    if not installed:
         raise UsageError("no other system is installed; the lines above say how to install one")
-    return found
+    return installed
 
 
-async def _measured(engine: str, bench: BenchOptions, turn: int) -> dict[str, Any]:
+async def _measured(engine: str, bench: BenchOptions, round_number: int) -> dict[str, Any]:
     topology = topology_of(3, 3, ACCOUNTS, BALANCE)
     if engine == PAXOS:
         async with private_bank(topology, lambda _: None) as bank:

@@ -1,4 +1,4 @@
-"""``manage.py redistribute``: plan and carry out a redistribution of the bank behind a site."""
+"""``manage.py redistribute``: has a running site move accounts so that fewer transfers cross clusters."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--site", required=True, help="address of a running site")
     parser.add_argument("--token", default="", help=f"token of the site (default: ${TOKEN_VARIABLE})")
     parser.add_argument("--dry-run", action="store_true", help="make the plan, move nothing")
-    parser.add_argument("--max-moves", type=int, help="most accounts to move")
+    parser.add_argument("--max-moves", type=int, help="maximum number of accounts to move")
     parser.add_argument(
         "--wait", type=float, default=0.0, metavar="S", help="seconds to wait for enough traffic"
     )

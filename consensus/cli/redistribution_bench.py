@@ -1,8 +1,10 @@
 """``make bench-redistribution``: measures throughput, outcomes and unavailability while accounts move.
 
-A closed loop of transfers within communities runs on a private bank. Meanwhile the program collects the
-traffic, makes a plan from it and carries it out. Then it measures the redistributed bank in turn with a new
-one of the same size, with uniform transfers and the same share across clusters: both should be equally fast.
+A temporary bank runs at full speed, with transfers that mostly stay within small communities of accounts.
+During this load, the program collects the traffic statistics, plans a redistribution and carries it out.
+
+It then compares the redistributed bank with a fresh bank of the same size, which gets uniform transfers with
+the same cross-cluster share. The two should be equally fast.
 """
 
 from __future__ import annotations
@@ -32,15 +34,17 @@ from consensus.supervisor.temporary_bank import private_bank, to_stderr, topolog
 
 CLIENTS: Final = 100
 BEFORE_S: Final = 15.0
+"""How long the load runs before the plan is made."""
 AFTER_S: Final = 12.0
+"""How long throughput is measured after the moves."""
 MOVES_S: Final = 60.0
-"""Timeout for the moves; the load runs that long in any case."""
+"""The timeout for the moves. The load includes this time even if the moves finish sooner."""
 SETTLE_S: Final = 2.0
 TURNS: Final = 3
 """Rounds of the comparison between the redistributed bank and the fresh one."""
 TURN_S: Final = 5.0
 LEARN_S: Final = 5.0
-"""The warm-up of each of these rounds, in which clients learn the owners of moved accounts."""
+"""The warm-up of each comparison round, in which clients learn the new owners of moved accounts."""
 HALF_LIFE_S: Final = 60.0
 LOAD: Final = "transfers among communities"
 MOVED: Final = "redistributed bank"
@@ -74,7 +78,8 @@ class _Clock:
 async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
     """Gather the traffic of the running load, make a plan and carry it out.
 
-    Returns the plan, the start and end of the moves, the moved parts and the new cross-cluster share.
+    Returns the plan, the start and end of the moves, the completed batches of moves, and the new
+    cross-cluster share.
     """
     topology = bank.topology
     async with AdminClient(topology, bank.secret) as admin:
@@ -87,31 +92,31 @@ async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
         plan, _ = await make_plan(traffic.window(time.time() * 1e3, HALF_LIFE_S), placement, {})
         planned_s = time.monotonic() - begun
         to_stderr(f"planned in {planned_s:.1f} s: {plan['status']}, {len(plan['moves'])} moves")
-        parts: list[MoveBatch] = []
+        batches: list[MoveBatch] = []
 
-        async def save(part: MoveBatch) -> None:
-            if part.phase:
-                parts.append(part)
+        async def save(batch: MoveBatch) -> None:
+            if batch.phase:
+                batches.append(batch)
 
         steps = [AccountMove(move[0], move[1], move[2]) for move in plan["moves"]]
         mover = Mover(topology, secrets.token_hex(16), steps, admin.ask_one, save)
-        marks_begun = clock.now_s()
+        moves_begun_s = clock.now_s()
         async with asyncio.timeout(MOVES_S):
             await mover.run()
-        marks = Marks(marks_begun, clock.now_s())
+        marks = Marks(moves_begun_s, clock.now_s())
         to_stderr(f"moved {len(mover.moved)} of {len(steps)} in {marks.over_s - marks.begun_s:.1f} s")
         await asyncio.sleep(SETTLE_S + AFTER_S)
         for node in topology.nodes:
             await gather(traffic, node, admin.ask_one)
             await placement.read(node, admin.ask_one)
-        seen = traffic.since(time.time() * 1e3, AFTER_S)
+        recent_traffic = traffic.since(time.time() * 1e3, AFTER_S)
         return {
             "plan": plan,
             "planned_s": planned_s,
             "marks": marks,
-            "parts": parts,
+            "parts": batches,
             "given_up": len(mover.given_up),
-            "observed_pct": seen.cross_shard_pct(placement.blocks),
+            "observed_pct": recent_traffic.cross_shard_pct(placement.blocks),
         }
 
 
@@ -130,8 +135,8 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
     after = rate(marks.over_s + SETTLE_S, marks.over_s + SETTLE_S + AFTER_S)
     seconds = range(int(marks.begun_s), max(int(marks.begun_s) + 1, int(marks.over_s)))
     during = [rate(second, second + 1) for second in seconds]
-    waits = [part.took_ms for part in moved["parts"] for _ in part.moved]
-    others = sum(
+    unavailable_ms = [part.took_ms for part in moved["parts"] for _ in part.moved]
+    other_failures = sum(
         count for reason, count in result["aborted"].items() if reason != "insufficient_funds"
     ) + sum(result["refused"].values())
     plan, observed = moved["plan"], moved["observed_pct"]
@@ -144,10 +149,14 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
     yield Figure(
         "share across clusters, points from the prediction", abs(observed - predicted), 1.0, details=shares
     )
-    p99_ms = float(np.percentile(waits, 99)) if waits else 0.0
-    yield Figure("unavailability of an account, p99 ms", p99_ms, 60.0, details={"accounts moved": len(waits)})
-    yield Figure("unavailability of an account, greatest ms", max(waits, default=0.0), 400.0)
-    yield Figure("outcomes besides committed and insufficient_funds", float(others + result["unknown"]), 0.0)
+    p99_ms = float(np.percentile(unavailable_ms, 99)) if unavailable_ms else 0.0
+    yield Figure(
+        "unavailability of an account, p99 ms", p99_ms, 60.0, details={"accounts moved": len(unavailable_ms)}
+    )
+    yield Figure("unavailability of an account, greatest ms", max(unavailable_ms, default=0.0), 400.0)
+    yield Figure(
+        "outcomes besides committed and insufficient_funds", float(other_failures + result["unknown"]), 0.0
+    )
     yield Figure("accounts that could not be moved", float(moved["given_up"]), 0.0)
     yield Figure("planning in s", moved["planned_s"])
 
@@ -187,15 +196,15 @@ async def _once(report: Report, options: argparse.Namespace) -> None:
     moved: dict[str, Any] = {}
     async with private_bank(topology) as bank:
 
-        async def take(turn: int) -> dict[str, Any]:
+        async def take(comparison_load: int) -> dict[str, Any]:
             clock = _Clock()
             running = asyncio.create_task(run_bench(topology, bank.secret, load, clock.on_progress))
             moved.update(await redistribution(bank, clock))
             return await running
 
         await report.measure(Group("During the redistribution", {LOAD: take}, partial(figures, moved)), 1)
-        turn = msgspec.structs.replace(load, duration_s=TURN_S, warmup_s=LEARN_S)
-        await beside_fresh(report, bank, turn, moved["observed_pct"])
+        comparison_load = msgspec.structs.replace(load, duration_s=TURN_S, warmup_s=LEARN_S)
+        await beside_fresh(report, bank, comparison_load, moved["observed_pct"])
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -203,8 +212,8 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument(
         "--accounts", type=int, default=9_000, help="accounts in all clusters together (9000)"
     )
-    parser.add_argument("--plan-s", type=float, default=20.0, help="seconds left for making the plan (20)")
-    parser.add_argument("--seed", type=int, default=1, help="the same number draws the same load (1)")
+    parser.add_argument("--plan-s", type=float, default=20.0, help="seconds allowed for planning (20)")
+    parser.add_argument("--seed", type=int, default=1, help="the same seed gives the same load (1)")
     return run_program("bench-redistribution", parser, argv, _benchmark)
 
 

@@ -1,4 +1,8 @@
-"""``paxos-bank replace NODE...``: replaces permanently lost nodes in the topology file."""
+"""``paxos-bank replace NODE...``: replaces permanently lost nodes in the topology file.
+
+A replacement keeps the node's id and gets the next *life*, a generation number. The other nodes ignore
+messages from earlier lives.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from consensus.protocol.topology_keys import TopologyError
 from consensus.protocol.types import NodeId
 
 NAME: Final = "replace"
-HELP: Final = "Replace nodes whose machine or disk is lost. The bank goes on meanwhile."
+HELP: Final = "Replace nodes whose machine or disk is lost. The bank stays available."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -41,8 +45,10 @@ def main(options: dict[str, Any]) -> int:
         sys.stderr.write(f"{NAME}: {error}\n")
         return command.EXIT_USAGE
     for node in nodes:
-        place = topology.nodes[node]
-        sys.stdout.write(f"{path}: node {node} is at {place.host}:{place.port}, life {place.life}\n")
+        replacement = topology.nodes[node]
+        sys.stdout.write(
+            f"{path}: node {node} is at {replacement.host}:{replacement.port}, life {replacement.life}\n"
+        )
     steps = (
         "Start these nodes with empty data folders. The other nodes keep running.",
         "Restart every site.",

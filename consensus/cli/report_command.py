@@ -1,4 +1,7 @@
-"""``manage.py report``: runs the fifteen cases of the course's form, checks them, writes HTML and JSON."""
+"""``manage.py report``: runs and checks the fifteen test cases of the university course's report form.
+
+The completed form is written as HTML and as JSON.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,7 @@ from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import to_stderr
 
 SHIPPED: Final = PROJECT / "testcases" / "course-testcases.csv"
+"""The file of test sets that comes with the project."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -33,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="file of test sets (the shipped one)",
     )
     parser.add_argument(
-        "--output", type=Path, metavar="FILE", help="write FILE (HTML), and the same as JSON beside it"
+        "--output", type=Path, metavar="FILE", help="write FILE (HTML), and a JSON file next to it"
     )
     parser.add_argument("--cases", default="", metavar="1,4", help="only these (all)")
     parser.add_argument("--accounts", type=int, default=ACCOUNTS, help=f"accounts of each bank ({ACCOUNTS})")
@@ -61,7 +65,7 @@ async def _main(options: dict[str, Any]) -> int:
     document: dict[str, Any] = {
         "file": path.name,
         "cases": msgspec.to_builtins(filled, str_keys=True),
-        "passed": sum(found.ok for found in filled),
+        "passed": sum(case_result.ok for case_result in filled),
         "seconds": round(time.monotonic() - began, 1),
         "commit": machine.commit(),
         "machine": machine.facts(),
@@ -78,9 +82,9 @@ async def _main(options: dict[str, Any]) -> int:
 
 def _show(filled: list[Filled]) -> None:
     console = table_console()
-    for found in filled:
-        console.print(f"{found.case:3} {'ok' if found.ok else 'NOT OK':7} {found.title}", markup=False)
-        for sentence in found.wrong:
+    for result in filled:
+        console.print(f"{result.case:3} {'ok' if result.ok else 'NOT OK':7} {result.title}", markup=False)
+        for sentence in result.wrong:
             console.print(f"            {sentence}", markup=False)
 
 
@@ -104,12 +108,12 @@ def _chosen_cases(text: str) -> list[Case]:
     if not text:
         return list(CASES)
     try:
-        found = {int(word) for word in text.split(",")}
+        numbers = {int(word) for word in text.split(",")}
     except ValueError:
-        found = set()
-    if not found or not found <= {case.number for case in CASES}:
+        numbers = set()
+    if not numbers or not numbers <= {case.number for case in CASES}:
         raise UsageError(f"--cases: expects numbers of 1 to {len(CASES)} like 1,4, not {text!r:.60}")
-    return [case for case in CASES if case.number in found]
+    return [case for case in CASES if case.number in numbers]
 
 
 class Lines:

@@ -1,6 +1,7 @@
 """``make bench-rest``: measures transfers over REST, single ones and batches.
 
-A private bank runs with its site, which records. Clients, site and bank share one machine.
+A temporary bank runs with its Django site, which records the bank's events. Clients, site and bank share one
+machine. The open loop sends at a fixed rate. A closed loop sends each request when the last one is answered.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ BATCHES: Final = "/api/transactions/batch/"
 RATE: Final = 300.0
 """Single transfers per second in the open loop."""
 CARRIED_OUT: Final = 0.99
-"""Minimum share of those transfers that must commit in the measured time; the last replies come later."""
+"""The target for committed transfers, as a share of ``RATE``. It is below 1 since the last replies lag."""
 P95_MS: Final = 60.0
 BATCH_TPS: Final = 5_000.0
 CONNECTIONS: Final = 64
@@ -61,15 +62,18 @@ class Transfers:
         self._ranges = [(c.first_account, c.last_account) for c in topology.clusters]
 
     def next(self) -> dict[str, int]:
-        draw = self._draw
-        home = draw.randrange(len(self._ranges))
-        away = home
-        if len(self._ranges) > 1 and draw.random() < CROSS:
-            away = (home + draw.randrange(1, len(self._ranges))) % len(self._ranges)
-        sender, receiver = draw.randint(*self._ranges[home]), draw.randint(*self._ranges[away])
+        rng = self._draw
+        sender_cluster = rng.randrange(len(self._ranges))
+        receiver_cluster = sender_cluster
+        if len(self._ranges) > 1 and rng.random() < CROSS:
+            receiver_cluster = (sender_cluster + rng.randrange(1, len(self._ranges))) % len(self._ranges)
+        sender, receiver = (
+            rng.randint(*self._ranges[sender_cluster]),
+            rng.randint(*self._ranges[receiver_cluster]),
+        )
         if sender == receiver:
             return self.next()
-        return {"sender": sender, "receiver": receiver, "amount": draw.randint(1, 10)}
+        return {"sender": sender, "receiver": receiver, "amount": rng.randint(1, 10)}
 
 
 async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: float) -> Measured:
@@ -90,7 +94,7 @@ async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: f
                 committed += b'"outcome":"committed"' in answer
 
     began_s = start_s + warmup_s
-    await _together(site, CONNECTIONS, one)
+    await _on_connections(site, CONNECTIONS, one)
     seconds = max(duration_s, time.monotonic() - began_s)
     return Measured(committed / seconds, latencies.report(), failed)
 
@@ -116,11 +120,13 @@ async def closed_loop(
                 failed += status != OK
                 committed += answer.count(b'"outcome":"committed"')
 
-    await _together(site, clients, one)
+    await _on_connections(site, clients, one)
     return Measured(committed / duration_s, latencies.report(), failed)
 
 
-async def _together(site: Site, count: int, work: Callable[[Connection], Coroutine[Any, Any, None]]) -> None:
+async def _on_connections(
+    site: Site, count: int, work: Callable[[Connection], Coroutine[Any, Any, None]]
+) -> None:
     connections = [await Connection.open(site) for _ in range(count)]
     try:
         async with asyncio.TaskGroup() as group:
@@ -149,12 +155,12 @@ async def measure(report: Report, topology: Topology, rounds: int, duration_s: f
         await report.measure(
             Group("Single transfers at a rate", {"open loop": paced}, _paced_figures), rounds
         )
-        loops = {_words(clients, batch): partial(take, clients, batch) for clients, batch in LOADS}
+        loops = {_load_label(clients, batch): partial(take, clients, batch) for clients, batch in LOADS}
         group = Group("Requests one after the other", {**loops, "audit": audited}, _closed_figures)
         await report.measure(group, rounds)
 
 
-def _words(clients: int, batch: int) -> str:
+def _load_label(clients: int, batch: int) -> str:
     return f"{'single transfers' if batch == 1 else f'batches of {batch:,}'}, {clients} at once"
 
 
@@ -173,14 +179,14 @@ def _paced_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
 
 def _closed_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     for clients, batch in LOADS:
-        load = results[_words(clients, batch)]
-        yield Figure(f"{_words(clients, batch)}, per second", load.tps, details=_details(load))
-    best = max(results[_words(clients, batch)].tps for clients, batch in LOADS if batch > 1)
+        load = results[_load_label(clients, batch)]
+        yield Figure(f"{_load_label(clients, batch)}, per second", load.tps, details=_details(load))
+    best = max(results[_load_label(clients, batch)].tps for clients, batch in LOADS if batch > 1)
     yield Figure("best of the batches, per second", best, BATCH_TPS, least=True)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
-    # Compile now; otherwise the site would do it after start-up, during the first load.
+    # Compile the partitioner now; otherwise the site would do it after start-up, during the first load.
     await compile_first(to_stderr)
     topology = topology_of(options.clusters, options.nodes, options.accounts, options.balance)
     await measure(report, topology, options.rounds, options.duration, options.seed)
@@ -190,7 +196,7 @@ def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m consensus.cli.rest_bench", description=__doc__)
     add_sizes(parser, balance=100_000)
     parser.add_argument("--duration", type=float, default=8.0, help="seconds of each load (8)")
-    parser.add_argument("--seed", type=int, default=1, help="the same number draws the same transfers (1)")
+    parser.add_argument("--seed", type=int, default=1, help="the same seed gives the same transfers (1)")
     return run_program("bench-rest", parser, argv, _benchmark)
 
 

@@ -11,9 +11,7 @@ from consensus.client.rollout import RolloutError, rollout
 from consensus.supervisor.temporary_bank import to_stderr
 
 NAME: Final = "rollout"
-HELP: Final = (
-    "Restart the nodes one by one, for an upgrade or a changed topology. The bank goes on meanwhile."
-)
+HELP: Final = "Restart the nodes one by one, for an upgrade or a changed topology. The bank stays available."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -26,11 +24,11 @@ def main(options: dict[str, Any]) -> int:
 
 
 async def _run(options: dict[str, Any]) -> int:
-    async with target_bank.connected(options, "rollout", "A restart of all nodes") as fleet:
+    async with target_bank.connected(options, "rollout", "A restart of all nodes") as admin:
         try:
-            await rollout(fleet, to_stderr)
+            await rollout(admin, to_stderr)
         except RolloutError as error:
             sys.stderr.write(f"{NAME}: {error}\n")
             return command.EXIT_FAILED
-        sys.stdout.write(f"all {len(fleet.topology.nodes)} nodes were restarted\n")
+        sys.stdout.write(f"all {len(admin.topology.nodes)} nodes were restarted\n")
     return 0

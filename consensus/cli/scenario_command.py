@@ -1,4 +1,8 @@
-"""``manage.py scenario NAME``: runs a scenario on a private bank or on the live bank."""
+"""``manage.py scenario NAME``: runs a *scenario*, a scripted demonstration of transfers and faults.
+
+By default it runs on a temporary (*private*) bank. With ``--bank`` or ``--site`` it runs on the *live* bank,
+the one that a running site shows.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=0.0,
         metavar="S",
         help="wait for a line of standard input before each step, and ask its question; after S seconds "
-        "without a line the other steps run by themselves",
+        "without input, the remaining steps run without waiting",
     )
     parser.add_argument(
         "--trace",
@@ -85,7 +89,7 @@ async def _main(options: dict[str, Any]) -> int:
         report = await _at_site(name, options)
     else:
         scenario = known[name] if name in known else _own(Path(name), list(known))
-        report = await _here(name if name in known else Path(name).stem, scenario, options)
+        report = await _run_locally(name if name in known else Path(name).stem, scenario, options)
     if options["json"]:
         print_json(report.to_json())
     else:
@@ -112,7 +116,7 @@ def _guide(options: dict[str, Any]) -> Guide | None:
     return ProgressGuide(lines) if options["progress"] else TerminalGuide(lines)
 
 
-async def _here(name: str, scenario: Scenario, options: dict[str, Any]) -> Report:
+async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -> Report:
     def on_done(done: Done) -> None:
         if options["progress"]:
             to_stderr(json.dumps({"step": msgspec.to_builtins(done)}))
@@ -143,10 +147,10 @@ async def _here(name: str, scenario: Scenario, options: dict[str, Any]) -> Repor
         if reason:
             raise UsageError(f"--bank: {reason}")
         folder = DataFolder(options["bank"])
-        about = {"what": "scenario", "title": f"The scenario {name} (process {os.getpid()})"}
+        lock_info = {"what": "scenario", "title": f"The scenario {name} (process {os.getpid()})"}
         try:
             async with (
-                claimed(folder.path, about, to_stderr),
+                claimed(folder.path, lock_info, to_stderr),
                 site_target(folder, topology, secret, scenario.title) as live,
             ):
                 on_prepare(
@@ -162,10 +166,10 @@ async def _here(name: str, scenario: Scenario, options: dict[str, Any]) -> Repor
     on_prepare(f"A bank of {CLUSTERS * NODES} processes starts. This takes some seconds.")
     async with (
         private_bank(topology, on_prepare) as bank,
-        private_target(bank) as stage,
+        private_target(bank) as target,
     ):
         if not options["trace"]:
-            return await play(name, scenario, stage, on_done, on_begin, options["pause"], guide, on_progress)
+            return await play(name, scenario, target, on_done, on_begin, options["pause"], guide, on_progress)
         path = Path(options["trace"])
         async with BankRecording(bank.topology, bank.secret, path, f"scenario-{name}") as recording:
 
@@ -178,7 +182,7 @@ async def _here(name: str, scenario: Scenario, options: dict[str, Any]) -> Repor
                 on_done(done)
 
             return await play(
-                name, scenario, stage, mark_done, mark_begin, options["pause"], guide, on_progress
+                name, scenario, target, mark_done, mark_begin, options["pause"], guide, on_progress
             )
 
 
@@ -186,6 +190,7 @@ async def _at_site(name: str, options: dict[str, Any]) -> Report:
     """Run the scenario over REST on the live bank of a site."""
     try:
         site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
+        # "shown" is the REST API's name for the site's live bank.
         body = await site.order("scenarios/", {"name": name, "bank": "shown"})
         while body["status"] in ("queued", "running"):
             await asyncio.sleep(POLL_S)
@@ -209,8 +214,8 @@ def _list(as_json: bool) -> None:
 
 def _show(report: Report) -> None:
     console = table_console()
-    for found in report.proof:
-        console.print(f"{'ok' if found['ok'] else 'NOT OK':7} {found['name']}: {found['found']}")
+    for check in report.proof:
+        console.print(f"{'ok' if check['ok'] else 'NOT OK':7} {check['name']}: {check['found']}")
     if report.ok:
         console.print(f"{report.title}: all results as expected. Next: scenario {report.next}")
     else:

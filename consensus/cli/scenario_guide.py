@@ -1,4 +1,8 @@
-"""Runs a scenario step by step: each line of standard input, from a terminal or the site, starts a step."""
+"""Steps through a scenario interactively: each line on standard input starts the next step.
+
+The lines come from a terminal, or from the Django site if it started this process. A step may first ask the
+user to predict its result.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +25,11 @@ LINE_BYTES_MAX: Final = 1 << 16
 class Lines:
     """Reads lines from standard input until end of input or a timeout.
 
-    A thread reads them: the event loop cannot watch a file, and it would make the shell's terminal
-    non-blocking.
+    The lines are read in a thread. The event loop cannot poll a regular file, and reading a terminal through
+    it would leave that terminal in non-blocking mode.
 
     Args:
-        patience_s: timeout for each line; after a timeout, input is no longer read. None: no limit.
+        patience_s: the timeout for each line, or None for no limit. After a timeout, input is no longer read.
         pause_s: pause before each step after end of input or a timeout.
         source: file descriptor.
     """
@@ -62,7 +66,7 @@ class Lines:
                 chunk = b""
             self._rest += chunk
         line, end, self._rest = self._rest.partition(b"\n")
-        with contextlib.suppress(RuntimeError):  # the loop is closed: the command has ended
+        with contextlib.suppress(RuntimeError):  # the event loop has already been closed
             loop.call_soon_threadsafe(_answer, read, line if end or line else None)
 
 
@@ -93,11 +97,11 @@ class TerminalGuide:
 
     def __init__(self, lines: Lines) -> None:
         self._lines = lines
-        self._given = ""
+        self._user_answer = ""
 
     def show_nodes(self, look: Look) -> None:
-        for account, held in look.balances.items():
-            balances = ", ".join(f"n{node} {balance}" for node, balance in sorted(held.items()))
+        for account, by_node in look.balances.items():
+            balances = ", ".join(f"n{node} {balance}" for node, balance in sorted(by_node.items()))
             to_stderr(f"    account {account}: {balances}")
 
     async def wait(self, wait: Wait) -> None:
@@ -108,11 +112,11 @@ class TerminalGuide:
                 label = "" if choice.label == choice.value else f": {choice.label}"
                 to_stderr(f"      {choice.value}{label}")
         to_stderr("  Enter your answer, or nothing, to run the step." if wait.asked else "  Press Enter.")
-        self._given = await self._lines.next()
+        self._user_answer = await self._lines.next()
 
     def show_answer(self, answer: Answer) -> None:
-        if self._given:
-            right = self._given.casefold() == answer.truth.casefold()
+        if self._user_answer:
+            right = self._user_answer.casefold() == answer.truth.casefold()
             to_stderr(f"  {'Right' if right else 'No'}: {answer.label}. {answer.reason}")
         else:
             to_stderr(f"  {answer.question} {answer.label}. {answer.reason}")

@@ -1,4 +1,7 @@
-"""Runs a private bank and its site, with recording on: ``manage.py runbank`` in a temporary folder."""
+"""Runs a temporary bank together with its Django site, for benchmarks.
+
+It starts ``manage.py runbank`` in a temporary folder. The site records the bank's events, as in normal use.
+"""
 
 from __future__ import annotations
 
@@ -24,10 +27,10 @@ from consensus.supervisor.process import Child
 START_TIMEOUT_S: Final = 90.0
 STOP_TIMEOUT_S: Final = 20.0
 _POLL_S: Final = 0.05
-_ASK_S: Final = 5.0
+_REQUEST_TIMEOUT_S: Final = 5.0
 READY_PATH: Final = "/api/health/ready/"
 OK: Final = 200
-_OURS: Final = "PAXOS_BANK_"
+_SETTINGS_PREFIX: Final = "PAXOS_BANK_"
 
 
 class ServedBank(NamedTuple):
@@ -39,7 +42,7 @@ class ServedBank(NamedTuple):
 
 
 def clean_environment() -> dict[str, str]:
-    """The environment without the settings of other banks.
+    """This process's environment without the ``PAXOS_BANK_*`` variables, which configure other banks.
 
     Bytecode caching is enabled, as on a laptop. Many containers disable it, and every start then
     compiles the whole project.
@@ -48,7 +51,7 @@ def clean_environment() -> dict[str, str]:
     return {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(_OURS) and name not in dropped
+        if not name.startswith(_SETTINGS_PREFIX) and name not in dropped
     }
 
 
@@ -56,8 +59,8 @@ def clean_environment() -> dict[str, str]:
 async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIterator[ServedBank]:
     """Run the bank of ``topology`` and its site; they are stopped and deleted at the end.
 
-    Settings of other banks in the environment have no effect on it. ``ambient``: the site sends its own
-    transfers, as it does in normal use.
+    Settings of other banks in the environment have no effect on it. With ``ambient``, the site generates
+    background transfers, as it does in normal use.
 
     Raises:
         StartError: the bank did not start; the message includes the tail of its log.
@@ -100,7 +103,7 @@ async def _announced(child: Child, folder: DataFolder) -> str:
 def _ready(url: str) -> bool:
     site = urlsplit(url)
     try:
-        with urlopen(f"{site.scheme}://{site.netloc}{READY_PATH}", timeout=_ASK_S) as answer:
+        with urlopen(f"{site.scheme}://{site.netloc}{READY_PATH}", timeout=_REQUEST_TIMEOUT_S) as answer:
             return bool(answer.status == OK)
     except OSError:  # refused, timed out, or 503: a cluster has no leader known to the site yet
         return False

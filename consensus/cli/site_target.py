@@ -1,4 +1,7 @@
-"""Runs scenarios on a site's live bank. Faults go through the site, so its pages and action log show them."""
+"""Lets a scenario (a scripted demonstration) act on the *live bank*, the bank that a running site shows.
+
+Faults are injected through the site's REST API, so they appear on its pages and in its action log.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +25,9 @@ WAIT_S = 30.0
 
 
 class SiteTarget:
-    """The live bank of a site; :func:`site_target` makes it.
+    """The live bank as the target of a scenario. Create it with :func:`site_target`.
 
-    ``title``: the scenario's title, which the site shows as the source of each fault.
+    ``title`` is the scenario's title, which the site shows as the source of each fault.
     """
 
     def __init__(
@@ -46,6 +49,7 @@ class SiteTarget:
         await self.wait_ready(WAIT_S)
 
     async def act(self, node: NodeId, what: str) -> None:
+        """Apply the action ``what``, such as ``kill`` or ``restart``, to a node."""
         await self._site.order(f"nodes/{node}/{what}/", headers=self._headers)
         if what == "kill":
             self._killed.add(node)
@@ -57,7 +61,7 @@ class SiteTarget:
         self._broken[source, target] = None
 
     async def heal(self) -> None:
-        """Clear the link faults. Other steps bring back failed and killed nodes."""
+        """Clear the link faults. Failed and killed nodes stay down until a step brings them back."""
         for source, target in self._broken:
             # A killed process has no faults after its restart, and a call to it would time out.
             if source not in self._killed and await self._fleet.ask_one(source, "status") is not None:
@@ -89,5 +93,5 @@ async def site_target(
         BackendError: the site refused.
     """
     url = folder.url_path.read_text(encoding="ascii").strip()
-    async with AdminClient(topology, secret) as fleet:
-        yield SiteTarget(topology, secret, SiteBackend(url, ""), fleet, title)
+    async with AdminClient(topology, secret) as admin:
+        yield SiteTarget(topology, secret, SiteBackend(url, ""), admin, title)

@@ -1,7 +1,7 @@
-"""``make bench-sizes``: measures throughput by clusters, clients, accounts and transactions in a slot.
+"""``make bench-sizes``: measures how throughput scales with clusters, clients, accounts and batch size.
 
-Each size is measured on a private bank. The sizes of a section are measured in turn, so compare within a
-section.
+Each size is measured on its own temporary bank. Only the sizes within one section are interleaved, so figures
+from different sections are not comparable.
 """
 
 from __future__ import annotations
@@ -30,7 +30,11 @@ RATE_P99_MS: Final = 25.0
 
 
 class Size(NamedTuple):
-    """One measurement. ``batch``: transaction limit per slot. ``rate``: per second; 0 is a closed loop."""
+    """The parameters of one measurement.
+
+    ``batch`` is the maximum number of transactions per log slot. ``rate`` is in operations per second, and 0
+    means as fast as possible.
+    """
 
     title: str
     clusters: int = 3
@@ -51,7 +55,7 @@ SECTIONS: Final[dict[str, tuple[Size, ...]]] = {
 }
 
 
-async def _measured(size: Size, duration_s: float, turn: int) -> dict[str, Any]:
+async def _measured(size: Size, duration_s: float, round_number: int) -> dict[str, Any]:
     """The result of one run, and the time that its bank took to start."""
     topology = topology_of(size.clusters, NODES, size.accounts, BALANCE)
     limits = msgspec.structs.replace(topology.limits, batch_transactions=size.batch)

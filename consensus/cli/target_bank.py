@@ -1,4 +1,7 @@
-"""The running bank that an operator's command acts on: in a data folder, or on several hosts."""
+"""Connects an operator's command, such as ``backup`` or ``rollout``, to a running bank.
+
+A local bank is identified by its data folder, and a multi-host bank by its topology file.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +37,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 @asynccontextmanager
 async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIterator[AdminClient]:
-    """Connect to the nodes. A bank in a data folder is reserved until exit, to keep experiments out.
+    """Connect to the nodes.
+
+    For a local bank, this also holds its experiment lock, so that no benchmark or scenario runs at the same
+    time.
 
     Args:
         options: the parsed arguments from :func:`add_arguments`.
-        what, title: describe the command to any experiment that is waiting for the bank.
+        what, title: the kind and the title of the command, shown to others that wait for the lock.
 
     Raises:
         UsageError: there is no such bank, or no secret.
@@ -50,10 +56,10 @@ async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIter
             secret = shared_secret(path)
         except SecretMissingError as error:
             raise command.UsageError(str(error)) from error
-        async with AdminClient(topology_file.load(path), secret) as fleet:
-            yield fleet
+        async with AdminClient(topology_file.load(path), secret) as admin:
+            yield admin
         return
     topology, secret = running_bank(options["bank"])
-    about = {"what": what, "title": f"{title} (process {os.getpid()})"}
-    async with claimed(Path(options["bank"]), about, to_stderr), AdminClient(topology, secret) as fleet:
-        yield fleet
+    lock_info = {"what": what, "title": f"{title} (process {os.getpid()})"}
+    async with claimed(Path(options["bank"]), lock_info, to_stderr), AdminClient(topology, secret) as admin:
+        yield admin

@@ -1,4 +1,8 @@
-"""Starts private banks for ``manage.py testset``, one at a time, each of a size that fits the next set."""
+"""Starts temporary banks for ``manage.py testset``.
+
+Test sets may need banks of different sizes. One bank runs at a time, and is replaced when the next set does
+not fit it.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,9 @@ from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 
 class FittingBackend:
-    """A :class:`~consensus.cli.shell.backend.Backend` for the bank that the last set ran on.
+    """A shell back end that starts a bank of the right size for each test set.
+
+    All other methods of :class:`~consensus.cli.shell.backend.Backend` are forwarded to the current bank.
 
     Args:
         chosen: the size to use for sets that fit it.
@@ -24,7 +30,7 @@ class FittingBackend:
 
     def __init__(self, chosen: BankSize, accounts: int, balance: int, deadline_s: float) -> None:
         self._chosen = chosen
-        self._money = (accounts, balance)
+        self._accounts_and_balance = (accounts, balance)
         self._deadline_s = deadline_s
         self._held = AsyncExitStack()
         self._size: BankSize | None = None
@@ -52,7 +58,7 @@ class FittingBackend:
         if size != self._size:
             await self._held.aclose()
             self._size = None
-            topology = topology_of(*size, *self._money)
+            topology = topology_of(*size, *self._accounts_and_balance)
             bank = await self._held.enter_async_context(private_bank(topology))
             self._backend = await self._held.enter_async_context(
                 local_backend(topology, bank.secret, self._deadline_s)

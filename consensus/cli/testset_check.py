@@ -13,21 +13,21 @@ from consensus.course.testset.runner import nodes_text
 
 
 def judged(sets: list[TestSet], chosen: BankSize, accounts: int) -> list[dict[str, Any]]:
-    """For each set: its commands, the size of its bank, and remarks about missing nodes and accounts."""
-    found = []
-    for each in sets:
-        size, remark = bank_for(each, chosen)
-        found.append(
+    """Describe each set: its commands, the size of its bank, and nodes or accounts that the bank lacks."""
+    descriptions = []
+    for test_set in sets:
+        size, remark = bank_for(test_set, chosen)
+        descriptions.append(
             {
-                "set": each.number,
-                "live": list(each.live),
+                "set": test_set.number,
+                "live": list(test_set.live),
                 "clusters": size.clusters,
                 "nodes": size.nodes,
-                "commands": [_command(command) for command in each.commands],
-                "remarks": [text for text in (remark, *_lacking(each, size, accounts)) if text],
+                "commands": [_command(command) for command in test_set.commands],
+                "remarks": [text for text in (remark, *_missing_remarks(test_set, size, accounts)) if text],
             }
         )
-    return found
+    return descriptions
 
 
 def _command(command: Command) -> dict[str, Any]:
@@ -40,36 +40,41 @@ def _command(command: Command) -> dict[str, Any]:
     return fields | {"level": command.level.name.lower()}
 
 
-def _lacking(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
+def _missing_remarks(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
     """Remarks about nodes and accounts of the set that the bank does not have."""
     nodes = size.clusters * size.nodes
     named = {*test_set.live, *(command.node for command in test_set.commands)}
     missing = sorted(node for node in named if node > nodes)
     unknown = sorted(
-        {account for each in test_set.commands for account in each.accounts if not 1 <= account <= accounts}
+        {
+            account
+            for command_of_set in test_set.commands
+            for account in command_of_set.accounts
+            if not 1 <= account <= accounts
+        }
     )
-    found = []
+    remarks = []
     if missing:
-        found.append(f"the bank has no {nodes_text(missing)}")
+        remarks.append(f"the bank has no {nodes_text(missing)}")
     if unknown:
         names = ", ".join(map(str, unknown[:5])) + ", …" * (len(unknown) > 5)
-        found.append(f"the bank has no account {names}; its accounts are 1 to {accounts}")
-    return found
+        remarks.append(f"the bank has no account {names}; its accounts are 1 to {accounts}")
+    return remarks
 
 
 def show_check(console: Console, name: str, sets: list[dict[str, Any]]) -> None:
     """A line for each set, and one for each remark."""
-    total = sum(len(each["commands"]) for each in sets)
+    total = sum(len(test_set["commands"]) for test_set in sets)
     console.print(f"{escape(name)}: {len(sets)} sets, {total} commands; nothing was run")
-    for each in sets:
-        kinds = [command["kind"] for command in each["commands"]]
+    for test_set in sets:
+        kinds = [command["kind"] for command in test_set["commands"]]
         counts = [
             f"{count} {word}{'s' * (count != 1 and len(word) > 1)}"
             for kind, word in (("transfer", "transfer"), ("read", "read"), ("fail", "F"), ("recover", "R"))
             if (count := kinds.count(kind))
         ]
-        size = BankSize(each["clusters"], each["nodes"])
-        live = nodes_text(each["live"])
-        console.print(f"set {each['set']}: {', '.join(counts) or 'no command'}; live {live}; {size}")
-        for remark in each["remarks"]:
+        size = BankSize(test_set["clusters"], test_set["nodes"])
+        live = nodes_text(test_set["live"])
+        console.print(f"set {test_set['set']}: {', '.join(counts) or 'no command'}; live {live}; {size}")
+        for remark in test_set["remarks"]:
             console.print(f"  [yellow]note:[/yellow] {escape(remark)}")

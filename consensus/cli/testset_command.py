@@ -1,4 +1,8 @@
-"""``manage.py testset FILE``: runs the course's test sets on a private bank and prints the results."""
+"""``manage.py testset FILE``: runs test sets on a temporary bank and prints the results.
+
+A *test set* is a numbered list of transfers, reads and node failures, in the CSV format of the university
+course that this project comes from.
+"""
 
 from __future__ import annotations
 
@@ -54,16 +58,17 @@ async def _main(options: dict[str, Any]) -> int:
     if not chosen:
         raise UsageError(f"{options['file']}: the file holds no set")
     size = BankSize(options["clusters"], options["nodes"])
+    # The topology is generated only to validate the sizes; an invalid one raises TopologyError.
     generate(
         clusters=size.clusters, nodes=size.nodes, accounts=options["accounts"], balance=options["balance"]
     )
     console = table_console()
     if options["check"]:
-        found = judged(chosen, size, options["accounts"])
+        descriptions = judged(chosen, size, options["accounts"])
         if options["json"]:
-            print_json({"sets": found})
+            print_json({"sets": descriptions})
         else:
-            show_check(console, options["file"].name, found)
+            show_check(console, options["file"].name, descriptions)
         return 0
     async with FittingBackend(size, options["accounts"], options["balance"], options["deadline"]) as backend:
         if not options["all"] and not options["json"] and sys.stdin.isatty() and sys.stdout.isatty():
@@ -75,10 +80,10 @@ async def _main(options: dict[str, Any]) -> int:
 async def _run_all(sets: list[TestSet], backend: FittingBackend, console: Console | None) -> int:
     """Run all sets; print tables to ``console``, or JSON to stdout if there is none."""
     reports = []
-    for each in sets:
-        to_stderr(f"set {each.number}: {len(each.commands)} commands")
+    for test_set in sets:
+        to_stderr(f"set {test_set.number}: {len(test_set.commands)} commands")
         try:
-            report = await backend.run_set(each)
+            report = await backend.run_set(test_set)
         except BackendError as error:
             to_stderr(f"testset: {error}")
             return EXIT_FAILED
@@ -91,7 +96,7 @@ async def _run_all(sets: list[TestSet], backend: FittingBackend, console: Consol
 
 
 async def _ask(sets: list[TestSet], backend: FittingBackend, console: Console) -> int:
-    """Prompt before each set, as the shell does, with ``next``, ``skip`` and the course's Print functions."""
+    """Open the shell with these sets loaded, so that the user runs or skips them one by one."""
     shell = Shell(cast(Backend, backend), console)
     shell.use(sets)
     return await converse(
@@ -111,7 +116,7 @@ def choose(sets: list[TestSet], wanted: str) -> list[TestSet]:
     if not all(word.isdecimal() for word in words):
         raise UsageError(f"--sets: expects numbers like 1,3, not {wanted!r:.60}")
     numbers = {int(word) for word in words}
-    missing = sorted(numbers - {each.number for each in sets})
+    missing = sorted(numbers - {test_set.number for test_set in sets})
     if missing:
         raise UsageError(f"--sets: the file has no set {', '.join(map(str, missing))}")
-    return [each for each in sets if each.number in numbers]
+    return [test_set for test_set in sets if test_set.number in numbers]

@@ -1,4 +1,8 @@
-"""Prints a test set's report as tables."""
+"""Prints a test set's report as tables.
+
+PrintBalance, PrintView and Performance are output functions that the university course's assignment
+specifies.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from consensus.course.testset.report import CommandResult, SetReport
 STYLES = {"committed": "green", "ok": "green", "aborted": "yellow", "refused": "yellow", "unknown": "red"}
 BALANCES_SHOWN = 40
 COMMANDS_SHOWN = 40
-"""Longer sets show their first commands, every one that did not commit, and a count of the rest."""
+"""A set with more commands shows only its first ones, those that did not succeed, and a count."""
 
 
 def show_set(console: Console, report: SetReport) -> None:
@@ -75,7 +79,7 @@ def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None
 
 
 def show_views(console: Console, views: list[dict[str, Any]]) -> None:
-    """PrintView: every NEW-VIEW, and the slots that it proposed again."""
+    """Print every NEW-VIEW message (a new leader's announcement), with the slots that it proposed again."""
     if not views:
         console.print("PrintView: no NEW-VIEW")
     for view in views:

@@ -19,7 +19,9 @@ def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:
         TopologyError: the file or the change is invalid.
         OSError: the file cannot be written; it is left unchanged.
     """
-    topology_file.load(path)  # validation only: errors name the file, but the TLS path becomes absolute
+    # ``load`` validates with errors that include the file name. Its result is not used, because it has an
+    # absolute TLS path, which must not be written back.
+    topology_file.load(path)
     topology = change(topology_file.parse(decoded(path.read_bytes())))
     write_durably(path, topology_file.dump(topology))
     return topology

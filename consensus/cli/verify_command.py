@@ -25,10 +25,10 @@ from consensus.verification.nemesis.run import break_bank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
 ACCOUNTS: Final = 360
-"""This is large because a REST client switches to new accounts after each unanswered payment."""
+"""The bank needs this many because a REST client moves on to new accounts after each unanswered payment."""
 BALANCE: Final = 1_000
 DURATION_MAX_S: Final = 3_600
-"""The history is kept in memory until it is checked."""
+"""The duration is limited because the history is kept in memory until it is checked."""
 UNAVAILABLE_MS_MAX: Final = 1_500.0
 """Maximum time that a cluster with a healthy majority may be unavailable."""
 
@@ -116,7 +116,14 @@ def judged(
     unavailable_ms: dict[str, float],
     rest: Paid | None = None,
 ) -> dict[str, Any]:
-    """The document of ``--json``."""
+    """Check the history in ``events``, and build the document that ``--json`` prints.
+
+    Args:
+        conserved: whether the bank's total money is unchanged.
+        injected: the number of faults of each kind.
+        unavailable_ms: the longest unavailability for each kind of fault.
+        rest: the results of the payments that were sent over REST.
+    """
     rest = rest or Paid()
     verdict = judge(collect(enumerate(events, 1)))
     anomalies = verdict.to_json()["anomalies"]

@@ -1,1 +1,1 @@
-"""The bank shell: runs commands on a private bank or, through REST, on a site's live bank."""
+"""The bank shell. It runs commands on a temporary bank, or over REST on the bank of a running site."""

@@ -1,4 +1,7 @@
-"""The interface of the shell's back ends: a private bank, or a site."""
+"""The interface between the shell's commands and a bank.
+
+There are two implementations: ``local`` connects to the nodes directly, and ``rest`` goes through a site.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +63,7 @@ class Summary(msgspec.Struct, frozen=True):
 class NodeAccounts(msgspec.Struct, frozen=True):
     """Accounts of one node that changed since the reset: (id, balance, version).
 
-    ``more``: whether the list is truncated.
+    ``more`` is true if the list is truncated.
     """
 
     node: NodeId
@@ -70,7 +73,7 @@ class NodeAccounts(msgspec.Struct, frozen=True):
 
 
 class ClusterViews(msgspec.Struct, frozen=True):
-    """The NEW-VIEWs of one cluster since the reset, and the last slot that each node has applied."""
+    """A cluster's NEW-VIEW messages (one per new leader) since the reset, and each node's status."""
 
     cluster: int
     leader: NodeId
@@ -97,9 +100,10 @@ class Backend(Protocol):
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0
     ) -> Balance:
-        """Read an account. RYW requires the versions that this back end has read or written.
+        """Read an account at a consistency level.
 
-        ``bound_ms``: the maximum age of the value, for BOUNDED.
+        A read-your-writes (RYW) read is at least as new as anything that this back end has read or written.
+        ``bound_ms`` is the maximum staleness of a BOUNDED read.
         """
 
     async def replicas(self, account: AccountId) -> list[Replica]: ...
@@ -130,4 +134,8 @@ class Backend(Protocol):
     async def run_set(self, test_set: TestSet) -> SetReport: ...
 
     async def printed(self, function: str, argument: str) -> str | None:
-        """The output of a Print function for the bank that the last set ran on; None if that is this bank."""
+        """Run a print command, such as ``printdb``, on the bank on which the last test set ran.
+
+        A site runs test sets on a separate bank, so it must produce this output itself. Returns None if there
+        is no separate bank; the shell then runs the command as usual.
+        """

@@ -1,4 +1,8 @@
-"""The shell's commands: arguments, help texts and output."""
+"""The shell's commands: arguments, help texts and output.
+
+The ``print…`` commands and the test sets (CSV files of transfers and node failures) follow the specification
+of the university course that this project comes from.
+"""
 
 from __future__ import annotations
 
@@ -42,13 +46,13 @@ COMMANDS: Final[dict[str, Command]] = {
     "printbalance": Command("ID", "balance of an account on every replica; A..B: a summary of a range"),
     "printdb": Command("", "accounts that changed since the reset, on every node"),
     "printview": Command("", "every NEW-VIEW since the reset, and the slot of each node"),
-    "printlog": Command("[N [LINES]]", "the last entries of node N's log; without N of every leader's"),
+    "printlog": Command("[N [LINES]]", "the last entries of node N's log, or of every leader's log"),
     "printreshard": Command(
         "", "redistribute by the last test set or the traffic so far; prints moves as (account, from, to)"
     ),
     "performance": Command("", "latency of this shell's transfers, and the leaders' figures"),
-    "fail": Command("N", "F: node N ignores all messages and timers, as if disconnected"),
-    "recover": Command("N", "R: node N takes part again"),
+    "fail": Command("N", "node N ignores all messages and timers, as if disconnected (F in a test set)"),
+    "recover": Command("N", "reconnect node N (R in a test set)"),
     "flush": Command("", "reset: initial balances, empty logs"),
     "load": Command("FILE", "read a CSV file of test sets"),
     "next": Command("", "reset the bank and run the next set of the file"),
@@ -59,6 +63,7 @@ COMMANDS: Final[dict[str, Command]] = {
 
 
 PRINTS: Final = ("printbalance", "printdb", "printview", "printlog", "printreshard", "performance")
+"""The commands that show the state after a test set, which may have run on a separate bank."""
 
 
 class ShellError(Exception):
@@ -85,11 +90,11 @@ class Shell:
         """Load these sets, as ``load`` does, and print their numbers."""
         self._sets = sets
         self._next_set = 0
-        numbers = ", ".join(str(each.number) for each in sets)
+        numbers = ", ".join(str(test_set.number) for test_set in sets)
         self._console.print(f"{len(sets)} sets: {numbers}; next runs the first")
 
     async def execute(self, line: str) -> bool:
-        """Execute one line. False: it failed, and the reason was printed."""
+        """Execute one line. If it fails, print the reason and return False."""
         try:
             words = shlex.split(line, comments=True)
             if not words:
@@ -136,30 +141,34 @@ class Shell:
             return
         account = _integer(arguments[0], "ID")
         replicas = await self._backend.replicas(account)
-        held = ", ".join(f"n{row.node} : {'–' if row.balance is None else row.balance}" for row in replicas)
+        balances = ", ".join(
+            f"n{row.node} : {'–' if row.balance is None else row.balance}" for row in replicas
+        )
         others = [f"n{row.node} is {row.state}" for row in replicas if row.state != "up"]
-        self._console.print(f"PrintBalance({account}) → {held}{'; ' if others else ''}{', '.join(others)}")
+        self._console.print(
+            f"PrintBalance({account}) → {balances}{'; ' if others else ''}{', '.join(others)}"
+        )
 
     async def _print_range(self, first: int, last: int) -> None:
         if not 1 <= first <= last:
             raise ShellError("A..B: A must be 1 or more, and at most B")
-        found = await self._backend.summary(first, last)
-        if not found.count:
+        summary = await self._backend.summary(first, last)
+        if not summary.count:
             raise ShellError(f"there are no accounts {first}..{last}")
         self._console.print(
-            f"PrintBalance({first}..{last}) → min {found.min}, max {found.max}, total {found.total}, "
-            f"count {found.count}"
+            f"PrintBalance({first}..{last}) → min {summary.min}, max {summary.max}, total {summary.total}, "
+            f"count {summary.count}"
         )
 
     # --- what nodes hold --------------------------------------------------
 
     async def _printdb(self, arguments: list[str]) -> None:
         for node in await self._backend.database():
-            held = ", ".join(
+            balances = ", ".join(
                 f"{account}={balance} (v{version})" for account, balance, version in node.accounts
             )
             more = ", …" if node.more else ""
-            self._console.print(f"n{node.node} at slot {node.applied}: {held or 'nothing changed'}{more}")
+            self._console.print(f"n{node.node} at slot {node.applied}: {balances or 'nothing changed'}{more}")
 
     async def _printview(self, arguments: list[str]) -> None:
         for cluster in await self._backend.views():
@@ -169,9 +178,9 @@ class Shell:
             table = Table("node", "role", "state", "ballot", "next slot", box=None)
             for row in cluster.nodes:
                 ballot = row["ballot"]
-                shown = f"({ballot[0]},{ballot[1]})" if ballot else "–"
+                ballot_text = f"({ballot[0]},{ballot[1]})" if ballot else "–"
                 table.add_row(
-                    f"n{row['node']}", row["role"] or "–", row["state"], shown, str(row["next_slot"])
+                    f"n{row['node']}", row["role"] or "–", row["state"], ballot_text, str(row["next_slot"])
                 )
             self._console.print(table)
 
@@ -198,18 +207,18 @@ class Shell:
             self._console.print("collecting the traffic and making a plan …")
         else:
             self._console.print(f"partitioning the {len(transactions)} transfers of set {self.last.set} …")
-        found = await self._backend.reshard(transactions)
-        if found.status == "refused":
-            self._console.print(f"PrintReshard: nothing moved: {found.reason}")
+        result = await self._backend.reshard(transactions)
+        if result.status == "refused":
+            self._console.print(f"PrintReshard: nothing moved: {result.reason}")
             return
         self._console.print(
-            f"PrintReshard: {len(found.moves)} of {found.planned} accounts moved; across clusters "
-            f"{found.before_pct:.1f} % before, {found.predicted_pct:.1f} % predicted"
+            f"PrintReshard: {len(result.moves)} of {result.planned} accounts moved; across clusters "
+            f"{result.before_pct:.1f} % before, {result.predicted_pct:.1f} % predicted"
         )
-        for account, source, target in found.moves:
+        for account, source, target in result.moves:
             self._console.print(f"({account}, c{source}, c{target})")
-        if found.reason:
-            self._console.print(found.reason)
+        if result.reason:
+            self._console.print(result.reason)
 
     async def _performance(self, arguments: list[str]) -> None:
         ordered = sorted(self._latencies_ms)
@@ -224,8 +233,8 @@ class Shell:
         elif self.last is None:
             self._console.print("this shell: no answers to transfers yet")
         for row in await self._backend.performance():
-            shown = {name: value for name, value in row.items() if name != "cluster"}
-            self._console.print(f"c{row['cluster']}: {escape(_figures_text(shown))}")
+            metrics = {name: value for name, value in row.items() if name != "cluster"}
+            self._console.print(f"c{row['cluster']}: {escape(_figures_text(metrics))}")
 
     # --- faults -----------------------------------------------------------
 
@@ -339,8 +348,8 @@ def _figures_text(figures: dict[str, Any]) -> str:
         if isinstance(value, dict):
             parts.append(f"{name} ({_figures_text(value)})")
         else:
-            shown = "–" if value is None else f"{value:.2f}" if isinstance(value, float) else str(value)
-            parts.append(f"{name} {shown}")
+            text = "–" if value is None else f"{value:.2f}" if isinstance(value, float) else str(value)
+            parts.append(f"{name} {text}")
     return ", ".join(parts)
 
 
@@ -353,9 +362,9 @@ def _transfer_text(result: Transfer) -> str:
     parts = [f"[{style}]{result.outcome}[/{style}]"]
     if result.reason:
         parts.append(result.reason)
-    for at in result.positions:
-        ballot = at["ballot"]
-        parts.append(f"c{at['cluster']} slot {at['slot']} ballot ({ballot[0]},{ballot[1]})")
+    for position in result.positions:
+        ballot = position["ballot"]
+        parts.append(f"c{position['cluster']} slot {position['slot']} ballot ({ballot[0]},{ballot[1]})")
     if result.outcome == "committed":
         parts.append(
             ", ".join(f"{account}: {value['balance']}" for account, value in result.accounts.items())

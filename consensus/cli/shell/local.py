@@ -1,4 +1,7 @@
-"""The shell's back end for a private bank: sends transfers as a client, other commands as an operator."""
+"""The shell's back end that connects to the nodes directly, without a site.
+
+Transfers and reads use a ``BankClient``. All other commands use an ``AdminClient``.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ DATABASE_MAX: Final = 1_000
 """Changed accounts shown per node."""
 LOG_PAGE: Final = 500
 LEVEL_TIMEOUT_S: Final = 1.0
+"""How long to wait for the replicas to catch up before their balances are shown."""
 
 
 class LocalBackend:
@@ -77,23 +81,24 @@ class LocalBackend:
             values = await self._client.read([account], level, bound_ms=bound_ms, versions=versions)
         if values.outcome != "ok":
             if values.reason == VERSION_UNKNOWN:
-                self._seen.forget([account])  # after one error, the account can be read at this level again
+                self._seen.forget([account])  # or every later read-your-writes read would fail too
             raise BackendError(f"account {account} could not be read: {values.detail or values.reason}")
         version, balance = values.values[account]
         self._seen.note_versions([(account, version)])
         return Balance(account, balance, version, values.slot, values.latency_ms)
 
-    async def _level(self, nodes: tuple[NodeId, ...]) -> None:
+    async def _wait_caught_up(self, nodes: tuple[NodeId, ...]) -> None:
         """Wait until live replicas have applied all chosen slots, with a short timeout."""
         statuses = await self._fleet.statuses(nodes)
+        # A node's watermark is the slot up to which it knows its log to be chosen.
         chosen = max((status["watermark"] for status in statuses.values()), default=0)
 
-        def level(found: dict[NodeId, dict[str, Any]]) -> bool:
-            live = [status for status in found.values() if status["state"] == "up"]
+        def caught_up(current: dict[NodeId, dict[str, Any]]) -> bool:
+            live = [status for status in current.values() if status["state"] == "up"]
             return all(status["applied"] >= chosen for status in live)
 
         with suppress(TimeoutError):
-            await self._fleet.wait(nodes, level, LEVEL_TIMEOUT_S)
+            await self._fleet.wait(nodes, caught_up, LEVEL_TIMEOUT_S)
 
     async def replicas(self, account: AccountId) -> list[Replica]:
         with _backend_errors():
@@ -102,36 +107,36 @@ class LocalBackend:
             raise BackendError(f"there is no account {account}; they are 1..{self._topology.accounts}")
         cluster = self._topology.cluster_by_id[owner]
         with _backend_errors():
-            await self._level(cluster.members)
+            await self._wait_caught_up(cluster.members)
             bodies, statuses = await asyncio.gather(
                 self._fleet.ask(cluster.members, "accounts", ids=[account]),
                 self._fleet.statuses(cluster.members),
             )
-        found = []
+        replicas = []
         for node in cluster.members:
             rows = bodies[node]["accounts"] if node in bodies else []
             row = rows[0] if rows else None  # none on a node that failed before the account moved here
             state = statuses[node]["state"] if node in statuses else "down"
-            found.append(Replica(node, state, row and row[1], row and row[2]))
-        return found
+            replicas.append(Replica(node, state, row and row[1], row and row[2]))
+        return replicas
 
     async def summary(self, first: AccountId, last: AccountId) -> Summary:
         parts = []
         with _backend_errors():
             for cluster in self._topology.clusters:
-                await self._level(cluster.members)
+                await self._wait_caught_up(cluster.members)
                 bodies = await self._fleet.ask(
                     cluster.members, "summary", **{"from": first, "to": min(last, self._topology.accounts)}
                 )
                 if not bodies:
                     raise BackendError(f"no node of cluster {cluster.id} answers")
                 parts.append(max(bodies.values(), key=lambda body: int(body["applied"])))
-        held = [part for part in parts if part["count"]]
+        non_empty = [part for part in parts if part["count"]]
         return Summary(
-            sum(part["count"] for part in held),
-            min((part["min"] for part in held), default=None),
-            max((part["max"] for part in held), default=None),
-            sum(part["total"] for part in held),
+            sum(part["count"] for part in non_empty),
+            min((part["min"] for part in non_empty), default=None),
+            max((part["max"] for part in non_empty), default=None),
+            sum(part["total"] for part in non_empty),
         )
 
     async def database(self) -> list[NodeAccounts]:
@@ -155,7 +160,7 @@ class LocalBackend:
                 self._fleet.ask(self._topology.nodes, "views"), self._fleet.statuses()
             )
         leaders = leaders_in(statuses)
-        found = []
+        clusters = []
         for cluster in self._topology.clusters:
             lists = [bodies[node]["views"] for node in cluster.members if node in bodies]
             nodes = [
@@ -167,8 +172,8 @@ class LocalBackend:
                 if node in statuses
             ]
             longest: list[dict[str, Any]] = max(lists, key=len, default=[])
-            found.append(ClusterViews(cluster.id, leaders.get(cluster.id, 0), longest, nodes))
-        return found
+            clusters.append(ClusterViews(cluster.id, leaders.get(cluster.id, 0), longest, nodes))
+        return clusters
 
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
         with _backend_errors():
@@ -236,17 +241,17 @@ def _backend_errors() -> Iterator[None]:
 async def local_backend(
     topology: Topology, secret: str, deadline_s: float = DEADLINE_S
 ) -> AsyncIterator[LocalBackend]:
-    """Connect to a running bank. ``deadline_s``: deadline of a test set's commands."""
+    """Connect to a running bank. ``deadline_s`` is the timeout for each command of a test set."""
     async with (
-        AdminClient(topology, secret) as fleet,
+        AdminClient(topology, secret) as admin,
         BankClient(topology, secret, name="bankshell") as client,
     ):
-        yield LocalBackend(topology, client, fleet, secret, deadline_s)
+        yield LocalBackend(topology, client, admin, secret, deadline_s)
 
 
 def log_entry(entry: dict[str, Any]) -> LogEntry:
     """One entry of a node's log, from the answer to the operator command ``log``."""
-    parts = [_entry_text(each) for each in entry["entries"]]
+    parts = [_entry_text(item) for item in entry["entries"]]
     round_, node = entry["ballot"]
     return LogEntry(entry["slot"], (round_, node), entry["state"], "; ".join(parts) or "no-op")
 
@@ -257,8 +262,8 @@ def _entry_text(entry: dict[str, Any]) -> str:
     if kind == "Transact":
         items = entry["items"]
         first = items[0]["legs"] if items and isinstance(items[0], dict) else []
-        shown = f", first {first}" if first else ""
-        return f"{len(items)} transactions of session {session}…{shown}"
+        suffix = f", first {first}" if first else ""
+        return f"{len(items)} transactions of session {session}…{suffix}"
     if kind == "NewView":
         return f"NEW-VIEW ballot {tuple(entry['ballot'])}, {len(entry['slots'])} slots"
     return f"{kind} {session}".rstrip()

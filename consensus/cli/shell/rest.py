@@ -1,4 +1,8 @@
-"""The shell's back end for a site: calls REST."""
+"""The shell's back end that uses the REST API of a running Django site.
+
+The *live bank* is the bank that the site shows. Test sets do not run on it: the site starts a temporary bank
+for each *run* of a set. Other commands, such as ``bench --site``, use this class as a REST client.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ POLL_S: Final = 0.2
 
 
 class SiteBackend:
-    """A bank behind a site.
+    """Access to the live bank of a site, over REST.
 
     Args:
         url: URL of the site, for example ``http://127.0.0.1:8000``, with or without ``?token=``.
@@ -55,13 +59,13 @@ class SiteBackend:
         except ValueError as error:
             raise BackendError(f"--site {error}") from error
         self._seen = SeenVersions()
-        self._run: int | None = None  # the run of the last set; Print functions show its bank
+        self._run: int | None = None  # id of the last test set's run, whose bank print commands show
         self.title = f"bank behind {self._api.address}"
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
-        order = {"sender": sender, "receiver": receiver, "amount": amount}
+        request = {"sender": sender, "receiver": receiver, "amount": amount}
         # With the key, the site answers a repeated request with the stored outcome.
-        body = await self._ask("POST", "transactions/", order, {"Idempotency-Key": secrets.token_hex(16)})
+        body = await self._ask("POST", "transactions/", request, {"Idempotency-Key": secrets.token_hex(16)})
         self._seen.note(body["accounts"])
         return Transfer(
             body["id"],
@@ -96,16 +100,18 @@ class SiteBackend:
         return Summary(body["count"], body["min"], body["max"], body["total"])
 
     async def database(self) -> list[NodeAccounts]:
-        found = []
+        nodes = []
         for row in (await self._ask("GET", "nodes/"))["results"]:
             node = row["id"]
             try:
                 body = await self._ask("GET", f"nodes/{node}/db/?limit={PAGE}")
             except BackendError:
                 continue  # the node is down
-            accounts = [(each["id"], each["balance"], each["version"]) for each in body["results"]]
-            found.append(NodeAccounts(node, body["applied"], accounts, body["next"] is not None))
-        return found
+            accounts = [
+                (account["id"], account["balance"], account["version"]) for account in body["results"]
+            ]
+            nodes.append(NodeAccounts(node, body["applied"], accounts, body["next"] is not None))
+        return nodes
 
     async def views(self) -> list[ClusterViews]:
         rows = (await self._ask("GET", "views/"))["results"]
@@ -128,15 +134,15 @@ class SiteBackend:
         on_update: Callable[[dict[str, Any]], None],
         wait_s: float = 0.0,
     ) -> dict[str, Any]:
-        """Make a plan at the site and, unless ``dry_run``, carry it out and wait; returns the response.
+        """Have the site plan a redistribution and, unless ``dry_run``, carry it out.
 
-        ``on_update`` is called with the document about once a second. ``wait_s``: the longest wait for enough
-        traffic.
+        Returns the final state of the REST resource. Until then, ``on_update`` is called with its current
+        state about once a second. ``wait_s`` limits how long the site waits for enough traffic to plan from.
         """
-        order: dict[str, Any] = {"dry_run": dry_run, "wait_s": wait_s}
+        request: dict[str, Any] = {"dry_run": dry_run, "wait_s": wait_s}
         if max_moves is not None:
-            order["max_moves"] = max_moves
-        body = await self._ask("POST", "redistributions/", order)
+            request["max_moves"] = max_moves
+        body = await self._ask("POST", "redistributions/", request)
         while body["status"] in ("running", "paused"):
             on_update(body)
             await asyncio.sleep(1.0)
@@ -146,7 +152,10 @@ class SiteBackend:
     async def benchmark(
         self, order: dict[str, Any], on_update: Callable[[dict[str, Any]], None]
     ) -> dict[str, Any]:
-        """Run a benchmark at the site; calls ``on_update`` with its document each second until it ends."""
+        """Run a benchmark at the site, and return the final state of its REST resource.
+
+        ``order`` is the request body. ``on_update`` is called with the current state once a second.
+        """
         body = await self._ask("POST", "benchmarks/", order)
         while body["status"] in ("queued", "running"):
             on_update(body)
@@ -155,7 +164,10 @@ class SiteBackend:
         return body
 
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
-        """Redistribute the live bank by its traffic. For a test set, :meth:`printed` does so instead."""
+        """Redistribute the live bank based on its own traffic.
+
+        ``transactions`` is ignored: after a test set, the shell calls :meth:`printed` instead of this method.
+        """
         body = await self.redistribute(False, None, lambda body: None)
         moves = [(move[0], move[1], move[2]) for move in body["moves"]] if body["status"] == "done" else []
         return Reshard(
@@ -189,7 +201,7 @@ class SiteBackend:
         self._seen.clear()
 
     async def run_set(self, test_set: TestSet) -> SetReport:
-        """Have the site run the set on a private bank of the live bank's size; the live bank is untouched."""
+        """Have the site run the set on a temporary bank of the same size as the live bank."""
         self._run = await self._new_run(test_set)
         body = await self._run_action(self._run, "next", f"set {test_set.number}")
         return msgspec.convert(body["sets"][-1], SetReport)
