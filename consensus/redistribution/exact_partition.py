@@ -1,11 +1,12 @@
-"""Partitions exactly the transactions of a test set: ``python -m consensus.redistribution.exact_partition``.
+"""Finds a placement of accounts for a fixed list of transactions, such as one of the course's test sets.
 
-The planner of a live bank (:mod:`consensus.redistribution.partitioner.planner`) predicts future traffic from
-a sample, and refuses a sample that is too small. A test set is the whole traffic: each of its transactions
-counts, however few there are. The result minimises cross-cluster transactions, with few moves.
+The regular planner (:mod:`consensus.redistribution.partitioner.planner`) predicts future traffic from a
+sample, and refuses a sample that is too small. Here the list is the whole traffic, so it is used however
+short it is. The search minimises first the cross-cluster transactions, then the number of moved accounts.
 
-It reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin and writes
-one line of JSON to stdout.
+Run it as ``python -m consensus.redistribution.exact_partition``. It reads one
+:class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin and writes one line of
+JSON to stdout. A *vertex* is an account and a *block* is a cluster, both numbered from 0.
 """
 
 from __future__ import annotations
@@ -26,51 +27,53 @@ from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.traffic import Sample
 
 EPSILON: Final = 0.1
-"""How far the accounts of a cluster may exceed the mean, as a fraction. Load is not balanced."""
+"""The fraction by which a cluster's number of accounts may exceed the mean. Load is not balanced."""
 MOVE_PRICE: Final = 1
-"""The price of moving one account. A transaction weighs more than the moves of all accounts together."""
+"""The cost of moving one account. One cross-cluster transaction costs more than moving all accounts."""
 
 
 def answer(request: Request) -> dict[str, Any]:
-    """The moves as (vertex, from block, to block), and percent of the transactions across blocks."""
+    """Return the moves as (vertex, from block, to block), and the cross-block percentage before and after."""
     start = np.frombuffer(request.start, "<i8").copy()
     accounts = np.frombuffer(request.accounts, "<i4").copy()
-    seen = Sample(request.vertices, start, accounts, np.zeros(request.vertices, dtype=np.int64))
+    sample = Sample(request.vertices, start, accounts, np.zeros(request.vertices, dtype=np.int64))
     current = np.frombuffer(request.current, "<i4").copy()
-    moves = _moves(seen, current, request.k, request.seed) if seen.count and request.k > 1 else []
+    moves = _moves(sample, current, request.k, request.seed) if sample.count and request.k > 1 else []
     target = current.copy()
     for vertex, _source, block in moves:
         target[vertex] = block
-    before, after = (round(seen.cross_shard_pct(part), 3) for part in (current, target))
+    before, after = (round(sample.cross_shard_pct(part), 3) for part in (current, target))
     return {"moves": moves, "before": before, "after": after}
 
 
-def _moves(seen: Sample, current: Ids, k: int, seed: int) -> list[list[int]]:
-    used, pins = np.unique(seen.accounts, return_inverse=True)
-    # Accounts without a transaction stay. In each block, one locked vertex stands for all of them.
+def _moves(sample: Sample, current: Ids, k: int, seed: int) -> list[list[int]]:
+    used, pins = np.unique(sample.accounts, return_inverse=True)
+    # Accounts without a transaction never move. In each block, one locked vertex stands for all of them.
     idle = np.bincount(current, minlength=k) - np.bincount(current[used], minlength=k)
     sizes = np.concatenate((np.ones(len(used), dtype=np.int64), idle))
     home = np.concatenate((current[used], np.arange(k))).astype(np.int32)
     locked = np.arange(len(home)) >= len(used)
-    weight = np.full(seen.count, MOVE_PRICE * len(used) + 1, dtype=np.int64)
-    graph = build(seen.start, pins.astype(np.int32), weight, np.column_stack((sizes, np.zeros_like(sizes))))
+    weight = np.full(sample.count, MOVE_PRICE * len(used) + 1, dtype=np.int64)
+    graph = build(sample.start, pins.astype(np.int32), weight, np.column_stack((sizes, np.zeros_like(sizes))))
     limit = limits(graph, k, EPSILON)
-    held = np.bincount(home, weights=sizes, minlength=k).astype(np.int64)
-    limit[ACCOUNTS] = max(limit[ACCOUNTS], held.max(), -(-held.sum() // k) + 1)
+    block_sizes = np.bincount(home, weights=sizes, minlength=k).astype(np.int64)
+    # Relax the limit so that the current placement is valid and every block has room for one more account
+    # than the mean.
+    limit[ACCOUNTS] = max(limit[ACCOUNTS], block_sizes.max(), -(-block_sizes.sum() // k) + 1)
     target = _fewest_across(graph, home, locked, limit, k, seed)
     ordered = greedy(rows(graph), terms(limit, k), home, target, k)
     return [[int(used[vertex]), source, block] for vertex, source, block in ordered[:, :3].tolist()]
 
 
 def _fewest_across(graph: Hypergraph, home: Ids, locked: Flags, limit: Ints, k: int, seed: int) -> Ids:
-    found = partition(
+    result = partition(
         graph, k, limit, seed, current=home, price=MOVE_PRICE, locked=locked, effort=QUICK
     )  # fmt: skip
-    if found.method == FLAT:
-        return found.part
+    if result.method == FLAT:
+        return result.part
     pull = homeward(graph, home, k, MOVE_PRICE)
     term = terms(limit, k, pull=pull, locked=locked)
-    part, _gain, _above = refine(rows(graph), found.part, k, term, seed_state(seed))
+    part, _gain, _above = refine(rows(graph), result.part, k, term, seed_state(seed))
     return part
 
 

@@ -1,12 +1,12 @@
-"""Carries out a plan on a running bank, in small batches of accounts.
+"""Carries out a redistribution plan on a running bank, moving the accounts in small batches.
 
-A batch is identified by (plan, number). The log of its source cluster has its outcome, so the request for a
-batch can be repeated, even by another process after a crash, and the batch is moved once. The caller has to
-store which accounts a number stands for before the first request; :class:`Mover` calls ``save`` then, and
-again with the outcome.
+A batch is identified by (plan, number), and the source cluster records its outcome in its log. The request
+for a batch is therefore idempotent: even another process may repeat it after a crash. For that to work, a
+batch's number and accounts must be stored before its first request. :class:`Mover` calls ``save`` at that
+point, and again with the outcome.
 
-Accounts that were locked when their batch began, and the accounts of a batch that was rolled back, are tried
-again in a later batch.
+Accounts that were locked when their batch began, and the accounts of a batch that was rolled back, are
+retried in a later batch.
 """
 
 from __future__ import annotations
@@ -27,16 +27,17 @@ from consensus.protocol.types import AccountId, ClusterId
 ACCOUNTS_MAX: Final = 64
 """Maximum number of accounts in a batch."""
 START_SIZE: Final = 16
+"""The size of the first batches. :class:`Throttle` adjusts it afterwards."""
 TOGETHER: Final = 4
 """Maximum number of concurrent batches; each is between a different pair of clusters."""
 ATTEMPTS_MAX: Final = 60
 """An account is given up after this many batches without success."""
 AGAIN_S: Final = 0.02
 AGAIN_MAX_S: Final = 1.0
-"""Pause before the next attempt to move a locked account; it doubles each time, up to the maximum."""
+"""The delay before retrying an account is ``AGAIN_S``, doubled for each failure, up to this maximum."""
 POLL_S: Final = 0.008
 LOST_S: Final = 0.05
-"""Pause between two searches for a leader."""
+"""The pause before asking a cluster's nodes again when none of them is the leader."""
 CALM_S: Final = 2.0
 """Pause before a resumed run moves accounts, to measure the latency without moves."""
 PAUSE_MIN_S: Final = 0.005
@@ -61,9 +62,12 @@ class AccountMove(NamedTuple):
 class MoveBatch(msgspec.Struct):
     """Accounts that move together from one cluster to another.
 
-    ``phase`` is empty until the batch is over, then flipped, rolled_back or nothing_taken. ``took_ms`` is how
-    long the accounts were out of service, by the source's clock; after a change of its leader, the time from
-    the request to the outcome, which is longer.
+    Attributes:
+        phase: empty until the batch is over. Then it is ``flipped`` (the target is the new owner),
+            ``rolled_back``, or ``nothing_taken`` (none of the accounts could be locked).
+        taken: those of ``accounts`` that the source cluster locked for the move.
+        took_ms: how long the accounts were unavailable, by the clock of the source's leader. If that leader
+            changed, it is the time from the request to the outcome, which is longer.
     """
 
     number: int
@@ -100,6 +104,7 @@ class Throttle:
         self.before_ms = self._p99_ms()
 
     def look(self) -> None:
+        """Sample the current latency, and adjust the batch size and the pause."""
         now_ms = self._p99_ms()
         if self.before_ms is None or now_ms is None:
             self.before_ms = self.before_ms or now_ms
@@ -120,9 +125,9 @@ class Mover:
         plan: id of the plan, 16 bytes in hex, never used for other moves.
         steps: the moves in their order.
         ask: sends a command to a node.
-        save: stores a batch durably; called before its first request, and when it is over.
-        parts: batches that earlier runs have stored.
-        p99_ms: returns the present latency of transfers; None without transfers.
+        save: stores a batch durably. It is called before the batch's first request and after its outcome.
+        parts: the batches that an earlier, interrupted run of this plan has stored.
+        p99_ms: returns the current 99th percentile of transfer latency, or None if there are no transfers.
     """
 
     def __init__(
@@ -162,10 +167,10 @@ class Mover:
         self._go.set()
         self._rate: deque[tuple[float, int]] = deque(maxlen=1_000)
 
-    # --- steering ----------------------------------------------------------------------
+    # --- control -----------------------------------------------------------------------
 
     def pause(self) -> None:
-        """Begin no further batch. Batches under way are completed."""
+        """Start no further batch. Batches that are in progress are completed."""
         if self.state == RUNNING:
             self.state = PAUSED
             self._go.clear()
@@ -176,7 +181,7 @@ class Mover:
             self._go.set()
 
     def abort(self) -> None:
-        """Stop as :meth:`pause` does, for good. Accounts that have moved stay where they are."""
+        """Stop permanently after the batches in progress. Moves that are complete are not undone."""
         self.state = ABORTED
         self._go.set()
 
@@ -217,44 +222,44 @@ class Mover:
         return self.state
 
     def _pause_s(self) -> float:
-        """Pause before the next batches; if only locked accounts are left, until the first is due."""
+        """The pause before the next batches. If only retries are left, it lasts until the first is due."""
         if self._waiting or not self._later:
             return self._throttle.pause_s
         due_s = self._later[0][0] - time.monotonic()
         return max(self._throttle.pause_s, min(due_s, AGAIN_MAX_S))
 
     def _next_batches(self) -> list[MoveBatch]:
-        """Take the next batches. Moves between the same two clusters share one."""
+        """Form the next batches from the waiting moves, one batch per pair of source and target."""
         groups: dict[tuple[ClusterId, ClusterId], list[AccountId]] = {}
         size = self._throttle.size
-        later: list[AccountMove] = []
-        looked = 0
-        while self._waiting and looked < TOGETHER * size:
-            step = self._waiting.popleft()
-            looked += 1
-            pair = (step.source, step.target)
+        postponed: list[AccountMove] = []
+        examined = 0
+        while self._waiting and examined < TOGETHER * size:
+            move = self._waiting.popleft()
+            examined += 1
+            pair = (move.source, move.target)
             group = groups.get(pair)
             if (group is None and len(groups) == TOGETHER) or (group is not None and len(group) == size):
-                later.append(step)
+                postponed.append(move)
             else:
-                groups.setdefault(pair, []).append(step.account)
-        self._waiting.extendleft(reversed(later))
-        parts: list[MoveBatch] = []
+                groups.setdefault(pair, []).append(move.account)
+        self._waiting.extendleft(reversed(postponed))
+        batches: list[MoveBatch] = []
         for (source, target), accounts in groups.items():
-            parts.append(MoveBatch(self._next, source, target, tuple(accounts)))
+            batches.append(MoveBatch(self._next, source, target, tuple(accounts)))
             self._next += 1
-        return parts
+        return batches
 
-    async def _run_batches(self, parts: list[MoveBatch]) -> None:
-        for part in parts:
-            part.began_s = time.time()
-            await self._save(part)
+    async def _run_batches(self, batches: list[MoveBatch]) -> None:
+        for batch in batches:
+            batch.began_s = time.time()
+            await self._save(batch)
         async with asyncio.TaskGroup() as group:
-            for part in parts:
-                group.create_task(self._run_batch(part))
+            for batch in batches:
+                group.create_task(self._run_batch(batch))
 
     async def _run_batch(self, part: MoveBatch) -> None:
-        """Repeat the request for a batch until it is over."""
+        """Repeat the request for a batch until the source's leader reports an outcome."""
         begun = time.monotonic()
         members = list(self._topology.cluster_by_id[part.source].members)
         while True:
@@ -285,16 +290,16 @@ class Mover:
         await self._save(part)
         self.moved.update(part.moved)
         self._rate.append((time.monotonic(), len(self.moved)))
-        gone = set(part.moved)
+        moved = set(part.moved)
         for account in part.accounts:
-            if account not in gone:
+            if account not in moved:
                 self._retry_later(AccountMove(account, part.source, part.target), part.phase)
 
-    def _retry_later(self, step: AccountMove, phase: str) -> None:
-        tried = self._attempts[step.account] = self._attempts.get(step.account, 0) + 1
-        if tried < ATTEMPTS_MAX:
-            pause_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(tried, 10))
-            heappush(self._later, (time.monotonic() + pause_s, step))
+    def _retry_later(self, move: AccountMove, phase: str) -> None:
+        attempts = self._attempts[move.account] = self._attempts.get(move.account, 0) + 1
+        if attempts < ATTEMPTS_MAX:
+            pause_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(attempts, 10))
+            heappush(self._later, (time.monotonic() + pause_s, move))
         else:
-            why = "locked or not there" if phase != "rolled_back" else "its batches were rolled back"
-            self.given_up[step.account] = f"{why}, {tried} times"
+            reason = "locked or not there" if phase != "rolled_back" else "its batches were rolled back"
+            self.given_up[move.account] = f"{reason}, {attempts} times"

@@ -1,4 +1,9 @@
-"""Makes plans for the site and for commands, with the partitioner in a separate process."""
+"""Computes redistribution plans for the site and for commands, by running the partitioner in a subprocess.
+
+The partitioner calls accounts *vertices* and clusters *blocks*, and numbers both from 0. This module converts
+to and from the bank's ids. The partitioner is compiled with Numba once per installation, which is called
+*warming*.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,7 @@ class PlanError(Exception):
 
 
 async def gather(traffic: Traffic, node: NodeId, ask: Ask) -> bool:
-    """Add the transactions of ``node`` that ``traffic`` does not have yet. False: it did not answer."""
+    """Add the new transactions of ``node`` to ``traffic``. Returns False if the node did not answer."""
     for _ in range(ROUNDS_MAX):
         answer = await ask(node, "access", **traffic.cursors(node))
         if answer is None:
@@ -50,7 +55,7 @@ async def gather(traffic: Traffic, node: NodeId, ask: Ask) -> bool:
 
 
 class Placement(ShardMap):
-    """The shard map as an array, which the partitioner takes.
+    """A shard map that also keeps the owners in an array, the form that the partitioner needs.
 
     Attributes:
         clusters: ids of the clusters; a cluster's index in this list is its block number.
@@ -82,7 +87,7 @@ class Placement(ShardMap):
         return changed
 
     def owner(self, account: AccountId) -> ClusterId:
-        """The cluster that owns ``account``, one of the bank's."""
+        """The cluster that owns ``account``, which must exist."""
         return self.clusters[int(self.blocks[account - 1])]
 
     def begin(self) -> None:
@@ -94,7 +99,7 @@ class Placement(ShardMap):
         self.update(account, cluster, epoch)
 
     async def read(self, node: NodeId, ask: Ask) -> bool:
-        """Apply the moves that ``node`` has in its map. False: it did not answer."""
+        """Apply the account moves from ``node``'s shard map. Returns False if the node did not answer."""
         after: int | None = 0
         while after is not None:
             page = await ask(node, "map", after=after)
@@ -117,7 +122,8 @@ async def is_warm() -> bool:
 async def warm() -> None:
     """Compile the partitioner at the lowest priority, unless it is compiled, so that the first plan is quick.
 
-    A plan that begins meanwhile kills that process and compiles the rest itself, at normal priority.
+    If a plan is requested during the compilation, the compiling process is killed. The planning process then
+    compiles the rest at normal priority.
 
     Raises:
         PlanError: the compilation failed.
@@ -169,14 +175,15 @@ async def make_plan(
     """Make a plan.
 
     Args:
-        sample: the transactions to plan by.
+        sample: the transactions that the plan is based on.
         placement: where the accounts are.
         options: keywords of :func:`~consensus.redistribution.partitioner.request.request_of`.
         on_event: called with each event of the partitioner as it arrives.
 
     Returns:
-        The document of :func:`~consensus.redistribution.partitioner.planning.answer` with ids of accounts and
-        clusters instead of vertices and blocks, and the events.
+        The plan and the list of events. The plan is the result of
+        :func:`~consensus.redistribution.partitioner.planning.answer`, with account and cluster ids in place
+        of vertices and blocks.
 
     Raises:
         PlanError: the partitioner failed.
@@ -185,8 +192,8 @@ async def make_plan(
 
     request = request_of(sample, placement.blocks, len(placement.clusters), **options)
     _end_warming()
-    made, events = await _run_partitioner("consensus.redistribution.partitioner.planning", request, on_event)
-    return _with_bank_ids(made, placement.clusters), events
+    plan, events = await _run_partitioner("consensus.redistribution.partitioner.planning", request, on_event)
+    return _with_bank_ids(plan, placement.clusters), events
 
 
 async def partition_exactly(
@@ -217,12 +224,12 @@ async def partition_exactly(
         environment["NUMBA_DISABLE_JIT"] = "1"
     else:
         _end_warming()
-    made, _events = await _run_partitioner(
+    plan, _events = await _run_partitioner(
         "consensus.redistribution.exact_partition", request, environment=environment
     )
     clusters = placement.clusters
-    moves = [(vertex + 1, clusters[source], clusters[target]) for vertex, source, target in made["moves"]]
-    return moves, made["before"], made["after"]
+    moves = [(vertex + 1, clusters[source], clusters[target]) for vertex, source, target in plan["moves"]]
+    return moves, plan["before"], plan["after"]
 
 
 def _end_warming() -> None:
@@ -271,20 +278,20 @@ async def _run_partitioner(
     if "plan" not in last:
         message = last.get("error") or errors.result()[-500:].decode("utf-8", "replace") or "no message"
         raise PlanError(f"the partitioner ended with status {process.returncode}: {message}")
-    made: dict[str, Any] = last["plan"]
-    return made, events
+    plan: dict[str, Any] = last["plan"]
+    return plan, events
 
 
-def _with_bank_ids(made: dict[str, Any], clusters: list[ClusterId]) -> dict[str, Any]:
+def _with_bank_ids(plan: dict[str, Any], clusters: list[ClusterId]) -> dict[str, Any]:
     """Replace vertices and blocks in a plan by ids of accounts and clusters."""
-    for move in made["moves"]:
+    for move in plan["moves"]:
         move[0], move[1], move[2] = move[0] + 1, clusters[move[1]], clusters[move[2]]
-    for vertex in made["snapshot"]["vertices"]:
+    for vertex in plan["snapshot"]["vertices"]:
         vertex[0], vertex[1] = vertex[0] + 1, clusters[vertex[1]]
-    for rows in made["partners"]:
+    for rows in plan["partners"]:
         for row in rows:
             row[0], row[2] = row[0] + 1, clusters[row[2]]
-    return made
+    return plan
 
 
 async def _feed(stdin: Any, data: bytes) -> None:

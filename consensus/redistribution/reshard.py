@@ -1,4 +1,8 @@
-"""Redistributes a bank in one call, for PrintReshard and scenarios: makes a plan and carries it out."""
+"""Redistributes a bank's accounts in one call: makes a plan and carries it out.
+
+The shell's ``printreshard`` command and the scenarios use it. Unlike a redistribution started on the site, it
+stores no progress and cannot be resumed.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,15 @@ HALF_LIFE_S = 600.0
 
 
 class Reshard(msgspec.Struct, frozen=True):
-    """The moves in the plan's order, and percent of the transactions across clusters before and after."""
+    """The result of a redistribution.
+
+    Attributes:
+        status: ``done``, ``aborted``, or ``refused`` if no plan was made.
+        reason: why the plan was refused, or why some accounts did not move. It may be empty.
+        before_pct, predicted_pct: the percentage of cross-cluster transactions before and after the plan.
+        planned: the number of moves in the plan.
+        moves: the completed moves as (account, from, to), in the plan's order.
+    """
 
     status: str
     reason: str
@@ -43,7 +55,7 @@ async def reshard(
     """Redistribute the bank that ``fleet`` reaches.
 
     Args:
-        fleet: the bank.
+        fleet: the operator connections to the bank's nodes.
         max_moves: maximum number of accounts to move; ignored with ``transactions``.
         transactions: the accounts of each transaction to plan for, however few. Without them the plan uses
             the transactions that the nodes have counted, and is refused if these are too few.
@@ -73,46 +85,46 @@ async def reshard(
 async def remembered(fleet: AdminClient) -> list[tuple[AccountId, ...]]:
     """The accounts of each transaction since the last reset that the nodes still have.
 
-    Repeated requests count again, and transactions that did not commit count, too.
+    A retried request is listed again, and transactions that did not commit are included.
     """
     sample = (await _traffic(fleet)).since(time.time() * 1_000, FOREVER_S)
     accounts = (sample.accounts + 1).tolist()
     return [tuple(accounts[first:last]) for first, last in pairwise(sample.start.tolist())]
 
 
-async def _traffic(fleet: AdminClient) -> Traffic:
+async def _traffic(admin: AdminClient) -> Traffic:
     from consensus.redistribution.partitioner.traffic import Traffic  # imported late, since it imports NumPy
 
-    traffic = Traffic(fleet.topology.accounts)
-    for node in fleet.topology.nodes:
-        await gather(traffic, node, fleet.ask_one)
+    traffic = Traffic(admin.topology.accounts)
+    for node in admin.topology.nodes:
+        await gather(traffic, node, admin.ask_one)
     return traffic
 
 
-async def _plan(fleet: AdminClient, placement: Placement, max_moves: int | None) -> dict[str, Any]:
+async def _plan(admin: AdminClient, placement: Placement, max_moves: int | None) -> dict[str, Any]:
     """Make a plan from the transactions that the nodes have counted."""
-    sample = (await _traffic(fleet)).window(time.time() * 1_000, HALF_LIFE_S)
+    sample = (await _traffic(admin)).window(time.time() * 1_000, HALF_LIFE_S)
     plan, _events = await make_plan(sample, placement, {} if max_moves is None else {"max_moves": max_moves})
     return plan
 
 
 async def _move_accounts(
-    fleet: AdminClient,
+    admin: AdminClient,
     planned: list[AccountMove],
     before: float,
     predicted: float,
     on_progress: Callable[[str], None],
 ) -> Reshard:
-    """Carry out the moves between clusters that have a majority; the other moves could not begin."""
+    """Carry out the planned moves, except those to or from a cluster that has no live majority."""
     if not planned:
         reason = "no move would leave fewer transactions across clusters"
         return Reshard("done", reason, before, predicted, 0, [])
-    able, _live = await with_majority(fleet)
-    steps = [step for step in planned if {step.source, step.target} <= able]
+    available, _live = await with_majority(admin)
+    steps = [step for step in planned if {step.source, step.target} <= available]
     reasons = []
     if len(steps) < len(planned):
-        lost = sorted({cluster for step in planned for cluster in step[1:]} - able)
-        names = ", ".join(f"c{cluster}" for cluster in lost)
+        unavailable = sorted({cluster for step in planned for cluster in step[1:]} - available)
+        names = ", ".join(f"c{cluster}" for cluster in unavailable)
         reasons.append(f"{len(planned) - len(steps)} accounts stay: {names} has no majority")
 
     async def save(part: MoveBatch) -> None:
@@ -120,7 +132,7 @@ async def _move_accounts(
         if part.phase:
             on_progress(f"{len(mover.moved)} of {mover.total} accounts have moved.")
 
-    mover = Mover(fleet.topology, secrets.token_hex(16), steps, fleet.ask_one, save)
+    mover = Mover(admin.topology, secrets.token_hex(16), steps, admin.ask_one, save)
     state = await mover.run()
     moved = [(step.account, step.source, step.target) for step in steps if step.account in mover.moved]
     reasons += [f"account {account}: {why}" for account, why in list(mover.given_up.items())[:5]]
@@ -133,5 +145,7 @@ async def with_majority(fleet: AdminClient) -> tuple[set[ClusterId], set[NodeId]
     live = {node for node, status in statuses.items() if status["state"] == "up"}
     clusters = fleet.topology.clusters
     return {
-        each.id for each in clusters if len(live & set(each.members)) >= majority(len(each.members))
+        cluster.id
+        for cluster in clusters
+        if len(live & set(cluster.members)) >= majority(len(cluster.members))
     }, live

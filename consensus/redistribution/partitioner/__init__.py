@@ -1,4 +1,9 @@
-"""Computes which cluster should own which account, from a hypergraph of the traffic."""
+"""Computes which cluster should own which account, from a hypergraph of the traffic.
+
+The package uses the terms of hypergraph partitioning. A *vertex* is an account, a *net* (hyperedge) is a
+transaction, and the *pins* of a net are its vertices. A partition assigns each vertex to one of k *blocks*,
+which stand for the clusters. Start reading at ``planner``, which calls the search in ``portfolio``.
+"""
 
 from typing import Final
 

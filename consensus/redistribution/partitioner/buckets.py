@@ -1,9 +1,11 @@
-"""Gain buckets: the possible moves, ordered by target block and gain, to find the best one quickly.
+"""Gain buckets: a priority queue of the possible moves, as used in Fiduccia-Mattheyses refinement.
 
-A bucket is a doubly linked list of vertices, last in first out. Each gain up to ``EXACT`` has one bucket.
-Merged nets can make larger gains; there a bucket spans 1/128 of its power of two, which bounds the number of
-buckets for any weights. A bitmap marks the buckets in use, so that the search for the next one skips empty
-ones.
+A *move* puts a vertex into a target block, and its *gain* is the cost that it saves. Each target block has
+its own buckets. A bucket is a doubly linked list of vertices, last in first out.
+
+Every gain below ``EXACT`` has its own bucket. For larger gains, each range from one power of two to the next
+(an *octave*) is divided into 128 buckets, which bounds the number of buckets for any weights. A bitmap marks
+the non-empty buckets, so that a search can skip the empty ones.
 """
 
 from __future__ import annotations
@@ -18,15 +20,21 @@ EXACT: Final = 1024
 _STEPS: Final = 128
 _OCTAVES: Final = 40
 _HALF: Final = EXACT + _OCTAVES * _STEPS
+"""The number of buckets for each sign. It is also the index of the bucket for gain 0."""
 BUCKETS: Final = 2 * _HALF + 1
 _WORD: Final = 64
 _WORDS: Final = BUCKETS // _WORD + 1
 
 
 class Buckets(NamedTuple):
-    """``head``: (k, BUCKETS); ``after``, ``before``, ``where``: (n, k), -1 for none.
+    """The buckets for n vertices and k blocks. In the first four arrays, -1 means none.
 
-    ``used``: (k, words), a bit per bucket; ``top``: (k,), the highest word that may have a bit set.
+    Attributes:
+        head: shape (k, BUCKETS), the first vertex in each bucket.
+        after, before: shape (n, k), the next and the previous vertex in the same bucket.
+        where: shape (n, k), the bucket that holds the move of a vertex to a block.
+        used: shape (k, words), a bitmap of the non-empty buckets in 64-bit words.
+        top: shape (k,), the highest word of ``used`` that may have a bit set.
     """
 
     head: Ids
@@ -103,31 +111,31 @@ def put(buckets: Buckets, vertex: int, target: int, gain: int) -> None:
 @compiled
 def _highest(word: int) -> int:
     """The number of the highest bit set in ``word``, which is not 0."""
-    found = 0
+    bit = 0
     for step in (32, 16, 8, 4, 2, 1):
-        if word >> np.uint64(found + step):
-            found += step
-    return found
+        if word >> np.uint64(bit + step):
+            bit += step
+    return bit
 
 
 @compiled
 def top_of(buckets: Buckets, target: int) -> int:
     """The highest bucket in use for ``target``; -1 for none."""
-    at = int(buckets.top[target])
-    while at >= 0 and not buckets.used[target, at]:
-        at -= 1
-    buckets.top[target] = at
-    return at * _WORD + _highest(buckets.used[target, at]) if at >= 0 else -1
+    word_index = int(buckets.top[target])
+    while word_index >= 0 and not buckets.used[target, word_index]:
+        word_index -= 1
+    buckets.top[target] = word_index
+    return word_index * _WORD + _highest(buckets.used[target, word_index]) if word_index >= 0 else -1
 
 
 @compiled
 def below(buckets: Buckets, target: int, place: int) -> int:
     """The highest bucket in use for ``target`` below ``place``; -1 for none."""
-    at = place // _WORD
-    word = buckets.used[target, at] & ((np.uint64(1) << np.uint64(place % _WORD)) - np.uint64(1))
+    word_index = place // _WORD
+    word = buckets.used[target, word_index] & ((np.uint64(1) << np.uint64(place % _WORD)) - np.uint64(1))
     while not word:
-        at -= 1
-        if at < 0:
+        word_index -= 1
+        if word_index < 0:
             return -1
-        word = buckets.used[target, at]
-    return at * _WORD + _highest(word)
+        word = buckets.used[target, word_index]
+    return word_index * _WORD + _highest(word)

@@ -1,8 +1,8 @@
-"""The folder of the partitioner's compiled code, and whether everything is compiled.
+"""Locates the cache of the partitioner's Numba-compiled code, and tracks whether it is complete (*warm*).
 
-Numba keys its cache by the file of a function, not by the files of the functions it calls, so after a change
-of a helper its callers would run old code. The folder's name therefore has a digest of all files with
-compiled functions. This module does not import Numba, which is slow to import.
+Numba invalidates a cached function only when that function's own file changes. After a change to a helper in
+another file, its callers would still run the old code. The folder's name therefore includes a digest of all
+files that have compiled functions. This module does not import Numba, which is slow to import.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ from pathlib import Path
 
 
 def _mark() -> str:
-    """Name of the file that marks a complete cache. Numba uses a cache only for sources at the same path."""
+    """The name of the file that marks the cache as complete.
+
+    It depends on the path of this package, because Numba reuses a cache only for sources at the same path.
+    """
     return f"warm-{hashlib.sha256(str(Path(__file__).parent).encode()).hexdigest()[:8]}"
 
 
@@ -30,27 +33,27 @@ def _digest() -> str:
 
 @cache
 def folder() -> Path | None:
-    """The first folder that can be written; if there is none, None, and each process recompiles."""
+    """The first writable cache folder. If there is none, the result is None and every process recompiles."""
     cache_home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     for base in (Path(__file__).parent / "__pycache__", cache_home / "paxos-bank"):
-        place = base / f"numba-{_digest()}"
+        candidate = base / f"numba-{_digest()}"
         try:
-            place.mkdir(parents=True, exist_ok=True)
+            candidate.mkdir(parents=True, exist_ok=True)
         except OSError:
             continue
-        if os.access(place, os.W_OK):
-            return place
+        if os.access(candidate, os.W_OK):
+            return candidate
     return None
 
 
 def is_warm() -> bool:
     """Whether all code that a plan needs is compiled; also True where no compiled code can be stored."""
-    place = folder()
-    return place is None or (place / _mark()).exists()
+    cache_folder = folder()
+    return cache_folder is None or (cache_folder / _mark()).exists()
 
 
 def warmed() -> None:
     """Mark the cache as complete."""
-    place = folder()
-    if place is not None:
-        (place / _mark()).touch()
+    cache_folder = folder()
+    if cache_folder is not None:
+        (cache_folder / _mark()).touch()

@@ -1,9 +1,8 @@
-"""Coarsening: joins vertices that share heavy nets, so that refinement can move whole communities.
+"""Coarsens a hypergraph: merges vertices that share heavy nets, so that refinement can move them together.
 
-Heavy-edge rating (Karypis and Kumar 1999): u and v are rated by the sum of w(e) / (|e| - 1) over the nets
-they share. Each vertex, in random order, joins the cluster of its best-rated neighbour unless that would
-weigh more than ``heaviest`` in either weight. Locked vertices stay alone; with ``part`` given, only vertices
-of one block join, which makes a V-cycle.
+In this file a *cluster* is a group of merged vertices, not a Paxos cluster. Neighbours u and v are rated by
+the sum of w(e) / (|e| - 1) over the nets e that they share (heavy-edge rating, Karypis and Kumar 1999). Each
+vertex, in random order, joins the cluster of its best-rated neighbour.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ NET_MAX: Final = 200
 
 
 class Level(NamedTuple):
-    """A coarser hypergraph, and ``onto``: for each vertex of the finer one, its vertex here."""
+    """A coarser hypergraph. ``onto`` maps each vertex of the next finer one to its vertex here."""
 
     graph: Hypergraph
     onto: Ids
@@ -31,7 +30,14 @@ class Level(NamedTuple):
 def cluster(
     graph: Rows, part: Ids, locked: Flags, heaviest: Ints, fewest: int, seeds: Seeds
 ) -> tuple[Ids, int]:
-    """Join vertices until ``fewest`` clusters are left; returns each vertex's cluster, and the count."""
+    """Merge vertices in one pass. Returns the cluster of each vertex, and the number of clusters.
+
+    Args:
+        part: a partition, or an empty array. If given, only vertices in the same block are merged.
+        locked: flags for vertices that must not be merged, or an empty array.
+        heaviest: the maximum number of accounts and the maximum load of a cluster.
+        fewest: merging stops when only this many clusters are left.
+    """
     vertices = len(graph.vertex_weight)
     into = np.arange(vertices).astype(np.int32)
     weight = graph.vertex_weight.copy()
@@ -96,7 +102,10 @@ def cluster(
 
 
 def contract(graph: Hypergraph, onto: Ids, count: int) -> Hypergraph:
-    """The hypergraph over ``count`` clusters, without nets inside one cluster and with equal nets merged."""
+    """Build the hypergraph whose vertices are the ``count`` clusters that ``onto`` assigns.
+
+    Nets inside one cluster are dropped, and equal nets are merged.
+    """
     weight = np.zeros((count, 2), dtype=np.int64)
     for column in (0, 1):
         np.add.at(weight[:, column], onto, graph.vertex_weight[:, column])

@@ -1,4 +1,7 @@
-"""Compiles the partitioner's loops to machine code, once per version of these sources (``cache``)."""
+"""The ``@compiled`` decorator (Numba), array types and random numbers for the partitioner's inner loops.
+
+The machine code is cached on disk, in a folder that :mod:`.cache` selects for this version of the sources.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +21,11 @@ Ints = NDArray[np.int64]
 Ids = NDArray[np.int32]
 Flags = NDArray[np.bool_]
 Seeds = NDArray[np.uint64]
-"""The state of a random number generator: one word."""
+"""The state of a random number generator, in an array of one element so that it can change in place."""
 
 
 INTERPRETED: Final = os.environ.get("NUMBA_DISABLE_JIT") == "1"
-"""Numba's switch to run without compiling: for small work that is quicker than loading Numba."""
+"""Whether Numba is disabled. For a small input, plain Python finishes sooner than Numba loads."""
 _FOLDER: Final = None if INTERPRETED else cache.folder()
 if _FOLDER is not None:
     import numba
@@ -33,9 +36,9 @@ if _FOLDER is not None:
 def compiled(function: Callable[P, R]) -> Callable[P, R]:
     """Compile ``function`` at its first call, for the types of the arguments of that call.
 
-    Compiled functions use loops and ``fill`` instead of arithmetic on whole rows and assignments to ``[:]``:
-    those make Numba compile an error-message formatter too, which costs ten seconds of the roughly
-    one-minute compilation before an installation's first plan.
+    In compiled functions, use loops and ``fill``. Avoid arithmetic on whole rows and assignments to ``[:]``.
+    They make Numba compile an error-message formatter as well, which adds ten seconds to a compilation that
+    takes about a minute.
     """
     if INTERPRETED:
         return function

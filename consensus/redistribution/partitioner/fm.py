@@ -1,10 +1,12 @@
-"""k-way Fiduccia-Mattheyses refinement (FM): passes of single moves, each cut off after its best prefix.
+"""k-way Fiduccia-Mattheyses (FM) refinement: improves a hypergraph partition by moving single vertices.
 
-A pass moves each vertex at most once. It always takes the best move within the limits, even one with a
-negative gain, and so escapes local optima. It ends when nothing can move or when the last ``stall`` moves
-brought no new best. Then the moves after the best prefix are undone, so a pass never worsens a partition
-(Fiduccia and Mattheyses 1982, sections 3 and 4). "Best" compares overload first and cost second, so a pass
-also removes an overload if single moves can do so.
+A *pass* moves each vertex at most once. It always takes the move with the highest gain that respects the
+block limits, even if that gain is negative, and so escapes local optima. The pass stops when nothing can
+move, or after ``stall`` moves without a new best partition. It then undoes all moves made since the best
+partition, so a pass never makes things worse (Fiduccia and Mattheyses 1982, sections 3 and 4).
+
+Partitions are compared first by *overload*, the amount by which blocks exceed their limits, and then by cost.
+Each block has two limits, so ``column`` 0 stands for the number of accounts and 1 for the load.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ EXCHANGES: Final = 40
 
 
 class Pass(NamedTuple):
-    """The moves that a pass made, shape (r, 4): vertex, from, to, gain; and the sum of their gains."""
+    """The result of a pass. Each row of ``moves`` is (vertex, from, to, gain), and ``gain`` is their sum."""
 
     moves: Ints
     gain: int
@@ -34,7 +36,10 @@ class Pass(NamedTuple):
 
 @compiled
 def _offer(buckets: Buckets, state: State, term: Terms, vertex: int, k: int) -> None:
-    """Update the moves of ``vertex`` in the buckets: to blocks that its nets touch or that pull it."""
+    """Update the candidate moves of ``vertex`` in the buckets.
+
+    A block is a candidate if one of the vertex's nets touches it, or if ``term.pull`` rewards moving there.
+    """
     for target in range(k):
         if target == state.part[vertex]:
             continue
@@ -49,18 +54,18 @@ def _offer(buckets: Buckets, state: State, term: Terms, vertex: int, k: int) -> 
 
 @compiled
 def _first_that_fits(graph: Rows, state: State, term: Terms, buckets: Buckets, target: int) -> int:
-    seen = 0
-    place = top_of(buckets, target)
-    while place >= 0:
-        vertex = buckets.head[target, place]
+    tried = 0
+    bucket = top_of(buckets, target)
+    while bucket >= 0:
+        vertex = buckets.head[target, bucket]
         while vertex >= 0:
             if fits(graph, state, term, vertex, target):
                 return int(vertex)
-            seen += 1
-            if seen >= SCAN:
+            tried += 1
+            if tried >= SCAN:
                 return -1
             vertex = buckets.after[vertex, target]
-        place = below(buckets, target, place)
+        bucket = below(buckets, target, bucket)
     return -1
 
 
@@ -86,7 +91,7 @@ def _choose(graph: Rows, state: State, term: Terms, buckets: Buckets, full: Ids,
 
 @compiled
 def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) -> Pass:
-    """Run one pass; ``state`` ends at the best prefix."""
+    """Run one pass, and leave ``state`` at the best partition that the pass reached."""
     vertices, k = len(state.part), len(state.block)
     buckets = empty(vertices, k)
     locked = term.locked.copy() if len(term.locked) else np.zeros(vertices, dtype=np.bool_)
@@ -97,10 +102,10 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
     touched = np.empty(vertices, dtype=np.int32)
     stamp = np.full(vertices, -1, dtype=np.int32)
     full = np.zeros(k, dtype=np.int32)
-    above = overload(state, term)
-    best_above, best_gain, gain_sum = above, 0, 0
-    count, best = 0, 0
-    while count - best < stall:
+    current_overload = overload(state, term)
+    best_overload, best_gain, gain_sum = current_overload, 0, 0
+    count, best_count = 0, 0
+    while count - best_count < stall:
         vertex, target = _choose(graph, state, term, buckets, full, k)
         if vertex < 0:
             break
@@ -120,23 +125,23 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
         log[count, 0], log[count, 1], log[count, 2], log[count, 3] = vertex, source, target, gain
         count += 1
         gain_sum += gain
-        if above > 0.0:
-            above = overload(state, term)
-        if above < best_above or (above == best_above and gain_sum > best_gain):
-            best_above, best_gain, best = above, gain_sum, count
-    for at in range(count - 1, best - 1, -1):
+        if current_overload > 0.0:
+            current_overload = overload(state, term)
+        if current_overload < best_overload or (current_overload == best_overload and gain_sum > best_gain):
+            best_overload, best_gain, best_count = current_overload, gain_sum, count
+    for at in range(count - 1, best_count - 1, -1):
         move(graph, state, term, log[at, 0], log[at, 1], touched, stamp, vertices + at)
-    return Pass(log[:best].copy(), best_gain)
+    return Pass(log[:best_count].copy(), best_gain)
 
 
 @compiled
 def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
-    """Move vertices out of overloaded blocks, least loss per weight first, until no block is above a limit.
+    """Move vertices out of overloaded blocks until all limits are met or no move fits.
 
-    It also ends when no move fits.
+    The vertices that lose the least gain per unit of weight move first.
 
     Returns:
-        Shape (r, 4): vertex, from, to, gain.
+        The moves, as rows of (vertex, from, to, gain).
     """
     vertices, k = len(state.part), len(state.block)
     touched = np.empty(vertices, dtype=np.int32)
@@ -204,16 +209,16 @@ def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
 def _exchange(
     graph: Rows, state: State, term: Terms, seeds: Seeds, log: Ints, count: int, touched: Ids, stamp: Ids
 ) -> int:
-    """Exchange random vertices between a block above a limit and another, if that lowers the overload.
+    """Swap random vertices between an overloaded block and another block, if that lowers the overload.
 
-    One or two vertices go, one comes back. This helps where every block has reached one of the two limits:
-    then no single move fits.
+    One or two vertices are swapped for one. This helps when every block has reached one of its two limits, so
+    that no single move fits. The moves are appended to the ``count`` rows of ``log``. Returns the new count.
     """
     vertices = len(state.part)
-    above = overload(state, term)
+    current_overload = overload(state, term)
     trade = np.empty(3, dtype=np.int64)
     for _try in range(EXCHANGES * vertices):
-        if above <= 0.0 or count + 6 > len(log):
+        if current_overload <= 0.0 or count + 6 > len(log):
             break
         size = 2 + draw(seeds, 2)
         for at in range(size):
@@ -234,7 +239,7 @@ def _exchange(
             over = over or state.block[target, column] > term.limit[column]
         if not over:
             continue
-        budgeted = state.moved[0]
+        moved_before = state.moved[0]
         start = count
         for at in range(size):
             vertex = trade[at]
@@ -244,9 +249,11 @@ def _exchange(
             move(graph, state, term, vertex, goal, touched, stamp, 2 * vertices + _try)
             log[count, 0], log[count, 1], log[count, 2], log[count, 3] = vertex, origin, goal, gain
             count += 1
-        now = overload(state, term)
-        if now < above and (state.moved[0] <= term.budget or state.moved[0] <= budgeted):
-            above = now
+        new_overload = overload(state, term)
+        if new_overload < current_overload and (
+            state.moved[0] <= term.budget or state.moved[0] <= moved_before
+        ):
+            current_overload = new_overload
             continue
         for at in range(count - 1, start - 1, -1):
             move(graph, state, term, log[at, 0], log[at, 1], touched, stamp, 2 * vertices + _try)

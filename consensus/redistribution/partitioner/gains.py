@@ -1,4 +1,7 @@
-"""The gain of each possible move (what it saves), updated after every move.
+"""Keeps the *gain* of every possible move up to date: the cost saved by moving a vertex to another block.
+
+The hypergraph has n vertices (accounts) and m nets (transactions), and is split into k blocks (clusters). The
+vertices of a net are its *pins*.
 
 For a net e of weight w and Φ(e, b) pins in block b, moving v from block a to b saves w when Φ(e, a) = 1 (the
 net leaves a) and costs w when Φ(e, b) = 0 (the net enters b). Summed over the nets of v, with W(v) their
@@ -8,7 +11,8 @@ weights:
 
 where benefit(v) is the weight of the nets whose only pin in a is v, and joined(v, b) that of the nets that
 touch b already (Fiduccia and Mattheyses 1982; for k blocks Sanchis 1989). ``pull`` puts a price on moving an
-account: a vertex of c accounts that are in block b now has pull(v, b) = c times the price.
+account away from its cluster. If v stands for c accounts that the bank currently stores in block b, then
+pull(v, b) is c times the price.
 """
 
 from __future__ import annotations
@@ -33,14 +37,14 @@ class Rows(NamedTuple):
 
 
 class Terms(NamedTuple):
-    """The constraints of a refinement.
+    """The constraints of a refinement. An optional array has length 0 if it is not used.
 
     Attributes:
-        limit: shape (2,): maximum accounts and load per block.
-        pull: shape (n, k), or (0, k) for none.
-        home: shape (n,): the block that a vertex is in now; (0,) if moves are not counted.
-        budget: maximum number of accounts outside their ``home`` block.
-        locked: shape (n,), or (0,) for none: vertices that stay.
+        limit: shape (2,), the maximum number of accounts and the maximum load per block.
+        pull: optional, shape (n, k), the reward for having a vertex in a block.
+        home: optional, shape (n,), the block in which the bank currently stores each vertex.
+        budget: the maximum number of accounts outside their ``home`` block.
+        locked: optional, shape (n,), flags for vertices that must not move.
     """
 
     limit: Ints
@@ -54,12 +58,12 @@ class State(NamedTuple):
     """A partition, and the sums that its gains are computed from.
 
     Attributes:
-        part: shape (n,).
-        pins_in: shape (m, k): Φ.
-        sums: shape (n, k + 1): joined for each block, then benefit - W. A gain needs both; side by side they
-            cost one access to memory.
-        block: shape (k, 2): weights of the blocks.
-        moved: shape (1,): accounts outside their ``home`` block.
+        part: shape (n,), the block of each vertex.
+        pins_in: shape (m, k), the number of pins that each net has in each block (Φ).
+        sums: shape (n, k + 1). Row v holds joined(v, b) for each block b, followed by benefit(v) - W(v). A
+            gain needs both values, and keeping them adjacent saves a memory access.
+        block: shape (k, 2), the number of accounts and the load of each block.
+        moved: shape (1,), the number of accounts outside their ``home`` block.
     """
 
     part: Ids
@@ -167,11 +171,11 @@ def move(
         The number of vertices in ``touched``.
     """
     part, pins_in, sums = state.part, state.pins_in, state.sums
-    own = sums.shape[1] - 1
+    benefit_column = sums.shape[1] - 1
     source = part[vertex]
     count = 0
     part[vertex] = target
-    stays = 0
+    vertex_benefit = 0
     for place in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
         net = graph.nets[place]
         weight = graph.net_weight[net]
@@ -179,7 +183,7 @@ def move(
         pins_in[net, target] += 1
         left, arrived = pins_in[net, source], pins_in[net, target]
         if arrived != 1:
-            stays -= weight
+            vertex_benefit -= weight
         if left > 1 and arrived > 2:
             continue
         for at in range(graph.net_start[net], graph.net_start[net + 1]):
@@ -189,19 +193,19 @@ def move(
                 sums[pin, source] -= weight
                 changed = True
             elif left == 1 and part[pin] == source:
-                sums[pin, own] += weight
+                sums[pin, benefit_column] += weight
                 changed = True
             if arrived == 1:
                 sums[pin, target] += weight
                 changed = True
             elif arrived == 2 and part[pin] == target and pin != vertex:
-                sums[pin, own] -= weight
+                sums[pin, benefit_column] -= weight
                 changed = True
             if changed and stamp[pin] != now and pin != vertex:
                 stamp[pin] = now
                 touched[count] = pin
                 count += 1
-    sums[vertex, own] = stays
+    sums[vertex, benefit_column] = vertex_benefit
     for column in range(2):
         weight = graph.vertex_weight[vertex, column]
         state.block[source, column] -= weight

@@ -1,9 +1,9 @@
-"""Parses hMETIS files with NumPy only, so that checking a file does not load the partitioner.
+"""Parses hypergraphs in hMETIS format. It needs only NumPy, so checking a file does not load Numba.
 
 The first line has the number of nets, the number of vertices and an optional format: 1 if nets have weights,
-10 if vertices have, 11 if both. A line per net follows (its weight if any, then its vertices, numbered from
-1), then a line per vertex weight. ``%`` begins a comment line. (Karypis and Kumar, hMETIS 1.5.3 manual,
-section 4.)
+10 if vertices have, 11 if both. One line per net (hyperedge) follows (its weight if any, then its vertices,
+numbered from 1), then a line per vertex weight. ``%`` begins a comment line. (Karypis and Kumar, hMETIS 1.5.3
+manual, section 4.)
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from consensus.spreadsheets import encoding_of
 VERTICES_MAX: Final = 2**31 - 1
 WEIGHT_MAX: Final = 2**40
 FORMATS: Final = {0: (False, False), 1: (True, False), 10: (False, True), 11: (True, True)}
-"""For each format: whether nets have weights, and whether vertices have."""
+"""Maps each format code to (nets have weights, vertices have weights)."""
 DIGITS_MAX: Final = 18
 CHUNK: Final = 8 << 20
-"""Bytes parsed at a time, to bound memory: their arrays are several times as large."""
+"""The number of bytes parsed at a time. It bounds memory, as parsing needs several times this size."""
 GZIP: Final = b"\x1f\x8b"
 _COMMENT: Final = re.compile(rb"^[ \t]*%[^\n]*", re.MULTILINE)
 _SPACE, _DIGIT, _OTHER = 0, 1, 2
@@ -49,14 +49,16 @@ class HmetisError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A hypergraph exactly as in its file, with equal nets and nets of one vertex.
+    """A hypergraph exactly as its file describes it, including duplicate nets and nets of one vertex.
+
+    It has n vertices, m nets and p pins. A *pin* is one occurrence of a vertex in a net.
 
     Attributes:
-        vertices: n; vertices count from 0.
+        vertices: n. Vertices are numbered from 0.
         net_start: shape (m + 1,); the pins of net e are ``pins[net_start[e]:net_start[e + 1]]``.
         pins: shape (p,).
-        net_weight: shape (m,); None: nets have no weights.
-        vertex_weight: shape (n,); None: vertices have none.
+        net_weight: shape (m,), or None if the file has no net weights.
+        vertex_weight: shape (n,), or None if the file has no vertex weights.
     """
 
     vertices: int
@@ -77,8 +79,7 @@ class _Rows(NamedTuple):
 def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> Text:
     """Parse ``data``, the content of a file; errors call it ``name``.
 
-    The file may be compressed with gzip, and be written by Windows programs: UTF-16, a byte-order mark, CR
-    LF.
+    The file may be compressed with gzip. UTF-16, a byte-order mark and CRLF line ends are accepted.
 
     Raises:
         HmetisError: the file is not in the format, or has more than ``bytes_max`` bytes of text.
@@ -130,21 +131,21 @@ def _rows(data: bytes, name: str) -> _Rows:
     numbers: list[Ints] = []
     starts: list[Ints] = []
     lines: list[Ints] = []
-    at, seen, line = 0, 0, 1
+    at, number_count, line = 0, 0, 1
     while at < len(data):
         end = data.find(b"\n", min(at + CHUNK, len(data)) - 1) + 1 or len(data)
-        found = _chunk(data[at:end], name, line)
-        numbers.append(found.numbers)
-        starts.append(found.start[:-1] + seen)
-        lines.append(found.line)
-        seen += len(found.numbers)
+        chunk_rows = _chunk(data[at:end], name, line)
+        numbers.append(chunk_rows.numbers)
+        starts.append(chunk_rows.start[:-1] + number_count)
+        lines.append(chunk_rows.line)
+        number_count += len(chunk_rows.numbers)
         line += data.count(b"\n", at, end)
         at = end
-    none = np.zeros(0, dtype=np.int64)
+    empty = np.zeros(0, dtype=np.int64)
     return _Rows(
-        np.concatenate([none, *numbers]),
-        np.concatenate([none, *starts, np.array([seen], dtype=np.int64)]),
-        np.concatenate([none, *lines]),
+        np.concatenate([empty, *numbers]),
+        np.concatenate([empty, *starts, np.array([number_count], dtype=np.int64)]),
+        np.concatenate([empty, *lines]),
     )
 
 
@@ -177,17 +178,17 @@ def _chunk(data: bytes, name: str, line: int) -> _Rows:
 
 def _parse_header(rows: _Rows, name: str) -> tuple[int, int, bool, bool]:
     """The first line: the number of nets and of vertices, and whether nets and vertices are weighted."""
-    words = rows.numbers[: rows.start[1]].tolist() if len(rows.line) else []
-    line = rows.line[0] if words else 1
-    if len(words) not in (2, 3):
+    fields = rows.numbers[: rows.start[1]].tolist() if len(rows.line) else []
+    line = rows.line[0] if fields else 1
+    if len(fields) not in (2, 3):
         _fail(name, line, "expected the number of nets, of vertices and perhaps a format")
-    for number in words[:2]:
+    for number in fields[:2]:
         if number > VERTICES_MAX:
             _fail(name, line, f"expected a number from 0 to {VERTICES_MAX}, not '{number}'")
-    form = words[2] if len(words) == 3 else 0
+    form = fields[2] if len(fields) == 3 else 0
     if form not in FORMATS:
         _fail(name, line, f"format '{form}' is none of 0, 1, 10, 11")
-    return words[0], words[1], *FORMATS[form]
+    return fields[0], fields[1], *FORMATS[form]
 
 
 def _nets(rows: _Rows, count: int, vertices: int, weighted: bool, name: str) -> tuple[Ints, Ids, Ints | None]:

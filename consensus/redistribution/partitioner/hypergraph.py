@@ -1,7 +1,9 @@
-"""The hypergraph of a window of traffic: vertices are accounts, nets are the transactions over them.
+"""The hypergraph of a bank's recent traffic: vertices are accounts, and nets (hyperedges) are transactions.
 
-It is stored in compressed rows, as NumPy arrays. A vertex has two weights, 1 (for the account) and its load,
-so that both can be balanced. Equal nets are merged into one with the sum of their weights.
+The vertices of a net are its *pins*. The parts of a partition are *blocks*, and stand for clusters. The
+hypergraph is stored in compressed sparse row (CSR) form, as NumPy arrays. A vertex has two weights, its
+number of accounts and its load (accesses), so that both can be balanced. Equal nets are merged into one with
+the sum of their weights.
 
 A partition has two costs (Çatalyürek and Aykanat 1999). A net that touches λ blocks adds λ - 1 times its
 weight to ``km1``, the work that transactions cause beyond one cluster, and, if λ > 1, its weight to ``cut``.
@@ -17,7 +19,7 @@ import numpy as np
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
 
 LOCAL_PINS: Final = 1 << 20
-"""With more pins a hypergraph exceeds the processor's cache, and the order of its nets affects speed."""
+"""A hypergraph with more pins does not fit the CPU cache, so its nets are sorted for locality."""
 ACCOUNTS: Final = 0
 LOAD: Final = 1
 """Columns of ``vertex_weight``."""
@@ -88,13 +90,14 @@ def merge_nets(net_start: Ints, pins: Ids, net_weight: Ints) -> tuple[Ints, Ids,
     start = np.empty(count + 1, dtype=np.int64)
     out = np.empty(len(pins), dtype=np.int32)
     weight = np.empty(count, dtype=np.int64)
-    kept = 0
+    unique = 0
     start[0] = 0
     for net in range(count):
-        # The net is written after those kept so far, and stays there only if it is new.
-        base = start[kept]
+        # Write the net after the unique nets so far. If it is a duplicate, the next net overwrites it.
+        base = start[unique]
         end = base
         first, last = net_start[net], net_start[net + 1]
+        # Insertion sort (below) is used for small nets.
         if last - first > 32:
             ordered = np.sort(pins[first:last])
             for at in range(len(ordered)):
@@ -115,18 +118,18 @@ def merge_nets(net_start: Ints, pins: Ids, net_weight: Ints) -> tuple[Ints, Ids,
                 end += 1
         if end - base < 2:
             continue
-        mix = np.uint64(end - base)
+        digest = np.uint64(end - base)
         for at in range(base, end):
-            mix = (mix ^ np.uint64(out[at])) * np.uint64(0x9E3779B97F4A7C15)
-            mix ^= mix >> np.uint64(29)
-        slot = np.int64(mix & np.uint64(slots - 1))
+            digest = (digest ^ np.uint64(out[at])) * np.uint64(0x9E3779B97F4A7C15)
+            digest ^= digest >> np.uint64(29)
+        slot = np.int64(digest & np.uint64(slots - 1))
         while True:
             other = table[slot]
             if other < 0:
-                table[slot] = kept
-                weight[kept] = net_weight[net]
-                kept += 1
-                start[kept] = end
+                table[slot] = unique
+                weight[unique] = net_weight[net]
+                unique += 1
+                start[unique] = end
                 break
             equal = start[other + 1] - start[other] == end - base
             if equal:
@@ -138,14 +141,14 @@ def merge_nets(net_start: Ints, pins: Ids, net_weight: Ints) -> tuple[Ints, Ids,
                 weight[other] += net_weight[net]
                 break
             slot = (slot + 1) & (slots - 1)
-    return start[: kept + 1].copy(), out[: start[kept]].copy(), weight[:kept].copy()
+    return start[: unique + 1].copy(), out[: start[unique]].copy(), weight[:unique].copy()
 
 
 @compiled
 def _by_first_pin(vertices: int, net_start: Ints, pins: Ids, net_weight: Ints) -> tuple[Ints, Ids, Ints]:
     """Sort the nets of a large hypergraph by their first pin.
 
-    Many nets of a vertex then lie side by side in memory.
+    Many nets of one vertex are then adjacent in memory.
     """
     count = len(net_weight)
     if len(pins) <= LOCAL_PINS:
@@ -235,8 +238,8 @@ def imbalances(graph: Hypergraph, part: Ids, k: int) -> tuple[float, float]:
 def limits(graph: Hypergraph, k: int, epsilon: float | None, load_epsilon: float | None = None) -> Ints:
     """The maximum number of accounts and maximum load per block, shape (2,).
 
-    With ``epsilon`` or ``load_epsilon`` None, that weight has no limit. A limit is at least the mean rounded
-    up and the heaviest vertex, since no partition could meet a lower one.
+    With ``epsilon`` or ``load_epsilon`` None, that weight has no limit. A limit is never below the rounded-up
+    mean or the weight of the heaviest vertex, since no partition could meet a lower one.
     """
     total = graph.vertex_weight.sum(axis=0)
     result = np.empty(2, dtype=np.int64)

@@ -1,7 +1,8 @@
-"""Makes the first partition of the coarsest hypergraph: grown from seeds or drawn at random, then refined.
+"""Computes the initial partition of the coarsest hypergraph in the multilevel scheme.
 
-To grow blocks (greedy hypergraph growing, Karypis and Kumar 1999), the lightest block takes the free vertex
-that shares the heaviest nets with it, until no vertex is free.
+Several partitions are tried and refined, and the best one is used. Some are random. The others come from
+greedy hypergraph growing (Karypis and Kumar 1999): the lightest block repeatedly takes the unassigned
+(*free*) vertex that shares the heaviest nets with it.
 """
 
 from __future__ import annotations
@@ -35,13 +36,14 @@ TRIES: Final = Tries()
 def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, effort: Tries) -> Ids:
     """The best of several refined initial partitions: the least overloaded, then the cheapest.
 
-    ``fixed``: shape (n,), the block of each locked vertex and -1 for the others.
+    ``fixed`` has shape (n,). It holds the block of each locked vertex and -1 for the others.
     """
     vertices = len(graph.vertex_weight)
     tries = min(effort.most, max(TRIES_MIN, WORK // max(vertices * 10, 1)))
     best: Ids | None = None
     best_key = (0.0, 0)
     for number in range(tries):
+        # Every fourth try is random.
         if vertices <= GROW_MAX and number % 4 != 3:
             part = _grow_partition(graph, k, term.limit, seeds, fixed)
         else:
@@ -116,33 +118,32 @@ def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) 
     vertices = len(graph.vertex_weight)
     part = np.full(vertices, -1, dtype=np.int32)
     block = np.zeros((k, 2), dtype=np.int64)
-    tied = np.zeros((vertices, k), dtype=np.int64)
+    shared_weight = np.zeros((vertices, k), dtype=np.int64)
     entered = np.zeros((len(graph.net_weight), k), dtype=np.bool_)
     order = shuffled(vertices, seeds)
     free = vertices
-    left = 0
+    next_fixed = 0
     while free > 0:
         vertex, target = -1, 0
-        while left < vertices and fixed[left] < 0:
-            left += 1
-        if left < vertices:
-            vertex, target = left, fixed[left]
-            left += 1
+        while next_fixed < vertices and fixed[next_fixed] < 0:
+            next_fixed += 1
+        if next_fixed < vertices:
+            vertex, target = next_fixed, fixed[next_fixed]
+            next_fixed += 1
         else:
             target = _lightest(block, limit, k)
             best = 0
-            # The random order decides between equal vertices, and at first, when none shares a net with a
-            # block.
+            # The random order breaks ties, and picks the vertex if none shares a net with the block.
             shift = draw(seeds, free)
             for at in range(free):
                 other = order[(at + shift) % free]
-                if tied[other, target] > best:
+                if shared_weight[other, target] > best:
                     room = True
                     for column in range(2):
                         if block[target, column] + graph.vertex_weight[other, column] > limit[column]:
                             room = False
                     if room:
-                        vertex, best = other, tied[other, target]
+                        vertex, best = other, shared_weight[other, target]
             if vertex < 0:
                 vertex = order[shift]
         part[vertex] = target
@@ -158,7 +159,7 @@ def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) 
                 continue
             entered[net, target] = True
             for at in range(graph.net_start[net], graph.net_start[net + 1]):
-                tied[graph.pins[at], target] += graph.net_weight[net]
+                shared_weight[graph.pins[at], target] += graph.net_weight[net]
     return part
 
 

@@ -1,4 +1,7 @@
-"""Numbers the blocks of a partition so that the most accounts stay in their cluster."""
+"""Renumbers the blocks of a new partition so that as many accounts as possible stay in their cluster.
+
+A partitioner numbers its blocks arbitrarily, but in the bank each block number stands for a specific cluster.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +25,16 @@ def assignment(cost: Ints) -> list[int]:
     The Hungarian method with potentials (Kuhn 1955; Jonker and Volgenant 1987), O(k³).
     """
     size = len(cost)
-    far = int(abs(cost).sum()) + 1
+    infinity = int(abs(cost).sum()) + 1
     row_price, column_price = [0] * (size + 1), [0] * (size + 1)
     row_of = [0] * (size + 1)
     for row in range(1, size + 1):
         row_of[0] = row
-        column, slack = 0, [far] * (size + 1)
+        column, slack = 0, [infinity] * (size + 1)
         came_from, used = [0] * (size + 1), [False] * (size + 1)
         while row_of[column] != 0:
             used[column] = True
-            least, best = far, 0
+            least, best = infinity, 0
             for other in range(1, size + 1):
                 if used[other]:
                     continue

@@ -20,7 +20,7 @@ class EngineMissingError(RuntimeError):
 
 
 def partition(graph: Hypergraph, k: int, epsilon: float, seed: int) -> Ids:
-    """Partition with the default preset, one thread, the objective km1 and balanced loads.
+    """Partition with the default preset, one thread, the connectivity objective (km1) and balanced loads.
 
     Raises:
         EngineMissingError: it is not installed.
@@ -45,9 +45,9 @@ def partition(graph: Hypergraph, k: int, epsilon: float, seed: int) -> Ids:
     return np.array([result.block_id(vertex) for vertex in range(graph.vertices)], dtype=np.int32)
 
 
-def _main(words: list[str]) -> None:
+def _main(arguments: list[str]) -> None:
     """Run as a program, for another interpreter; the arguments are FILE.hgr K EPSILON SEED OUTPUT."""
-    path, k, epsilon, seed, output = words
+    path, k, epsilon, seed, output = arguments
     part = partition(hmetis.read(Path(path)), int(k), float(epsilon), int(seed))
     hmetis.write_partition(Path(output), part)
 

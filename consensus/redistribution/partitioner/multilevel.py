@@ -1,8 +1,11 @@
-"""The multilevel scheme: coarsens, partitions the coarsest level, and refines level by level on the way back.
+"""Multilevel hypergraph partitioning.
 
-A V-cycle repeats this from an existing partition. It joins only vertices of one block, so the coarsest level
-starts with the same cost, and refinement can move clusters that it could not move before (Karypis and Kumar
-1999, section 3.3).
+The hypergraph is coarsened repeatedly by merging vertices, which gives a series of ever smaller *levels*. The
+coarsest level is partitioned. That partition is then projected back and refined, level by level.
+
+A *V-cycle* repeats this from an existing partition. It merges only vertices of the same block, so the
+coarsest level starts with the same cost. Refinement can then move groups of vertices that it could not move
+one by one (Karypis and Kumar 1999, section 3.3).
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ def multilevel(
     observer: Observer | None = None,
     label: dict[str, Any] | None = None,
 ) -> Ids:
-    """Partition the hypergraph anew, or run a V-cycle from ``start``.
+    """Partition the hypergraph from scratch, or run a V-cycle from ``start``.
 
     Args:
         graph: the hypergraph.
@@ -49,11 +52,11 @@ def multilevel(
         limit: shape (2,): maximum accounts and load per block.
         seeds: the state of the random number generator; it advances.
         start: shape (n,): the partition that a V-cycle starts from.
-        fixed: shape (n,): the block of each locked vertex, -1 for the others; None: none is locked.
-        pull: shape (n, k), see :mod:`consensus.redistribution.partitioner.gains`; None: no price.
+        fixed: shape (n,): the block of each locked vertex, -1 for the others. None locks no vertex.
+        pull: shape (n, k): the reward for having a vertex in a block. None makes moves free.
         tries: how many initial partitions to try on the coarsest hypergraph.
-        stall: see :func:`~consensus.redistribution.partitioner.refine.refine`.
-        observer: receives levels and moves; None avoids the overhead.
+        stall: when the refinement of a level gives up.
+        observer: receives an event for each level and for the moves of each pass, unless it is None.
         label: fields added to each event.
     """
     locked = np.zeros(0, dtype=np.bool_) if fixed is None else fixed >= 0
@@ -61,22 +64,22 @@ def multilevel(
     pulls = [np.zeros((0, k), dtype=np.int64) if pull is None else pull]
     parts = [np.zeros(0, dtype=np.int32) if start is None else start.astype(np.int32)]
     locks: list[Flags] = [locked]
-    fixes = [fixed_blocks(fixed, locked, graph.vertices)]
+    fixed_by_level = [fixed_blocks(fixed, locked, graph.vertices)]
     total = graph.vertex_weight.sum(axis=0)
     fewest = COARSEST * k
     heaviest = np.maximum(HEAVIEST * total / fewest, 1).astype(np.int64)
     while levels[-1].graph.vertices > fewest and len(levels) < LEVELS_MAX:
         finer = levels[-1].graph
         # A level shrinks by a factor of 1.8 at most, so that there are enough levels to refine.
-        floor = max(fewest, int(finer.vertices / 1.8))
-        onto, count = cluster(rows(finer), parts[-1], locks[-1], heaviest, floor, seeds)
+        min_vertices = max(fewest, int(finer.vertices / 1.8))
+        onto, count = cluster(rows(finer), parts[-1], locks[-1], heaviest, min_vertices, seeds)
         if count > (1 - SHRINK_MIN) * finer.vertices:
             break
         levels.append(Level(contract(finer, onto, count), onto))
         pulls.append(summed(pulls[-1], onto, count) if len(pulls[-1]) else pulls[-1])
         parts.append(_coarse_values(parts[-1], onto, count))
         locks.append(_coarse_values(locks[-1], onto, count))
-        fixes.append(_coarse_values(fixes[-1], onto, count))
+        fixed_by_level.append(_coarse_values(fixed_by_level[-1], onto, count))
         if observer is not None:
             coarse = levels[-1].graph
             observer(
@@ -86,20 +89,22 @@ def multilevel(
                 }
             )  # fmt: skip
     part = parts[-1]
-    for at in range(len(levels) - 1, -1, -1):
-        level: Rows = rows(levels[at].graph)
-        term = Terms(limit, pulls[at], np.zeros(0, dtype=np.int32), 2**62, locks[at])
-        if at == len(levels) - 1 and start is None:
-            part = best_of_tries(level, k, term, seeds, fixes[at], tries)
-        named = None if observer is None else {**(label or {}), "level": at}
-        part, _gain, _above = refine(level, part, k, term, seeds, stall=stall, observer=observer, label=named)
-        if at > 0:
-            part = part[levels[at].onto]
+    for depth in range(len(levels) - 1, -1, -1):
+        level: Rows = rows(levels[depth].graph)
+        term = Terms(limit, pulls[depth], np.zeros(0, dtype=np.int32), 2**62, locks[depth])
+        if depth == len(levels) - 1 and start is None:
+            part = best_of_tries(level, k, term, seeds, fixed_by_level[depth], tries)
+        level_label = None if observer is None else {**(label or {}), "level": depth}
+        part, _gain, _above = refine(
+            level, part, k, term, seeds, stall=stall, observer=observer, label=level_label
+        )
+        if depth > 0:
+            part = part[levels[depth].onto]
     return part
 
 
 def _coarse_values(values: Any, onto: Ids, count: int) -> Any:
-    """Take each cluster's value from its vertices, which all have the same value."""
+    """Map per-vertex values to the next coarser level. Vertices that are merged have equal values."""
     if not len(values):
         return values
     result = np.empty(count, dtype=values.dtype)

@@ -1,7 +1,9 @@
-"""Orders a plan's moves greedily by gain, so that a plan that stops early has saved the most.
+"""Orders a plan's moves greedily by gain, so that a plan that is stopped early has saved the most.
 
-Each gain is computed as if the earlier moves were done. A move that would push a block above the transient
-limits is deferred; if all remaining moves would, the best of them is next.
+A move puts a vertex (an account) into another block (a cluster), and its *gain* is the cost that it saves.
+Each gain is computed as if the earlier moves were done. The *transient* limits bound the size and load of a
+block while the plan is carried out. A move that would exceed them is deferred, unless all remaining moves
+would.
 """
 
 from __future__ import annotations
@@ -18,15 +20,15 @@ def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
     """Order the moves from ``current`` to ``target``, best first.
 
     Args:
-        graph: the hypergraph's rows.
-        term: its limits are the transient ones.
-        current: shape (n,); it is not changed.
-        target: shape (n,).
+        graph: the hypergraph, with n vertices.
+        term: the constraints, with the transient limits.
+        current: shape (n,), the block of each vertex now. It is not modified.
+        target: shape (n,), the block of each vertex after the plan.
         k: the number of blocks.
 
     Returns:
-        Shape (r, 7): vertex, from, to, gain, weight of nets shared with others in ``from``, the same in
-        ``to``, load.
+        One row per move: (vertex, from, to, gain, here, there, load). ``here`` and ``there`` are the weights
+        of the nets that the vertex shares with other vertices in its old and in its new block.
     """
     state = fresh(graph, term, current.copy(), k)
     vertices = len(current)
@@ -41,24 +43,25 @@ def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
     stamp = np.full(vertices, -1, dtype=np.int32)
     for count in range(pending):
         chosen, best = -1, 0
-        anyway, best_anyway = -1, 0
+        fallback, fallback_gain = -1, 0
         for block in range(k):
-            place = top_of(buckets, block)
-            seen = 0
-            while place >= 0 and seen < 64:
-                vertex = buckets.head[block, place]
-                while vertex >= 0 and seen < 64:
+            bucket = top_of(buckets, block)
+            tried = 0
+            # Examine at most 64 moves per block, and stop at the first that fits.
+            while bucket >= 0 and tried < 64:
+                vertex = buckets.head[block, bucket]
+                while vertex >= 0 and tried < 64:
                     gain = gain_of(state, term, vertex, block)
-                    if anyway < 0 or gain > best_anyway:
-                        anyway, best_anyway = vertex, gain
-                    seen += 1
+                    if fallback < 0 or gain > fallback_gain:
+                        fallback, fallback_gain = vertex, gain
+                    tried += 1
                     if fits(graph, state, term, vertex, block):
                         if chosen < 0 or gain > best:
                             chosen, best = vertex, gain
-                        seen = 64
+                        tried = 64
                     vertex = buckets.after[vertex, block]
-                place = below(buckets, block, place)
-        vertex = chosen if chosen >= 0 else anyway
+                bucket = below(buckets, block, bucket)
+        vertex = chosen if chosen >= 0 else fallback
         goal, source = target[vertex], state.part[vertex]
         log[count, 0], log[count, 1], log[count, 2] = vertex, source, goal
         log[count, 3] = gain_of(state, term, vertex, goal)

@@ -1,6 +1,7 @@
-"""Runs two searches at once, one of them in a thread, since compiled code releases the GIL.
+"""Runs two partition searches in parallel, one of them in a thread. Numba-compiled code releases the GIL.
 
-The observer gets all events of the first search before those of the second, on the caller's thread.
+Events are buffered, so that their order is deterministic. The observer gets all events of the first search
+before those of the second, on the caller's thread.
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ T = TypeVar("T")
 
 
 class Parallel(Generic[T]):
-    """A context manager that runs ``work`` in a thread, beside the caller's search, until :meth:`join`.
+    """A context manager that runs the first search in a thread while the caller runs the second.
 
     Args:
-        work: the first search; its argument receives its events, or is None without an observer.
+        work: the first search. It is passed a callback for its events, or None if there is no observer.
         ended: called on the caller's thread with the result, before any event of the second search.
         observer: receives the events of both searches.
     """

@@ -1,10 +1,13 @@
-"""Makes a plan from a window of traffic: which accounts move where, in which order, and what that saves.
+"""Makes a redistribution plan: which accounts move to which cluster, in which order, and what that saves.
 
-A partition looks too good on the traffic that it was made from: with uniform traffic, the share of
-transactions across clusters seems to fall from 66.7 to 40.9 %, but does not fall at all on new traffic. So
-the planner holds out a part of the window, makes a trial partition from the rest, and measures it on the
-held-out part. The difference between the two shares corrects the prediction of the final plan (ADR 52). If
-the trial saves too little, or the window has too few transactions, the plan is refused and nothing moves.
+The input is a *window*, a sample of recent transactions. A partition overfits the traffic that it was made
+from. With uniform traffic, the cross-cluster share seems to fall from 66.7 to 40.9 %, but does not fall at
+all on new traffic.
+
+So the planner holds out a part of the window, makes a *trial* partition from the rest, and evaluates it on
+the held-out part. The gap between the trial's results on the two parts corrects the prediction for the final
+plan (ADR 52 has the measurements). If the trial saves too little, or the window has too few transactions, the
+plan is refused and nothing moves.
 """
 
 from __future__ import annotations
@@ -31,19 +34,26 @@ __all__ = ["TRANSFERS_PER_ACCOUNT_MIN", "Options", "Plan", "plan"]
 GAIN_MIN_POINTS: Final = 2.0
 """Percentage points by which a plan must lower the cross-shard share on held-out traffic."""
 LOAD_GAIN_MIN_POINTS: Final = 5.0
-"""Percentage points by which a plan must lower the load imbalance, if it does not lower that share."""
+"""A plan is also accepted if it lowers the load imbalance by this many percentage points."""
 SCALE: Final = 8
-"""The net weight of a transaction; above 1, so that a price may be a fraction of a transaction."""
+"""The integer weight of one transaction. It is above 1 so that a move can cost a fraction of that."""
 ERRORS_MIN: Final = 3.0
-"""A plan must also save this many standard errors of that share; this matters for small samples."""
+"""The drop in the cross-shard share must also exceed this many standard errors, to rule out noise."""
 HELD_OUT_SHARE: Final = (0.2, 0.5)
 HELD_OUT: Final = 2_500
 """Number of transactions to hold out, clamped to ``HELD_OUT_SHARE`` of the window."""
 FADES: Final = 2
-"""The exponent by which over-fitting falls with the share of the window used (measured, ADR 52)."""
+"""The trial's overfitting is multiplied by (share of the window it used) ** FADES for the final plan.
+
+The final plan uses the whole window, so it overfits less. The exponent was measured (ADR 52).
+"""
 SETTLED_PCT: Final = 25.0
-"""Below this share across clusters, most partners share a cluster; at random, half or more would cross."""
+"""Below this cross-shard share, a refusal blames an already good placement, not unstructured traffic.
+
+With a random placement, half or more of the transactions would cross clusters.
+"""
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
+"""The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +63,10 @@ class Options:
     Attributes:
         k: the number of clusters.
         epsilon: the allowed imbalance of accounts.
-        load_epsilon: the allowed imbalance of load; None: load is not balanced.
-        price: transactions of the window that moving an account must save, rounded to eighths; None: 1.25 in
-            the flat mode, which must not react to noise, and 0.5 otherwise.
-        max_moves: maximum number of accounts to move; None: no limit.
+        load_epsilon: the allowed imbalance of load, or None to ignore load.
+        price: how many cross-cluster transactions of the window a move must save, rounded to eighths. The
+            default is 0.5, or 1.25 with ``flat_only``, which must not react to noise.
+        max_moves: maximum number of accounts to move, or None for no limit.
         flat_only: only refine the present placement, for a bank that has been partitioned before.
         transient: the allowed imbalance while the plan is carried out, of accounts and of load.
         seed: the seed of all random choices.
@@ -79,11 +89,12 @@ class Options:
 
 
 class Move(NamedTuple):
-    """One account's move, and the reason for it.
+    """One account's move, and the reason for it. The counts assume that the earlier moves are done.
 
-    ``here`` and ``there`` count the transactions of the window that it shares with accounts of its old and
-    its new cluster, with the earlier moves made; ``saved`` is the resulting gain; ``load`` counts its
-    accesses.
+    Attributes:
+        saved: how many cross-cluster transactions of the window the move saves.
+        here, there: the transactions that the account shares with accounts of its old and its new cluster.
+        load: the number of accesses to the account.
     """
 
     account: int
@@ -105,7 +116,10 @@ class Figures(NamedTuple):
 
 
 class Benefit(NamedTuple):
-    """The shares after the first ``moves`` moves, on the window that the plan was made from."""
+    """The costs after the first ``moves`` moves, measured on the plan's window.
+
+    ``km1`` is the sum, over all transactions, of the number of clusters that each touches beyond the first.
+    """
 
     moves: int
     cross_shard_pct: float
@@ -147,8 +161,8 @@ def plan(
 ) -> Plan:
     """Make a plan from the placement ``current``, shape (n,); the same arguments give the same plan.
 
-    ``locked``: shape (n,), accounts that must stay. ``observer``: see
-    :func:`~consensus.redistribution.partitioner.portfolio.partition`.
+    ``seen`` is the window of traffic. ``locked``, shape (n,), flags accounts that must not move. ``observer``
+    receives the trace events of the search.
 
     Raises:
         ValueError: the placement does not fit the window, or an option is out of range.
@@ -161,38 +175,38 @@ def plan(
     if not covered.is_enough:
         now = _figures(seen, hypergraph(seen), current, options.k)
         return _refused(covered.refusal, now, now)
-    held = min(max(HELD_OUT / seen.count, HELD_OUT_SHARE[0]), HELD_OUT_SHARE[1])
-    made_from, judged_on = split(seen, 1 - held, options.seed)
-    # The remaining transactions weigh more, so that price and limits mean the same as for the whole window.
-    factor = round(SCALE * seen.count / max(made_from.count, 1))
-    with ThreadPoolExecutor(1) as beside:
-        whole: list[Future[Hypergraph]] = []
-        trial, by = _target(
-            _scaled(hypergraph(made_from), factor), current, options, locked, _trial(observer),
+    held_share = min(max(HELD_OUT / seen.count, HELD_OUT_SHARE[0]), HELD_OUT_SHARE[1])
+    training, validation = split(seen, 1 - held_share, options.seed)
+    # Scale up the training part's weights, so that price and limits mean the same as for the whole window.
+    factor = round(SCALE * seen.count / max(training.count, 1))
+    with ThreadPoolExecutor(1) as pool:
+        whole_graph: list[Future[Hypergraph]] = []
+        trial, trial_method = _target(
+            _scaled(hypergraph(training), factor), current, options, locked, _trial(observer),
             # Built after the search, since both together would need too much memory.
-            searched=lambda: whole.append(beside.submit(hypergraph, seen)),
+            searched=lambda: whole_graph.append(pool.submit(hypergraph, seen)),
         )  # fmt: skip
-        graph = _scaled(whole[0].result(), SCALE)
+        graph = _scaled(whole_graph[0].result(), SCALE)
     now = _figures(seen, graph, current, options.k)
-    held_before, held_after = cross_shard_pct(judged_on, current), cross_shard_pct(judged_on, trial)
+    held_before, held_after = cross_shard_pct(validation, current), cross_shard_pct(validation, trial)
     gain = held_before - held_after
-    optimism = held_after - cross_shard_pct(made_from, trial)
-    held_out = _figures(judged_on, hypergraph(judged_on), trial, options.k)
+    optimism = held_after - cross_shard_pct(training, trial)
+    held_out = _figures(validation, hypergraph(validation), trial, options.k)
     load_gain = now.load_imbalance_pct - held_out.load_imbalance_pct
-    for_load = options.load_epsilon is not None and load_gain >= LOAD_GAIN_MIN_POINTS
+    improves_load = options.load_epsilon is not None and load_gain >= LOAD_GAIN_MIN_POINTS
     share = held_before / 100
-    error = 100 * (2 * share * (1 - share) / max(judged_on.count, 1)) ** 0.5
+    error = 100 * (2 * share * (1 - share) / max(validation.count, 1)) ** 0.5
     needed = max(GAIN_MIN_POINTS, ERRORS_MIN * error)
-    if gain < needed and not for_load:
+    if gain < needed and not improves_load:
         predicted = now._replace(cross_shard_pct=round(held_after, 3))
         return _refused(_not_worth_it(held_before, held_after, needed), now, predicted)
     # The trial was made from most of the window, so its partition is a good start for all of it.
-    start = None if by == FLAT else trial
+    start = None if trial_method == FLAT else trial
     target, method = _target(graph, current, options, locked, observer, start=start)
     moves = _ordered(graph, current, target, options)
     after = _figures(seen, graph, target, options.k)
-    promise = after.cross_shard_pct + optimism * (1 - held) ** FADES
-    after = after._replace(cross_shard_pct=round(min(max(promise, 0.0), 100.0), 3))
+    predicted_pct = after.cross_shard_pct + optimism * (1 - held_share) ** FADES
+    after = after._replace(cross_shard_pct=round(min(max(predicted_pct, 0.0), 100.0), 3))
     table = _table(seen, graph, current, moves, options.k)
     listed = [_move(row) for row in moves.tolist()]
     return Plan(_digest(listed), "planned", "", listed, now, after, table, method)
@@ -233,7 +247,7 @@ def _target(
     """
     k, price, budget = options.k, options.price_in_scale, options.max_moves
     limit = limits(graph, k, options.epsilon, options.load_epsilon)
-    found = partition(
+    result = partition(
         graph, k, limit, options.seed, current=current, price=price, locked=locked,
         flat_only=options.flat_only, start=start, effort=QUICK, observer=observer,
     )  # fmt: skip
@@ -241,27 +255,29 @@ def _target(
         searched()
     pull = homeward(graph, current, k, price)
     seeds = seed_state(options.seed)
-    part, method = found.part, found.method
+    part, method = result.part, result.method
     if method != FLAT:
         # Accounts whose move does not save its price stay where they are.
         term = terms(limit, k, pull=pull, locked=locked)
         part, _gain, _above = refine(rows(graph), part, k, term, seeds, stall=QUICK.stall)
     if budget is None or int((part != current).sum()) <= budget:
         return part, method
+    # Too many moves. Refine within the budget, both from the best moves and from the current placement, and
+    # take the better result.
     bounded = terms(limit, k, pull=pull, home=current, budget=budget, locked=locked)
     moves = _ordered(graph, current, part, options)[:budget]
-    started = current.copy()
-    started[moves[:, 0]] = moves[:, 2]
+    truncated = current.copy()
+    truncated[moves[:, 0]] = moves[:, 2]
     results = []
-    for start, name in ((started, method), (current, FLAT)):
+    for start, name in ((truncated, method), (current, FLAT)):
         refined, _gain, _above = refine(rows(graph), start, k, bounded, seeds, stall=QUICK.stall)
         results.append(judged(graph, refined, k, limit, current, name))
-    best = min(results, key=lambda each: key(each, price))
+    best = min(results, key=lambda candidate: key(candidate, price))
     return best.part, best.method
 
 
 def _ordered(graph: Hypergraph, current: Ids, target: Ids, options: Options) -> Ints:
-    """See :func:`consensus.redistribution.partitioner.order.greedy`."""
+    """The moves from ``current`` to ``target``, best first, as rows with the fields of :class:`Move`."""
     slack = options.transient
     limit = limits(graph, options.k, slack, None if options.load_epsilon is None else slack)
     return greedy(rows(graph), terms(limit, options.k), current, target, options.k)

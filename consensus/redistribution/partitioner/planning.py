@@ -1,9 +1,12 @@
 """Makes a plan in a separate process: ``python -m consensus.redistribution.partitioner.planning``.
 
+The input is a *window*, a sample of recent transactions. In the output, a *vertex* is an account, a *block*
+is a cluster (both numbered from 0), and a *net* is a set of accounts that occur together in a transaction.
+
 Planning keeps a core busy for seconds, and the compiled partitioner needs memory; both would slow down the
 site. The process reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from
 stdin. It writes lines of JSON to stdout: the partitioner's events as they happen, ``{"event": {…}}``, and
-last ``{"plan": {…}}``. With ``--warm`` it only compiles everything, so that the first plan is quick.
+finally ``{"plan": {…}}``. With ``--warm`` it only compiles everything, so that the first plan is quick.
 """
 
 from __future__ import annotations
@@ -25,11 +28,13 @@ from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.window import Window, window
 
 MOVES_TOLD_MAX: Final = 20_000
-"""Moves of the partitioner's search that are sent as events; further ones are only counted."""
+"""At most this many moves of the search are sent as events. Further moves are only counted."""
 WARM_ACCOUNTS: Final = 600
+"""The size of the dummy problem that ``--warm`` solves to trigger compilation."""
 IDLE: Final = 19
+"""The nice value for ``--warm``: the lowest priority."""
 NICE: Final = 5
-"""The priority of planning, below that of the bank, which serves meanwhile."""
+"""The nice value for planning, so that the running bank has priority."""
 VERTICES_SHOWN: Final = 1_000
 NETS_SHOWN: Final = 1_500
 COURSE_POINTS: Final = 120
@@ -44,7 +49,7 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     Raises:
         ValueError: arrays or options are invalid.
     """
-    seen = window(
+    traffic = window(
         request.vertices,
         _array(request.start, "<i8"),
         _array(request.accounts, "<i4"),
@@ -74,16 +79,16 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
                 return
         on_event(event)
 
-    made = plan(seen, current, options, locked=locked, observer=observe)
+    new_plan = plan(traffic, current, options, locked=locked, observer=observe)
     return {
-        **asdict_of(made),
+        **asdict_of(new_plan),
         "moves_told": min(tried, MOVES_TOLD_MAX),
         "moves_tried": tried,
         "scale": SCALE,
-        "snapshot": snapshot(seen, current, made),
-        "course": course(seen, current, request.k, made),
-        "weights": _weights(seen, current, request.k).tolist(),
-        "partners": partners(seen, current, made),
+        "snapshot": snapshot(traffic, current, new_plan),
+        "course": course(traffic, current, request.k, new_plan),
+        "weights": _weights(traffic, current, request.k).tolist(),
+        "partners": partners(traffic, current, new_plan),
     }
 
 
@@ -103,11 +108,12 @@ def asdict_of(made: Plan) -> dict[str, Any]:
 
 
 def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
-    """Measurements of the clusters at stages of the plan, on its window.
+    """Measure the clusters at evenly spaced points of the plan, using the plan's window.
 
-    A row has the moves made, km1, and by how many percent the heaviest cluster exceeds the mean, in load and
-    in accounts. There are up to :data:`COURSE_POINTS` + 1 rows, from no moves to all; none if the plan has no
-    moves.
+    Each row is (moves made, km1, load imbalance, account imbalance). km1 counts the clusters that
+    transactions touch beyond their first. An imbalance is the percentage by which the heaviest cluster
+    exceeds the mean. There are up to :data:`COURSE_POINTS` + 1 rows, from no moves to all. A plan without
+    moves has no rows.
     """
     if not made.moves:
         return []
@@ -122,8 +128,8 @@ def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
         km1 -= int(saved.sum())
         weights[0] += np.bincount(target, weight, k) - np.bincount(source, weight, k)
         weights[1] += np.bincount(target, minlength=k) - np.bincount(source, minlength=k)
-        uneven = 100 * (weights.max(axis=1) / np.maximum(weights.mean(axis=1), 1e-9) - 1)
-        rows.append([count, km1, *np.maximum(uneven, 0).round(3).tolist()])
+        imbalance_pct = 100 * (weights.max(axis=1) / np.maximum(weights.mean(axis=1), 1e-9) - 1)
+        rows.append([count, km1, *np.maximum(imbalance_pct, 0).round(3).tolist()])
     return rows
 
 
@@ -134,16 +140,16 @@ def _weights(seen: Window, part: Ids, k: int) -> Any:
 
 
 def partners(seen: Window, current: Ids, made: Plan) -> list[list[list[int]]]:
-    """The partners with most transactions for each of the first :data:`EXPLAINED_MAX` moves, in their order.
+    """For each of the first :data:`EXPLAINED_MAX` moves, list the accounts that its account trades with most.
 
-    A move has at most :data:`PARTNERS_SHOWN` rows: the partner's vertex, their transactions, and the
-    partner's block when the move is made.
+    Each move gets at most :data:`PARTNERS_SHOWN` rows of (partner's vertex, number of shared transactions,
+    partner's block at the time of the move).
     """
     part = current.copy()
     nets = np.repeat(np.arange(len(seen.weight)), np.diff(seen.start))
     order = np.argsort(seen.accounts, kind="stable")
     by_account = seen.accounts[order]
-    found: list[list[list[int]]] = []
+    by_move: list[list[list[int]]] = []
     for move in made.moves[:EXPLAINED_MAX]:
         first, last = np.searchsorted(by_account, [move.account, move.account + 1])
         counts: dict[int, int] = {}
@@ -151,10 +157,10 @@ def partners(seen: Window, current: Ids, made: Plan) -> list[list[list[int]]]:
             for other in seen.accounts[seen.start[net] : seen.start[net + 1]].tolist():
                 if other != move.account:
                     counts[other] = counts.get(other, 0) + int(seen.weight[net])
-        most = sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:PARTNERS_SHOWN]
-        found.append([[other, weight, int(part[other])] for other, weight in most])
+        top = sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:PARTNERS_SHOWN]
+        by_move.append([[other, weight, int(part[other])] for other, weight in top])
         part[move.account] = move.target
-    return found
+    return by_move
 
 
 def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
@@ -170,13 +176,13 @@ def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
     rank[movers] += float(load.max(initial=0)) + 1.0
     busiest = np.argsort(-rank, kind="stable")[:VERTICES_SHOWN]
     busiest = busiest[rank[busiest] > 0]
-    place = np.full(seen.vertices, -1, dtype=np.int64)
-    place[busiest] = np.arange(len(busiest))
+    index_of = np.full(seen.vertices, -1, dtype=np.int64)
+    index_of[busiest] = np.arange(len(busiest))
     nets: dict[tuple[int, ...], int] = {}
-    ends = place[seen.accounts]
-    for number in np.flatnonzero(_inside(seen.start, ends)):
-        shown = ends[seen.start[number] : seen.start[number + 1]]
-        key = tuple(sorted({int(end) for end in shown if end >= 0}))
+    pin_indexes = index_of[seen.accounts]
+    for number in np.flatnonzero(_inside(seen.start, pin_indexes)):
+        net_indexes = pin_indexes[seen.start[number] : seen.start[number + 1]]
+        key = tuple(sorted({int(end) for end in net_indexes if end >= 0}))
         if len(key) > 1:
             nets[key] = nets.get(key, 0) + int(seen.weight[number])
     heaviest = sorted(nets.items(), key=lambda item: (-item[1], item[0]))[:NETS_SHOWN]
@@ -221,7 +227,7 @@ def main() -> int:
         cache.warmed()
         return 0
     if cache.is_warm():
-        # Lower the priority only if already compiled: under full load, compiling would then take minutes.
+        # Do not lower the priority if code must be compiled first: on a busy machine that takes minutes.
         os.nice(NICE)
     request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
     out = sys.stdout.buffer

@@ -1,8 +1,16 @@
-"""The partitioner: runs several methods and takes the best result.
+"""The hypergraph partitioner: runs several methods and returns the best result.
 
-No method is the best on all traffic: refinement of the current placement moves few accounts and is best if
-many accounts trade with a few hubs; the multilevel scheme is best if communities are scattered over clusters;
-V-cycles improve its result. Results are compared by overload first, then by km1 plus the price of the moves.
+No method is best for all traffic:
+
+* *flat* refines the current placement. It moves few accounts, and is best if many accounts trade with a few
+  hubs.
+* *multilevel* coarsens the hypergraph and partitions it from scratch. It is best if communities of accounts
+  are scattered over the clusters.
+* a *V-cycle* runs the multilevel scheme again, starting from its best result so far.
+
+Results are compared first by *overload*, the amount by which blocks (clusters) exceed their limits. Ties are
+decided by km1 plus the price of the moves. km1 counts the blocks that each transaction touches beyond its
+first.
 """
 
 from __future__ import annotations
@@ -31,9 +39,9 @@ from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall
 
 FLAT: Final = "flat"
 WORK: Final = 1_200_000
-"""Pins that V-cycles and repetitions may visit in all, so that large hypergraphs get fewer of them."""
+"""The budget for V-cycles and repeated runs, in pins (vertices of nets). Large hypergraphs get fewer runs."""
 AGAIN_CYCLES: Final = 1
-"""V-cycles from a partition that is already good."""
+"""The maximum number of V-cycles if the search starts from a partition that is already good."""
 
 
 class Effort(NamedTuple):
@@ -60,8 +68,8 @@ QUICK: Final = Effort(
 class Result:
     """A partition and its costs.
 
-    ``part`` has shape (n,); ``overload`` is 0 when both limits are kept; ``moved`` counts accounts away from
-    ``current``; ``method`` is ``flat``, ``multilevel`` or ``v-cycle``.
+    ``part`` holds the block of each vertex. ``overload`` is 0 if all limits are met. ``moved`` counts the
+    accounts that are not in their current block. ``method`` is ``flat``, ``multilevel`` or ``v-cycle``.
     """
 
     part: Ids
@@ -94,7 +102,8 @@ def partition(
         limit: shape (2,): maximum accounts and load per block
             (:func:`~consensus.redistribution.partitioner.hypergraph.limits`).
         seed: the seed of the random number generator.
-        current: shape (n,): the present placement; the flat method starts from it, and it numbers the blocks.
+        current: shape (n,): the present placement. The flat method starts from it, and the blocks of other
+            results are renumbered to match it.
         price: the net weight that moving one account must save.
         locked: shape (n,): vertices that stay; needs ``current``.
         flat_only: only refine ``current``.
@@ -108,28 +117,28 @@ def partition(
     """
     _check(graph, k, current, locked, flat_only)
     seeds = seed_state(seed)
-    flags = np.zeros(0, dtype=np.bool_) if locked is None or not locked.any() else locked
+    locked_flags = np.zeros(0, dtype=np.bool_) if locked is None or not locked.any() else locked
     pull = homeward(graph, current, k, price)
-    found: list[Result] = []
+    results: list[Result] = []
 
-    flat = partial(_flat, graph, current, k, terms(limit, k, pull=pull, locked=flags), seed, effort)
+    flat = partial(_flat, graph, current, k, terms(limit, k, pull=pull, locked=locked_flags), seed, effort)
 
     def judge_flat(part: Ids) -> None:
-        found.insert(0, judged(graph, part, k, limit, current, FLAT))
-        tell_quality(observer, graph, found[0], k)
+        results.insert(0, judged(graph, part, k, limit, current, FLAT))
+        tell_quality(observer, graph, results[0], k)
 
     def search(receiver: Observer | None) -> None:
         def judge(part: Ids, method: str) -> Result:
-            if current is not None and not len(flags):
+            if current is not None and not len(locked_flags):
                 part = matched(graph, part, current, k)
             result = judged(graph, part, k, limit, current, method)
-            found.append(result)
+            results.append(result)
             tell_quality(receiver, graph, result, k)
             return result
 
         fixed = None
-        if len(flags) and current is not None:
-            fixed = np.where(flags, current, -1).astype(np.int32)
+        if len(locked_flags) and current is not None:
+            fixed = np.where(locked_flags, current, -1).astype(np.int32)
         _search(graph, k, limit, seeds, fixed, start, effort, judge, receiver)
 
     if flat_only:
@@ -140,7 +149,7 @@ def partition(
         with Parallel(flat, judge_flat, observer) as both:
             search(both.second)
             both.join()
-    best = min(found, key=lambda each: key(each, price))
+    best = min(results, key=lambda candidate: key(candidate, price))
     tell_quality(observer, graph, best, k, final=True)
     return best
 
@@ -148,7 +157,7 @@ def partition(
 def rounds(graph: Hypergraph, effort: Effort = THOROUGH, *, again: bool = False) -> tuple[int, int]:
     """The number of new partitions and of V-cycles in a search of ``graph``; each reports its quality.
 
-    ``again``: the search starts from a good partition.
+    Set ``again`` if the search starts from a good partition.
     """
     room = WORK // max(len(graph.pins), 1)
     if again:
@@ -212,7 +221,8 @@ def _search(
         if best is None or key(result, 0) < key(best, 0):
             best = result
     assert best is not None
-    # A large ``start`` may get no V-cycle. It mostly needs single moves, which the planner makes later.
+    # For a large hypergraph, ``cycles`` may be 0, so that ``start`` is returned unimproved. It mostly needs
+    # single moves, which the planner's final refinement makes.
     for _cycle in range(cycles):
         label = {"method": "v-cycle"}
         part = multilevel(
@@ -230,7 +240,10 @@ def key(result: Result, price: int) -> tuple[float, int]:
 
 
 def homeward(graph: Hypergraph, current: Ids | None, k: int, price: int) -> Ints:
-    """Shape (n, k): the pull of the current block; (0, k) when moves are free."""
+    """Build the *pull* array, shape (n, k), which rewards each vertex for staying in its current block.
+
+    The reward is ``price`` per account. If moves are free, the array has shape (0, k).
+    """
     if current is None or price == 0:
         return np.zeros((0, k), dtype=np.int64)
     pull = np.zeros((graph.vertices, k), dtype=np.int64)

@@ -1,4 +1,8 @@
-"""Refines one partition: rebalances blocks above a limit, then runs passes until they gain nothing."""
+"""Improves one partition of a hypergraph.
+
+It first moves vertices out of blocks that exceed a limit (*overload*). Then it runs Fiduccia-Mattheyses
+passes (:mod:`.fm`) until they stop reducing the cost. The reduction is the *gain*.
+"""
 
 from __future__ import annotations
 
@@ -33,9 +37,10 @@ class Stall(NamedTuple):
 
 
 PATIENT: Final = Stall()
+"""The most thorough setting: refinement continues until a pass gains nothing."""
 
 Observer = Callable[[dict[str, Any]], None]
-"""Receives trace events ``hg.*`` without ``ts`` and ``plan``; the caller adds them."""
+"""Receives the search's ``hg.*`` trace events. The caller must add the fields ``ts`` and ``plan``."""
 
 MOVES_PER_EVENT: Final = 1_000
 
@@ -55,7 +60,7 @@ def refine(
     """Refine a copy of ``part``.
 
     Args:
-        graph: the hypergraph's rows.
+        graph: the hypergraph, with n vertices.
         part: shape (n,), blocks from 0 to k - 1.
         k: the number of blocks.
         term: limits, prices, budget, locked vertices.
@@ -66,8 +71,8 @@ def refine(
         label: fields added to each event.
 
     Returns:
-        The new partition, its gain over ``part`` (with pull; negative if balancing cost more), and its
-        overload.
+        The new partition, its gain over ``part``, and its overload. The gain includes the price of moves, and
+        is negative if rebalancing cost more than the passes saved.
     """
     state = fresh(graph, term, part.astype(np.int32, copy=True), k)
     gain = 0
@@ -75,17 +80,17 @@ def refine(
         moves = rebalance(graph, state, term, seeds)
         gain += int(moves[:, 3].sum())
         report_moves(observer, {**(label or {}), "pass": 0, "why": "rebalance"}, moves)
-    fruitless = stall.moves(len(part))
-    little = 0.0
+    stall_moves = stall.moves(len(part))
+    min_gain = 0.0
     for number in range(1, passes + 1):
         before = overload(state, term)
-        moves, won = fm_pass(graph, state, term, seeds, fruitless)
-        gain += int(won)
-        report_moves(observer, {**(label or {}), "pass": number, "gain": int(won)}, moves)
+        moves, pass_gain = fm_pass(graph, state, term, seeds, stall_moves)
+        gain += int(pass_gain)
+        report_moves(observer, {**(label or {}), "pass": number, "gain": int(pass_gain)}, moves)
         if number == 1:
-            little = stall.least * max(0, int(won))
-        slight = won <= little or len(moves) <= stall.few * len(part)
-        if not len(moves) or (slight and overload(state, term) >= before):
+            min_gain = stall.least * max(0, int(pass_gain))
+        is_negligible = pass_gain <= min_gain or len(moves) <= stall.few * len(part)
+        if not len(moves) or (is_negligible and overload(state, term) >= before):
             break
     return state.part, gain, float(overload(state, term))
 
@@ -98,4 +103,4 @@ def report_moves(observer: Observer | None, label: dict[str, Any], moves: Ints) 
         observer({"k": "hg.moves", **label, "moves": moves[at : at + MOVES_PER_EVENT].tolist()})
 
 
-tell_moves = report_moves  # its name in the first release
+tell_moves = report_moves  # deprecated alias

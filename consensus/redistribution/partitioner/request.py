@@ -1,4 +1,8 @@
-"""The request for a plan, in a module that does not load the compiled partitioner."""
+"""The request for a plan, in a module that does not load the compiled partitioner.
+
+A plan is made from a *window*, a sample of recent transactions. :class:`Coverage` decides whether a window is
+large enough. A *vertex* is an account and a *block* is a cluster, both numbered from 0.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,7 @@ class Coverage(NamedTuple):
 
     @property
     def refusal(self) -> str:
-        """Why a plan is refused: :data:`TOO_THIN` for programs, then an explanation."""
+        """The reason for refusing a plan: the fixed prefix :data:`TOO_THIN`, then an explanation."""
         if not self.active:
             return f"{TOO_THIN}: no transactions show which accounts trade with each other"
         return (
@@ -60,7 +64,12 @@ def coverage(transactions: int, uses: Ints) -> Coverage:
 
 
 class Request(msgspec.Struct):
-    """A sample, as the little-endian bytes of its arrays, and the constraints (:class:`planner.Options`)."""
+    """The input of the planner's process.
+
+    ``start``, ``accounts`` and ``reads`` are the arrays of a :class:`.traffic.Sample`, and ``current`` holds
+    the block of each vertex, all as little-endian bytes. The fields from ``k`` to ``seed`` are as in
+    :class:`.planner.Options`.
+    """
 
     vertices: int
     start: bytes

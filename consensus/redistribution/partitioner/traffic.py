@@ -1,9 +1,12 @@
-"""Collects the traffic of a whole bank from its nodes; plans are made from windows of it.
+"""Collects a bank's recent transactions and reads from its nodes, as input for redistribution plans.
 
-Nodes return the entries since a position (:mod:`consensus.node.access_stats`), so frequent requests cost
-little. An entry of age ``a`` is in a window with probability ``2 ** (-a / half_life)``, which gives old
-traffic less weight but keeps each transaction whole, as the held-out split needs it. Entries that a node
-dropped before they were read are counted.
+Each node logs its accesses (:mod:`consensus.node.access_stats`) in three lists: ``pairs`` (transactions with
+two accounts), ``sets`` (transactions with more) and ``reads``. A node returns only the entries after a given
+position, so frequent polling is cheap. Entries that a node dropped before they were read are counted.
+
+A plan is made from a *window*, a random sample of the entries. An entry of age ``a`` is included with
+probability ``2 ** (-a / half_life)``. Sampling gives old traffic less weight without fractional weights, so
+the planner can still split the window into two sets of whole transactions.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ KEPT: Final = 2_000_000
 CHUNK: Final = 16_384
 """Small answers are joined to chunks of up to this many entries."""
 SEEN_BITS: Final = 32
+"""A node packs the two accounts of a pair into one 64-bit integer, with this many bits for each."""
 
 Times = npt.NDArray[np.float64]
 Ints = npt.NDArray[np.int64]
@@ -30,10 +34,11 @@ Ids = npt.NDArray[np.int32]
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """Traffic as plain arrays.
+    """Traffic as plain arrays, which can be used without loading the compiled partitioner.
 
-    It is a :class:`~consensus.redistribution.partitioner.window.Window` without weights, and does not load
-    the compiled partitioner.
+    Accounts are *vertices*, numbered from 0. Transaction i touches ``accounts[start[i]:start[i + 1]]``, and
+    ``reads`` counts the reads of each account. In the methods, ``part`` holds the *block* (cluster index) of
+    each vertex.
     """
 
     vertices: int
@@ -41,7 +46,7 @@ class Sample:
     accounts: Ids
     reads: Ints
     half_life_s: float = 0.0
-    """The age at which traffic counts half; 0: all of it counts fully."""
+    """The age at which an entry had a 50 % chance of being sampled, or 0 if all entries were included."""
 
     @property
     def count(self) -> int:
@@ -83,7 +88,7 @@ class _Source:
 
 @dataclass(slots=True)
 class _Chunk:
-    """Entries of one or more answers. ``start`` is as in a window; ``at_ms`` has shape (t,)."""
+    """Entries from one or more answers, laid out as in :class:`Sample`. ``at_ms`` has their times."""
 
     at_ms: Times
     start: Ints
@@ -121,7 +126,7 @@ class _RecentEntries:
 
 @dataclass(slots=True)
 class Traffic:
-    """The traffic of a bank with accounts 1 … ``accounts``. One thread adds, others may read meanwhile.
+    """The traffic of a bank with accounts 1 … ``accounts``. One thread adds; others may read concurrently.
 
     Attributes:
         missed: entries that nodes had dropped before they were read.
@@ -154,10 +159,11 @@ class Traffic:
             pairs["first"] - source.pairs + sets["first"] - source.sets + reads["first"] - source.reads
         )
         marks = answer["marks"]
-        both = np.frombuffer(pairs["data"], dtype="<u8")
-        ends = np.column_stack((both >> SEEN_BITS, both & ((1 << SEEN_BITS) - 1))).reshape(-1)
-        at_ms = _times(marks, 1, pairs["first"], len(both), answer["now_ms"])
-        self._add_entries(self._sets, at_ms, np.arange(len(both) + 1) * 2, ends)
+        packed = np.frombuffer(pairs["data"], dtype="<u8")
+        pair_accounts = np.column_stack((packed >> SEEN_BITS, packed & ((1 << SEEN_BITS) - 1))).reshape(-1)
+        # A mark is (time, position in pairs, position in sets, position in reads).
+        at_ms = _times(marks, 1, pairs["first"], len(packed), answer["now_ms"])
+        self._add_entries(self._sets, at_ms, np.arange(len(packed) + 1) * 2, pair_accounts)
         rows = sets["rows"]
         lengths = np.array([0, *map(len, rows)], dtype=np.int64)
         flat = np.array([account for row in rows for account in row], dtype=np.int64)
@@ -176,41 +182,43 @@ class Traffic:
         accounts: list[Ids] = []
         total = 0
         for chunk in self._sets.chunks():
-            kept = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
+            selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
             lengths = np.diff(chunk.start)
-            starts.append(total + np.cumsum(lengths[kept]))
-            accounts.append(chunk.accounts[np.repeat(kept, lengths)])
-            total += int(lengths[kept].sum())
+            starts.append(total + np.cumsum(lengths[selected]))
+            accounts.append(chunk.accounts[np.repeat(selected, lengths)])
+            total += int(lengths[selected].sum())
         reads = np.zeros(self.accounts, dtype=np.int64)
         for chunk in self._reads.chunks():
-            kept = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
-            reads += np.bincount(chunk.accounts[kept], minlength=self.accounts)
+            selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
+            reads += np.bincount(chunk.accounts[selected], minlength=self.accounts)
         flat = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
         return Sample(self.accounts, np.concatenate(starts), flat, reads, half_life_s)
 
     def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
         """Accesses of each account between ``span_s`` and ``until_s`` ago, shape (accounts,)."""
-        found = np.zeros(self.accounts, dtype=np.int64)
+        accesses = np.zeros(self.accounts, dtype=np.int64)
         since, until = now_ms - 1_000 * span_s, now_ms - 1_000 * until_s
         for chunk in (*self._sets.chunks(), *self._reads.chunks()):
-            kept = (chunk.at_ms >= since) & (chunk.at_ms < until)
-            if kept.any():
-                chosen = chunk.accounts[np.repeat(kept, np.diff(chunk.start))]
-                found += np.bincount(chosen, minlength=self.accounts)
-        return found
+            selected = (chunk.at_ms >= since) & (chunk.at_ms < until)
+            if selected.any():
+                chosen = chunk.accounts[np.repeat(selected, np.diff(chunk.start))]
+                accesses += np.bincount(chosen, minlength=self.accounts)
+        return accesses
 
     def history(self, now_ms: float, bucket_s: float, buckets: int, bins: int) -> Ints:
         """Accesses by age, newest first, and by range of accounts, shape (buckets, bins)."""
-        found = np.zeros(buckets * bins, dtype=np.int64)
+        accesses = np.zeros(buckets * bins, dtype=np.int64)
         for chunk in (*self._sets.chunks(), *self._reads.chunks()):
             ages = np.floor_divide(now_ms - chunk.at_ms, 1_000 * bucket_s).astype(np.int64)
-            kept = (ages >= 0) & (ages < buckets)
-            if kept.any():
+            selected = (ages >= 0) & (ages < buckets)
+            if selected.any():
                 lengths = np.diff(chunk.start)
-                rows = np.repeat(ages[kept], lengths[kept])
-                chosen = chunk.accounts[np.repeat(kept, lengths)].astype(np.int64)
-                found += np.bincount(rows * bins + chosen * bins // self.accounts, minlength=buckets * bins)
-        return found.reshape(buckets, bins)
+                rows = np.repeat(ages[selected], lengths[selected])
+                chosen = chunk.accounts[np.repeat(selected, lengths)].astype(np.int64)
+                accesses += np.bincount(
+                    rows * bins + chosen * bins // self.accounts, minlength=buckets * bins
+                )
+        return accesses.reshape(buckets, bins)
 
     def since(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Sample:
         """All transactions of the ``span_s`` seconds that ended ``until_s`` ago, without reads."""
@@ -219,18 +227,18 @@ class Traffic:
         accounts: list[Ids] = []
         total = 0
         for chunk in self._sets.chunks():
-            kept = chunk.at_ms >= last_ms - 1_000 * span_s
+            selected = chunk.at_ms >= last_ms - 1_000 * span_s
             if until_s:
-                kept &= chunk.at_ms < last_ms
-            if kept.any():
+                selected &= chunk.at_ms < last_ms
+            if selected.any():
                 lengths = np.diff(chunk.start)
-                starts.append(total + np.cumsum(lengths[kept]))
-                accounts.append(chunk.accounts[np.repeat(kept, lengths)])
-                total += int(lengths[kept].sum())
+                starts.append(total + np.cumsum(lengths[selected]))
+                accounts.append(chunk.accounts[np.repeat(selected, lengths)])
+                total += int(lengths[selected].sum())
         flat = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
         return Sample(self.accounts, np.concatenate(starts), flat, np.zeros(self.accounts, dtype=np.int64))
 
-    def _add_entries(self, kept: _RecentEntries, at_ms: Times, start: Ints, ids: npt.NDArray[Any]) -> None:
+    def _add_entries(self, store: _RecentEntries, at_ms: Times, start: Ints, ids: npt.NDArray[Any]) -> None:
         """Store the entries whose accounts exist."""
         accounts = ids.astype(np.int64)
         if not len(at_ms):
@@ -242,7 +250,7 @@ class Traffic:
             accounts = accounts[np.repeat(~bad, lengths)]
             start = np.concatenate(([0], np.cumsum(lengths[~bad])))
             at_ms = at_ms[~bad]
-        kept.add(_Chunk(at_ms, start.astype(np.int64), (accounts - 1).astype(np.int32)))
+        store.add(_Chunk(at_ms, start.astype(np.int64), (accounts - 1).astype(np.int32)))
 
 
 def _times(marks: list[list[int]], column: int, first: int, count: int, now_ms: int) -> Times:
@@ -252,9 +260,9 @@ def _times(marks: list[list[int]], column: int, first: int, count: int, now_ms: 
     if not marks:
         return np.full(count, float(now_ms))
     positions = np.array([mark[column] for mark in marks])
-    found = np.searchsorted(positions, np.arange(first, first + count), side="right") - 1
+    mark_indexes = np.searchsorted(positions, np.arange(first, first + count), side="right") - 1
     times = np.array([float(mark[0]) for mark in marks])
-    return times[np.maximum(found, 0)]
+    return times[np.maximum(mark_indexes, 0)]
 
 
 def _sampled_by_age(

@@ -1,4 +1,4 @@
-"""A window of traffic: recent transactions, and the hypergraph that they form."""
+"""Defines the *window*: the sample of recent transactions from which a redistribution is planned."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 @dataclass(frozen=True, slots=True)
 class Window:
     """Transactions over accounts 0 … n - 1.
+
+    It holds t distinct entries, which have p accounts in total.
 
     Attributes:
         vertices: n, the number of accounts, with or without traffic.
@@ -74,16 +76,16 @@ def split(seen: Window, share: float, seed: int) -> tuple[Window, Window]:
 
 
 def cross_shard_pct(seen: Window, part: Ids) -> float:
-    """Percent of the transactions that touch more than one block."""
+    """The percentage of transactions that cross clusters if account i is in cluster ``part[i]``."""
     total = seen.count
     return 100.0 * _crossing(seen.start, seen.accounts, seen.weight, part) / total if total else 0.0
 
 
 def _reweighted(seen: Window, weight: Ints, reads: Ints) -> Window:
-    kept = weight > 0
+    non_zero = weight > 0
     lengths = np.diff(seen.start)
-    start = np.concatenate(([0], np.cumsum(lengths[kept])))
-    return Window(seen.vertices, start, seen.accounts[np.repeat(kept, lengths)], weight[kept], reads)
+    start = np.concatenate(([0], np.cumsum(lengths[non_zero])))
+    return Window(seen.vertices, start, seen.accounts[np.repeat(non_zero, lengths)], weight[non_zero], reads)
 
 
 @compiled
