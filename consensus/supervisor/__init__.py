@@ -1,1 +1,4 @@
-"""Local workers: starting, watching, killing and restarting them."""
+"""Manages the processes of a bank on one machine: starts, watches, kills and restarts them.
+
+The package also has the tools for operating a running bank: backups, certificates and consistent snapshots.
+"""

@@ -1,12 +1,14 @@
-"""Backups of a running bank: one file with each cluster's state at one moment.
+"""Backs up a running bank into one file, and restores it.
 
-The file is a ZIP archive: ``bank.json`` describes the bank, and ``cluster-<id>`` is the state of a cluster in
-the encoding of a state transfer. All states precede the same audit cut (``core/replica/snapshot.py``), so
-money that was moving between clusters is never counted twice, and open transactions continue after a restore.
+The file is a ZIP archive. ``bank.json`` describes the bank, and ``cluster-<id>`` holds a cluster's state in
+the encoding that is used for state transfers between nodes. All states belong to one *cut*, a consistent
+snapshot across the clusters (see ``core/replica/snapshot.py``). So money that was moving between clusters is
+never counted twice, and open transactions continue after a restore.
 
-A restore writes the states to every node first. Only then does a new incarnation begin, and each node begins
-it with that state, even a node that was down at the time. The incarnation's number is a timestamp, so no
-other reset ever starts an incarnation that a failed restore has prepared.
+A restore first uploads the states to every node. Then it resets the bank, which starts a new *incarnation*
+(the period between two resets). Each node starts that incarnation with the uploaded state, even if it was
+down during the reset. The incarnation's number is a timestamp, so an ordinary reset never picks up the states
+that a failed restore has left behind.
 """
 
 from __future__ import annotations
@@ -63,7 +65,7 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
     topology = fleet.topology
     sources: dict[int, NodeId] = {}
 
-    async def expect(number: int) -> None:
+    async def request_snapshots(number: int) -> None:
         statuses = await fleet.statuses()
         for cluster in topology.clusters:
             sources[cluster.id] = _source(cluster, statuses)
@@ -71,23 +73,27 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
 
     report("The clusters agree on a moment.")
     cut = await take_cut(
-        topology, fleet.ask_one, lambda cluster: cluster.members, before=expect, timeout_s=CUT_TIMEOUT_S
+        topology,
+        fleet.ask_one,
+        lambda cluster: cluster.members,
+        before=request_snapshots,
+        timeout_s=CUT_TIMEOUT_S,
     )
-    draft = path.with_name(f".{path.name}.new")
+    temporary = path.with_name(f".{path.name}.new")
     try:
-        with ZipFile(draft, "w", ZIP_DEFLATED) as archive:
+        with ZipFile(temporary, "w", ZIP_DEFLATED) as archive:
             for number, cluster in enumerate(topology.clusters, 1):
                 report(f"Cluster {cluster.id} sends its state ({number} of {len(topology.clusters)}).")
                 with archive.open(f"cluster-{cluster.id}", "w", force_zip64=True) as file:
                     await _download(fleet, sources[cluster.id], file)
-            about = _about(topology, cut)
-            archive.writestr(ABOUT, json.dumps({"format": FORMAT, **about._asdict()}, indent=1))
-        with draft.open("rb") as written:
+            metadata = _about(topology, cut)
+            archive.writestr(ABOUT, json.dumps({"format": FORMAT, **metadata._asdict()}, indent=1))
+        with temporary.open("rb") as written:
             os.fsync(written.fileno())
-        draft.replace(path)
+        temporary.replace(path)
     finally:
-        draft.unlink(missing_ok=True)
-    return about
+        temporary.unlink(missing_ok=True)
+    return metadata
 
 
 def _about(topology: Topology, cut: BankCut) -> Backup:
@@ -96,36 +102,36 @@ def _about(topology: Topology, cut: BankCut) -> Backup:
 
 
 def _ranges(topology: Topology) -> dict[str, list[int]]:
-    return {str(each.id): [each.first_account, each.last_account] for each in topology.clusters}
+    return {str(cluster.id): [cluster.first_account, cluster.last_account] for cluster in topology.clusters}
 
 
 def _source(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> NodeId:
     """A node to read the state from; a follower if there is one, since leaders have more to do."""
-    able = [
+    candidates = [
         node
         for node in cluster.members
         if node in statuses
         and statuses[node]["state"] == "up"
         and statuses[node]["role"] in ("follower", "leader")
     ]
-    if not able:
+    if not candidates:
         raise BackupError(
             f"cluster {cluster.id} has no node that is up; start its nodes and repeat the command"
         )
-    return min(able, key=lambda node: (statuses[node]["role"] == "leader", statuses[node]["lag"], node))
+    return min(candidates, key=lambda node: (statuses[node]["role"] == "leader", statuses[node]["lag"], node))
 
 
-async def _download(fleet: AdminClient, node: NodeId, file: IO[bytes]) -> None:
+async def _download(admin: AdminClient, node: NodeId, file: IO[bytes]) -> None:
     index = 0
-    until = time.monotonic() + CUT_TIMEOUT_S
+    deadline = time.monotonic() + CUT_TIMEOUT_S
     while True:
-        body = await fleet.call(node, "snapshot_rows", index=index)
+        body = await admin.call(node, "snapshot_rows", index=index)
         if body["rows"] is not None:
             file.write(body["rows"])
             if body["last"]:
                 return
             index += 1
-        elif index or time.monotonic() > until:
+        elif index or time.monotonic() > deadline:
             raise BackupError(f"node {node} no longer has the state of that moment; repeat the command")
         else:
             await asyncio.sleep(POLL_S)  # this node has not applied the cut yet
@@ -141,12 +147,12 @@ def read_about(path: Path) -> Backup:
     try:
         with ZipFile(path) as archive:
             damaged = archive.testzip()
-            about = json.loads(archive.read(ABOUT))
+            metadata = json.loads(archive.read(ABOUT))
             names = set(archive.namelist())
-        if damaged is None and about.pop("format") == FORMAT:
-            found = Backup(**about)
-            if names >= {f"cluster-{cluster}" for cluster in found.clusters}:
-                return found
+        if damaged is None and metadata.pop("format") == FORMAT:
+            backup = Backup(**metadata)
+            if names >= {f"cluster-{cluster}" for cluster in backup.clusters}:
+                return backup
     except (BadZipFile, KeyError, ValueError, TypeError, AttributeError) as error:
         raise BackupError(f"{path} is no backup of a bank: {error}") from error
     raise BackupError(f"{path} is damaged, or of a later version of this program")
@@ -157,19 +163,19 @@ async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
 
     Raises:
         BackupError: the file is not a backup, or is the backup of another bank.
-        OperatorError: a node refuses; nothing has changed then.
-        TimeoutError, ConnectionError: a node does not answer. Nothing has changed unless the last progress
-            line was already reported.
+        OperatorError: a node refused the state. The bank is unchanged.
+        TimeoutError, ConnectionError: a node does not answer. The bank is unchanged, unless the final reset
+            had already begun.
     """
-    about = await asyncio.to_thread(read_about, path)
-    _require_same(about, fleet.topology)
+    metadata = await asyncio.to_thread(read_about, path)
+    _require_same(metadata, fleet.topology)
     statuses = await fleet.statuses(timeout_s=CALL_TIMEOUT_S)
-    silent = sorted(set(fleet.topology.nodes) - statuses.keys())
-    if silent:
-        raise BackupError(f"nodes {silent} do not reply; start them, since every node needs its part")
+    unreachable = sorted(set(fleet.topology.nodes) - statuses.keys())
+    if unreachable:
+        raise BackupError(f"nodes {unreachable} do not reply; start them, since every node needs its part")
     incarnation = max(1 + max(status["incarnation"] for status in statuses.values()), int(time.time()))
     with ZipFile(path) as archive:
-        clusters = [cluster for cluster in fleet.topology.clusters if str(cluster.id) in about.clusters]
+        clusters = [cluster for cluster in fleet.topology.clusters if str(cluster.id) in metadata.clusters]
         for number, cluster in enumerate(clusters, 1):
             report(f"The nodes of cluster {cluster.id} receive their state ({number} of {len(clusters)}).")
             with closing(archive.open(f"cluster-{cluster.id}")) as file:
@@ -177,7 +183,7 @@ async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
                     await _upload(fleet, cluster, incarnation, index, rows, last)
     report("The bank begins with the restored state.")
     await fleet.reset(incarnation=incarnation)
-    return about
+    return metadata
 
 
 def _chunks(file: IO[bytes]) -> Iterator[tuple[bytes, bool]]:
@@ -190,20 +196,20 @@ def _chunks(file: IO[bytes]) -> Iterator[tuple[bytes, bool]]:
 
 
 async def _upload(
-    fleet: AdminClient, cluster: Cluster, incarnation: int, index: int, rows: bytes, last: bool
+    admin: AdminClient, cluster: Cluster, incarnation: int, index: int, rows: bytes, last: bool
 ) -> None:
     arguments = {"incarnation": incarnation, "index": index, "rows": rows, "last": last}
     await asyncio.gather(
-        *(fleet.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments) for node in cluster.members)
+        *(admin.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments) for node in cluster.members)
     )
 
 
-def _require_same(about: Backup, topology: Topology) -> None:
+def _require_same(backup: Backup, topology: Topology) -> None:
     """Require the same initial account ranges. Clusters added since the backup start empty."""
-    has_all = about.clusters.items() <= _ranges(topology).items()
-    if not has_all or (about.accounts, about.balance) != (topology.accounts, topology.initial_balance):
+    has_all = backup.clusters.items() <= _ranges(topology).items()
+    if not has_all or (backup.accounts, backup.balance) != (topology.accounts, topology.initial_balance):
         raise BackupError(
-            f"the backup is of a bank with {about.accounts} accounts in {len(about.clusters)} clusters, "
-            f"{about.balance} on each at first, and this bank has {topology.accounts} in "
+            f"the backup is of a bank with {backup.accounts} accounts in {len(backup.clusters)} clusters, "
+            f"{backup.balance} on each at first, and this bank has {topology.accounts} in "
             f"{len(topology.clusters)}, {topology.initial_balance} on each; restore it into an equal one"
         )

@@ -23,8 +23,9 @@ PAGE: Final = """<!doctype html>
 def open_privately(url: str, page: Path) -> None:
     """Open ``url`` in the user's browser through ``page``, a file that redirects to it.
 
-    Only this user can read the file. The browser may read the file later, so the caller has to delete it. A
-    browser that runs in the terminal blocks the call until it exits, so the call runs on a thread.
+    Only this user can read the file. It is not deleted here, because the browser may read it after this
+    function returns; the caller must delete it. The browser is opened from a thread, because a terminal
+    browser blocks until it exits.
 
     Raises:
         OSError: the file cannot be written.

@@ -10,12 +10,12 @@ NODE_BYTES: Final = 60 << 20
 NODE_CORES: Final = 0.015
 """Share of a core that an idle node uses for heartbeats and telemetry."""
 COMFORTABLE_SHARE: Final = 0.5
-"""Largest share of the machine for nodes that still leaves room for transfers, the site and a browser."""
+"""The share of the machine that nodes may use while leaving room for load, the site and a browser."""
 _GIB: Final = 1 << 30
 
 
 class Machine(NamedTuple):
-    """The resources of a machine. ``memory``: available bytes."""
+    """The resources of a machine. ``memory`` is the available memory in bytes."""
 
     cores: int
     memory: int
@@ -36,16 +36,16 @@ def this_machine() -> Machine:
 def warnings(nodes: int, machine: Machine) -> list[str]:
     """Warnings for a bank of ``nodes`` nodes on ``machine``; none if they fit."""
     needed, memory = nodes * NODE_CORES, nodes * NODE_BYTES
-    has = f"{nodes} nodes on this machine"
-    found = []
+    prefix = f"{nodes} nodes on this machine"
+    messages = []
     if needed > COMFORTABLE_SHARE * machine.cores:
         effect = (
             "clusters will keep losing their leaders, and transfers will time out"
             if needed > machine.cores
             else "the start will take long, and transfers will be slow"
         )
-        found.append(
-            f"{has}: they need {needed:.1f} processors while idle, and it has {machine.cores}: {effect}"
+        messages.append(
+            f"{prefix}: they need {needed:.1f} processors while idle, and it has {machine.cores}: {effect}"
         )
     if memory > COMFORTABLE_SHARE * machine.memory:
         effect = (
@@ -53,8 +53,8 @@ def warnings(nodes: int, machine: Machine) -> list[str]:
             if memory > machine.memory
             else "little is left for the site, a browser and the disk cache"
         )
-        found.append(
-            f"{has}: they need about {memory / _GIB:.1f} GiB of memory under load, and "
+        messages.append(
+            f"{prefix}: they need about {memory / _GIB:.1f} GiB of memory under load, and "
             f"{machine.memory / _GIB:.1f} GiB are free: {effect}"
         )
-    return found
+    return messages

@@ -2,7 +2,7 @@
 
 Layout of the output folder::
 
-    authority/        stays here: ca.key signs further certificates
+    authority/        not to be copied to any host: ca.key signs certificates
     <host>/           nodes.yaml, secret, and tls/ with ca.crt, host.crt and host.key
     client/           the same without a certificate: enough for clients, which never listen
 """
@@ -37,6 +37,7 @@ HOST_DAYS: Final = 3650
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 """Included in every certificate, because local programs may connect to their host by these names."""
 _CLOCK_ERROR: Final = datetime.timedelta(hours=1)
+"""Certificates are backdated by this much, so that hosts with slow clocks accept them."""
 
 
 def hosts_of(topology: Topology) -> list[str]:
@@ -46,13 +47,13 @@ def hosts_of(topology: Topology) -> list[str]:
 
 
 def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAYS) -> list[Path]:
-    """Write a folder for each host, and one for clients. Returns them.
+    """Write a folder for each host and one for clients, and return their paths.
 
     An authority and a secret that exist in ``output`` are used again, so a second call renews the
     certificates.
 
     Args:
-        hosts: names or addresses, as others dial them.
+        hosts: the names or addresses under which the hosts are reached.
         topology: the content of the topology file.
         output: the folder to write to.
         days: how long the certificates of the hosts are valid.
@@ -67,7 +68,7 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
     secret_path = authority / SECRET_FILE
     if not secret_path.exists():
         write_durably(secret_path, f"{secrets.token_urlsafe(32)}\n", mode=0o600)
-    made = []
+    folders = []
     for host in (*hosts, CLIENT):
         folder = output / host
         (folder / TLS_FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -79,8 +80,8 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
             signed = _sign_host(host, host_key.public_key(), key, certificate, days)
             write_durably(folder / TLS_FOLDER / KEY_FILE, _key_pem(host_key), mode=0o600)
             write_durably(folder / TLS_FOLDER / CERTIFICATE_FILE, _pem(signed))
-        made.append(folder)
-    return made
+        folders.append(folder)
+    return folders
 
 
 def _authority(folder: Path) -> tuple[ec.EllipticCurvePrivateKey, x509.Certificate]:

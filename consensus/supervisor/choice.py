@@ -32,7 +32,7 @@ def choose(
     """The topology for starting the bank in ``folder``.
 
     An existing bank keeps its sizes. Busy ports are replaced by free ones, so that two banks can run at the
-    same time, unless the ports come from ``config``.
+    same time. Ports from ``config`` are never replaced.
 
     Args:
         folder: the bank's data folder.
@@ -65,8 +65,10 @@ def choose(
 
 
 def _require_same(folder: DataFolder, stored: Topology, sizes: Sizes) -> None:
-    has = Sizes(len(stored.clusters), len(stored.clusters[0].nodes), stored.accounts, stored.initial_balance)
-    for name, wanted, actual in zip(Sizes._fields, sizes, has, strict=True):
+    stored_sizes = Sizes(
+        len(stored.clusters), len(stored.clusters[0].nodes), stored.accounts, stored.initial_balance
+    )
+    for name, wanted, actual in zip(Sizes._fields, sizes, stored_sizes, strict=True):
         if wanted is not None and wanted != actual:
             raise FolderError(
                 f"--{name}: the bank in {folder.path} was created with {actual}, not {wanted}; "
@@ -80,7 +82,7 @@ def _with_free_ports(topology: Topology, report: Callable[[str], None]) -> Topol
         for node in nodes:
             if ports.is_local(node.host):
                 ports.require_free(node.bind, node.port)
-                # If two banks start at the same time, the port is still free for both.
+                # Two banks that start at the same time would both find the port free, so claim it.
                 if not ports.claim(node.port):
                     raise ports.PortBusyError(f"port {node.port} belongs to another bank that is starting")
     except ports.PortBusyError as error:

@@ -1,8 +1,8 @@
-"""The total money of a running bank, from one consistent cut over all clusters.
+"""Adds up the money of a running bank from a *cut*: a consistent snapshot across all clusters.
 
-Each leader logs AUDIT(k); all replicas apply it and store a report (:mod:`consensus.core.bank.audit`). A
-cluster that missed the command makes the cut when it receives the first message from a cluster that has made
-it.
+Cuts are numbered. For cut k, each leader logs the entry AUDIT(k). Every replica that applies it stores a
+report of its money (:mod:`consensus.core.bank.audit`). If a cluster misses the command, it takes the cut when
+it first receives a message from a cluster that has taken it, as in the Chandy-Lamport algorithm.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ CUT_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.01
 ATTEMPTS_MAX: Final = 5
 ROWS: Final = 2_500
+"""The number of accounts that are read from a node in one request."""
 
 
 class CutError(Exception):
@@ -37,7 +38,15 @@ class AccountRow(NamedTuple):
 
 
 class BankCut(NamedTuple):
-    """One cut. ``total``: all money; ``in_flight``: the part that was moving between clusters."""
+    """The result of one cut.
+
+    Attributes:
+        incarnation: identifies the period between two resets of the bank in which the cut was taken.
+        total: all money in the bank.
+        in_flight: the part of ``total`` that was moving between clusters.
+        reports: the report of each cluster.
+        accounts: all accounts, if they were requested.
+    """
 
     number: int
     incarnation: int
@@ -56,7 +65,7 @@ class _NodeReport(NamedTuple):
     report: AuditReport
     node: NodeId
     clusters: int
-    """The number of clusters in the node's topology; 0 from a node of the first release."""
+    """The number of clusters in the node's topology; 0 if the node is too old to report it."""
 
 
 async def take_cut(
@@ -79,7 +88,7 @@ async def take_cut(
         timeout_s: limit for the whole call.
 
     Raises:
-        CutError: the cut took too long, or other cuts or resets have replaced each attempt, or
+        CutError: the cut timed out, every attempt was superseded by another cut or a reset, or
             ``topology`` lacks a cluster of the bank.
     """
     clusters = [cluster for cluster in topology.clusters if cluster.nodes]
@@ -105,25 +114,32 @@ async def _attempt(
     before: Callable[[int], Awaitable[None]] | None,
     missing: list[ClusterId],
 ) -> BankCut:
+    """Try once to take a cut.
+
+    ``missing`` is updated in place to list the clusters that have not answered, for the caller's timeout
+    message.
+    """
     missing[:] = [cluster.id for cluster in clusters]
-    lasts = await asyncio.gather(*(_last(cluster, ask, nodes, missing) for cluster in clusters))
-    number = 1 + max(lasts)
+    last_numbers = await asyncio.gather(*(_last(cluster, ask, nodes, missing) for cluster in clusters))
+    number = 1 + max(last_numbers)
     if before is not None:
         await before(number)
     missing[:] = [cluster.id for cluster in clusters]
-    found = await asyncio.gather(*(_report(cluster, number, ask, nodes, missing) for cluster in clusters))
-    if (count := max(one.clusters for one in found)) > len(clusters):
+    node_reports = await asyncio.gather(
+        *(_report(cluster, number, ask, nodes, missing) for cluster in clusters)
+    )
+    if (count := max(node_report.clusters for node_report in node_reports)) > len(clusters):
         raise CutError(
             f"the bank has grown to {count} clusters, and this topology has {len(clusters)}; "
             "start again with the new topology file"
         )
-    held = dict(zip((cluster.id for cluster in clusters), found, strict=True))
-    incarnations = {one.incarnation for one in found}
+    by_cluster = dict(zip((cluster.id for cluster in clusters), node_reports, strict=True))
+    incarnations = {node_report.incarnation for node_report in node_reports}
     if len(incarnations) != 1:
         raise _AttemptFailed
     incarnation = incarnations.pop()
-    reports = [one.report for one in found]
-    rows = await _accounts(number, incarnation, held, ask) if accounts else None
+    reports = [node_report.report for node_report in node_reports]
+    rows = await _accounts(number, incarnation, by_cluster, ask) if accounts else None
     return BankCut(number, incarnation, *audit.total(reports), reports, rows)
 
 
@@ -147,7 +163,10 @@ async def _report(
     nodes: Callable[[Cluster], Sequence[NodeId]],
     missing: list[ClusterId],
 ) -> _NodeReport:
-    """Start the cut in one cluster and wait for its report. Only the leader acts, so all nodes are asked."""
+    """Start the cut in one cluster and wait for its report.
+
+    The command is sent to all nodes because the leader may be unknown. Only the leader acts on it.
+    """
     while True:
         asked = list(nodes(cluster))
         await asyncio.gather(*(ask(node, "cut", number=number) for node in asked))
@@ -165,31 +184,33 @@ async def _report(
 
 
 async def _accounts(
-    number: int, incarnation: int, held: Mapping[ClusterId, _NodeReport], ask: Ask
+    number: int, incarnation: int, by_cluster: Mapping[ClusterId, _NodeReport], ask: Ask
 ) -> list[AccountRow]:
     """All accounts at the cut, by number. A migrating account counts for its new cluster."""
-    reports = [one.report for one in held.values()]
+    reports = [node_report.report for node_report in by_cluster.values()]
     committed = audit.commits(reports)
-    parts = await asyncio.gather(*(_rows(number, incarnation, one, ask) for one in held.values()))
+    parts = await asyncio.gather(
+        *(_rows(number, incarnation, node_report, ask) for node_report in by_cluster.values())
+    )
     return sorted(
         AccountRow(account, cluster, balance, version)
-        for (cluster, one), (rows, arriving) in zip(held.items(), parts, strict=True)
+        for (cluster, node_report), (rows, arriving) in zip(by_cluster.items(), parts, strict=True)
         for account, balance, version in (
-            *audit.counted(rows, one.report, committed),
+            *audit.counted(rows, node_report.report, committed),
             *audit.under_way(arriving, cluster, reports),
         )
     )
 
 
 async def _rows(
-    number: int, incarnation: int, held: _NodeReport, ask: Ask
+    number: int, incarnation: int, node_report: _NodeReport, ask: Ask
 ) -> tuple[list[list[Any]], list[list[int]]]:
-    """The account rows of one cluster's cut, and the accounts that were arriving there."""
+    """One cluster's account rows at the cut, and the accounts that were migrating to that cluster."""
     rows: list[list[Any]] = []
     arriving: list[list[int]] = []
     after: int | None = 0
     while after is not None:
-        body = await ask(held.node, "cut_accounts", number=number, after=after, limit=ROWS)
+        body = await ask(node_report.node, "cut_accounts", number=number, after=after, limit=ROWS)
         if body is None or body["accounts"] is None or body["incarnation"] != incarnation:
             raise _AttemptFailed
         rows += body["accounts"]

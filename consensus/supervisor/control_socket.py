@@ -1,4 +1,4 @@
-"""The supervisor's Unix socket. Requests and responses are JSON lines.
+"""The Unix socket through which the site and scripts control the supervisor, in JSON lines.
 
 Request: ``{"op": "kill|restart|pause|resume|status", "node": 3}`` (``status`` takes no node). Response:
 ``{"ok": true, "body": …}`` or ``{"ok": false, "error": "sentence"}``. The socket's mode 0600 restricts access
@@ -19,10 +19,10 @@ from typing import Any, Final
 
 LINE_BYTES_MAX: Final = 1 << 16
 _PATH_BYTES_MAX: Final = 100
-"""sockaddr_un has room for 104 bytes on macOS and for 108 on Linux; a longer path is replaced by a link."""
+"""Longer socket paths are reached through a symlink: sockaddr_un holds only 104 bytes on macOS."""
 
 Handler = Callable[[dict[str, Any]], Any]
-"""Executes a request and returns the body of the response. LookupError and ValueError become its error."""
+"""Executes a request and returns the response body. LookupError and ValueError become error responses."""
 
 
 class ControlError(RuntimeError):
@@ -89,7 +89,7 @@ async def _serve_client(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
         while line := await reader.readline():
             writer.write(json.dumps(_answer(line, handler)).encode() + b"\n")
             await writer.drain()
-    except ValueError:  # a line above the limit; the start of the next one is unknown
+    except ValueError:  # the line is too long, so the next request cannot be found
         writer.write(b'{"ok": false, "error": "line too long"}\n')
     except OSError:
         return  # the other end has disconnected
@@ -112,7 +112,7 @@ def _answer(line: bytes, handler: Handler) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def _short(path: Path) -> Iterator[str]:
-    """A path for ``path`` that fits into a socket address."""
+    """Yield a path to the socket that fits into a socket address, through a temporary symlink if needed."""
     if len(os.fsencode(path)) <= _PATH_BYTES_MAX:
         yield str(path)
         return

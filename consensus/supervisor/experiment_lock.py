@@ -1,9 +1,8 @@
-"""Locks for experiments on a live bank.
+"""File locks that keep *experiments* (benchmarks, scenarios, redistributions) on one bank from overlapping.
 
-The site and commands with ``--bank`` use them, so that, for example, no scenario starts during a benchmark. A
-benchmark needs exclusive control of the load; a redistribution needs exclusive control of account placement;
-all other experiments need both. The locks are on files in the data folder, and are released when their
-process exits.
+The site and the commands with ``--bank`` take them. There are two locks. A benchmark needs the one on the
+load, a redistribution needs the one on account placement, and every other experiment needs both. The lock
+files are in the bank's data folder. A lock is released when its process exits.
 """
 
 from __future__ import annotations
@@ -18,11 +17,12 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 HELD: Final = "PAXOS_BANK_EXPERIMENT"
-"""Environment variable for child processes of the lock's holder: they need no lock."""
+"""This environment variable is set for child processes of the lock's holder, which then skip locking."""
 FOLDER: Final = "experiments"
 LOAD: Final = "load"
 PLACEMENT: Final = "placement"
 NEEDS: Final = {"benchmark": (LOAD,), "redistribution": (PLACEMENT,)}
+"""The locks that each kind of experiment needs. Kinds that are not listed need both."""
 POLL_S: Final = 0.5
 
 
@@ -66,10 +66,10 @@ def claim(folder: Path, about: dict[str, Any]) -> ExperimentLock | dict[str, Any
 def _holder(file: IO[str]) -> dict[str, Any]:
     file.seek(0)
     try:
-        found: dict[str, Any] = json.loads(file.read())
+        description: dict[str, Any] = json.loads(file.read())
     except ValueError:  # the holder has not written its description yet
-        found = {}
-    return {"what": "experiment", "title": "another experiment", "path": "", **found}
+        description = {}
+    return {"what": "experiment", "title": "another experiment", "path": "", **description}
 
 
 @asynccontextmanager
@@ -78,15 +78,15 @@ async def claimed(folder: Path, about: dict[str, Any], report: Callable[[str], N
     if os.environ.get(HELD):
         yield
         return
-    waits = False
-    while not isinstance(found := claim(folder, about), ExperimentLock):
-        if not waits:
+    reported = False
+    while not isinstance(result := claim(folder, about), ExperimentLock):
+        if not reported:
             report(
-                f"{found['title']} is using the bank; this command waits until that is over (Ctrl-C cancels)"
+                f"{result['title']} is using the bank; this command waits until that is over (Ctrl-C cancels)"
             )
-        waits = True
+        reported = True
         await asyncio.sleep(POLL_S)
     try:
         yield
     finally:
-        found.release()
+        result.release()

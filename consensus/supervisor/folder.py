@@ -22,7 +22,7 @@ from consensus.protocol.types import NodeId
 from consensus.storage.files import Files
 
 LOG_BYTES_MAX: Final = 16 << 20
-"""A log above this size is renamed when its process starts. Only one old log is kept."""
+"""A log above this size is rotated when its process starts. Only one old log is kept."""
 
 
 class FolderError(OSError):
@@ -148,8 +148,8 @@ class DataFolder:
             return self._created
         try:
             with self._folder_errors():
-                found = self._created_path.exists()
-                document = json.loads(self._created_path.read_bytes()) if found else {"nodes": []}
+                exists = self._created_path.exists()
+                document = json.loads(self._created_path.read_bytes()) if exists else {"nodes": []}
             self._created = {int(node) for node in document["nodes"]}
         except (ValueError, KeyError, TypeError) as error:
             raise FolderError(
@@ -159,7 +159,11 @@ class DataFolder:
         return self._created
 
     def add_created(self, node: NodeId) -> None:
-        """Record durably that ``node`` has a folder. If it is missing later, the node becomes a learner."""
+        """Record durably that ``node`` has created its folder.
+
+        If that folder is missing later, the node has lost its data. It must then rejoin as a non-voting
+        learner instead of bootstrapping.
+        """
         nodes = self.created()
         if node in nodes:
             return
@@ -194,16 +198,16 @@ class DataFolder:
 def write_durably(path: Path, text: str, mode: int = 0o644) -> None:
     """Write a file atomically and durably: after a crash, it has the old or the new content."""
     files = Files()
-    draft = path.with_name(f".{path.name}.{os.getpid()}.new")
-    handle = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
+    temporary = path.with_name(f".{path.name}.{os.getpid()}.new")
+    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
     try:
         with os.fdopen(handle, "w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
             files.sync(file.fileno())
-        draft.replace(path)
+        temporary.replace(path)
     except OSError:
-        draft.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
         raise
     files.sync_folder(path.parent)
 

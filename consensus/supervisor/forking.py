@@ -1,4 +1,7 @@
-"""Starts nodes as forks of one process that has already imported their modules."""
+"""Starts nodes quickly, as forks of a *fork server*: a process that has already imported their modules.
+
+This is the client side, used by the supervisor. The server is :mod:`consensus.supervisor.forkserver`.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +27,9 @@ from consensus.supervisor.startup_progress import StartupProgress
 
 PROGRAM: Final = (sys.executable, "-m", "consensus.supervisor.forkserver")
 ANSWER: Final = Packing("<i")
-"""A response of the server: a process id, or a negative error number."""
+"""The format of the server's response: a process id, or a negative errno."""
 ANSWER_TIMEOUT_S: Final = 30.0
-"""Timeout for a response, and for a starting server that makes no progress with its imports."""
+"""The timeout for a response. It also limits how long a starting server may make no progress."""
 _POLL_READY_S: Final = 0.5
 STATUS_LOST: Final = 255
 """The exit status to report, as asyncio does, when the kernel has discarded the real one."""
@@ -52,7 +55,7 @@ class ForkServer:
     async def ready(self) -> None:
         """Start the server if it is not running, and wait until it has finished its imports.
 
-        Otherwise the first :meth:`fork` waits for that and blocks the loop.
+        Without this call, the first :meth:`fork` does that waiting, and blocks the event loop.
 
         Raises:
             OSError: the server cannot run.
@@ -87,7 +90,7 @@ class ForkServer:
             return start_program(child, log, theirs.fileno())
 
     def fork(self, child: Child, log: BinaryIO) -> Forked:
-        """Start a node. Thread-safe. The node is a child of this process and dies with its main thread.
+        """Start a node, as a child of this process that dies with the main thread. This is thread-safe.
 
         Raises:
             OSError: the system cannot create another process, or the server cannot run.
@@ -134,7 +137,7 @@ def _receive(link: socket.socket) -> int:
 
 
 class Forked:
-    """A forked node that this process has adopted: a :class:`~consensus.supervisor.process.Process`."""
+    """A forked node that was reparented to this process. It implements :class:`.process.Process`."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
@@ -152,7 +155,7 @@ class Forked:
         return self._status
 
     def wait(self, timeout: float) -> int:
-        """Raises: subprocess.TimeoutExpired."""
+        """Wait for the process to exit, and return its status. Raises subprocess.TimeoutExpired."""
         deadline = time.monotonic() + timeout
         while (status := self.poll()) is None:
             if time.monotonic() > deadline:

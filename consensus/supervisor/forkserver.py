@@ -5,8 +5,8 @@ The server imports all modules of a node in advance, because imports take most o
 the server sends :data:`READY`. A request is a node's command line with the descriptor of its log. The
 response is the node's process id, or a negative error number.
 
-A node is forked twice, so that it does not remain a child of this process: the kernel makes it a child of the
-supervisor, which then receives its exit status.
+Each node is double-forked, so that it does not remain a child of this process. The kernel reparents it to the
+supervisor (a subreaper), which then receives its exit status.
 """
 
 from __future__ import annotations
@@ -47,27 +47,31 @@ def main() -> int:
 
 
 def _serve(link: socket.socket, supervisor: int) -> list[str] | None:
-    """Serve requests. Returns None when the supervisor has disconnected; in a node, its command line."""
+    """Serve fork requests.
+
+    This function returns in two kinds of process. In each forked node it returns the node's command line. In
+    the server it returns None once the supervisor has disconnected.
+    """
     while True:
         request, descriptors, _, _ = socket.recv_fds(link, REQUEST_BYTES_MAX, 1)
         if not request:
             return None
-        waiting, adopted = os.pipe()
+        read_end, write_end = os.pipe()
         try:
-            between = os.fork()
+            intermediate = os.fork()
         except OSError as error:
             link.send(ANSWER.pack(-(error.errno or 1)))
         else:
-            if not between:
-                os.close(adopted)
+            if not intermediate:
+                os.close(write_end)
                 _fork_again(link)
-                os.read(waiting, 1)  # returns when the intermediate process has exited
-                os.close(waiting)
+                os.read(read_end, 1)  # returns when the intermediate process has exited
+                os.close(read_end)
                 _begin(link, supervisor, descriptors[0])
                 command: list[str] = msgspec.json.decode(request, type=list[str])
                 return command
-            os.waitpid(between, 0)
-        for descriptor in (waiting, adopted, *descriptors):
+            os.waitpid(intermediate, 0)
+        for descriptor in (read_end, write_end, *descriptors):
             os.close(descriptor)
 
 

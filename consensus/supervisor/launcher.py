@@ -35,7 +35,7 @@ Status = dict[str, Any]
 Probe = Callable[[Node, str], Awaitable[Status]]
 """Requests a node's status; raises OSError or TimeoutError while the node does not respond."""
 Command = Callable[[Node, Path, Path, bool], Sequence[str]]
-"""(node, topology file, data folder, bootstrap) → the command line of the node's process."""
+"""Builds a node's command line from the node, the topology file, the data folder and the bootstrap flag."""
 
 
 class StartError(RuntimeError):
@@ -55,9 +55,10 @@ async def probe_status(node: Node, secret: str) -> Status:
 class LocalBank:
     """The processes of all nodes in ``topology`` whose address belongs to this machine.
 
-    ``kill``, ``restart``, ``pause`` and ``resume`` act at once; ``wait_ready`` then waits until each cluster
-    has a leader again. A node that crashes stays down; :class:`~consensus.supervisor.supervisor.Supervisor`
-    restarts such nodes. All processes die with the thread that started them.
+    ``kill``, ``restart``, ``pause`` and ``resume`` take effect immediately. Call ``wait_ready`` afterwards to
+    wait until each cluster has a leader again. A node that crashes stays down;
+    :class:`~consensus.supervisor.supervisor.Supervisor` restarts such nodes. All processes die with the
+    thread that started them.
 
     Args:
         topology: the bank; its ports must be free.
@@ -140,7 +141,8 @@ class LocalBank:
     def note_created(self) -> set[NodeId]:
         """Record the nodes that have created their folder; returns the local nodes that have not.
 
-        A node writes an incarnation completely and durably before the folder gets its final name.
+        A node gives its ``incarnation-*`` subfolder that name only after writing it completely and durably,
+        so the name proves that the node has data.
         """
         local = {node.id for node in self.local_nodes()}
         for node_id in local:
@@ -168,7 +170,8 @@ class LocalBank:
         await self._forks.ready()
         loop = asyncio.get_running_loop()
         for node in nodes:
-            # The earlier nodes use the CPU, so this may take long; it must not block the loop of a site.
+            # The nodes that were already started compete for the CPU, so this can be slow. Run it in a
+            # thread, because a site may be running on this event loop.
             spawning = loop.run_in_executor(None, self.spawn, node.id)
             try:
                 await asyncio.shield(spawning)
@@ -218,32 +221,32 @@ class LocalBank:
         wanted = set(self.topology.cluster_by_id if clusters is None else clusters)
         expected = {node for node, child in self.children.items() if child.running and not child.paused}
         deadline = time.monotonic() + timeout_s
-        shown = ""
+        last_text = ""
         while True:
             for node in expected:
                 self._require_alive(node)
             statuses = await self.statuses(expected)
-            led = self.led_clusters(statuses)
+            with_leader = self.led_clusters(statuses)
             waiting = {node for node in expected if node not in statuses}
-            if not waiting and wanted <= led:
+            if not waiting and wanted <= with_leader:
                 self.note_created()
                 return
             text = (
                 f"{len(statuses)} of {len(expected)} nodes answer, "
-                f"{len(led)} of {len(wanted)} clusters have a leader"
+                f"{len(with_leader)} of {len(wanted)} clusters have a leader"
             )
-            if text != shown:
+            if text != last_text:
                 self._progress(text)
-                shown = text
+                last_text = text
             if time.monotonic() > deadline:
-                raise StartError(self._not_ready(timeout_s, waiting, wanted - led))
+                raise StartError(self._not_ready(timeout_s, waiting, wanted - with_leader))
             await asyncio.sleep(_PROBE_EVERY_S)
 
     async def statuses(self, nodes: Iterable[NodeId] | None = None) -> dict[NodeId, Status]:
         """The status of each node that responds."""
-        asked = list(self.children if nodes is None else nodes)
-        answers = await asyncio.gather(*(self._ask(node) for node in asked))
-        return {node: answer for node, answer in zip(asked, answers, strict=True) if answer is not None}
+        node_ids = list(self.children if nodes is None else nodes)
+        answers = await asyncio.gather(*(self._ask(node) for node in node_ids))
+        return {node: answer for node, answer in zip(node_ids, answers, strict=True) if answer is not None}
 
     def led_clusters(self, statuses: Mapping[NodeId, Status]) -> set[ClusterId]:
         """The clusters with an established leader among these nodes."""

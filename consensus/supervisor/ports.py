@@ -28,19 +28,19 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     """Return ``count`` different ports that are free now.
 
     The ports are below the ephemeral range, because an outgoing connection could occupy a port of that range
-    while its node is down. The last hundred ports are claimed until this process exits, so that
-    another bank that starts at the same time gets different ones. Another program can still occupy a port
-    before it is used; the caller has to handle that.
+    while its node is down. Each port is also *claimed* (see :func:`claim`), so that another bank that starts
+    at the same time gets different ones. Another program can still occupy a port before it is used; the
+    caller has to handle that.
 
     Raises:
         OSError: there are too few free ports, or ``host`` is not an address of this machine.
     """
     candidates = range(_LOWEST, _ephemeral_start())
     with ExitStack() as stack:
-        found: list[int] = []
+        ports: list[int] = []
         for _ in range(count * _TRIES_PER_PORT):
-            if len(found) == count:
-                return found
+            if len(ports) == count:
+                return ports
             port = random.choice(candidates)
             try:
                 stack.enter_context(_listen(host, port))
@@ -49,7 +49,7 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
                     raise
             else:
                 if port not in _claims and claim(port):
-                    found.append(port)
+                    ports.append(port)
     raise OSError(errno.EADDRINUSE, f"no {count} free ports between {candidates.start} and {candidates.stop}")
 
 
@@ -72,13 +72,17 @@ def require_free(host: str, port: int) -> None:
 
 
 def claim(port: int) -> bool:
-    """Claim a port for this process; False if another process of this machine has claimed it."""
+    """Reserve a port number against other banks on this machine. Returns False if another has it.
+
+    A claim is advisory and does not bind the port. A process keeps its latest ``_CLAIMS_MAX`` claims until it
+    exits.
+    """
     if port in _claims:
         return True
-    mark = _abstract_name(port) if sys.platform == "linux" else _locked_file(port)
-    if mark is None:
+    handle = _abstract_name(port) if sys.platform == "linux" else _locked_file(port)
+    if handle is None:
         return False
-    _claims[port] = mark
+    _claims[port] = handle
     if len(_claims) > _CLAIMS_MAX:
         _claims.pop(next(iter(_claims))).close()
     return True

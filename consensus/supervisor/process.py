@@ -19,8 +19,10 @@ from consensus.supervisor.process_lifetime import ending_with_this
 
 TAIL_BYTES: Final = 4_096
 WORDS_LINES: Final = 50
+"""The number of log lines that :meth:`Child.last_words` searches."""
 _POLL_S: Final = 0.1
 _REAP_S: Final = 10.0
+"""How long to wait for a process to exit after SIGKILL."""
 
 
 class Process(Protocol):
@@ -36,7 +38,7 @@ class Process(Protocol):
 class Child:
     """A process that can be restarted.
 
-    Signals and starts are immediate; :meth:`wait` and :meth:`stop` run on the event loop. The kernel kills
+    Only :meth:`wait` and :meth:`stop` are coroutines; the other methods are synchronous. The kernel kills
     the process when the thread that started it exits, so call :meth:`spawn` on the main thread.
 
     Args:
@@ -76,7 +78,7 @@ class Child:
 
     @property
     def running(self) -> bool:
-        """Whether the process exists. A paused one does."""
+        """Whether the process is alive. A paused process counts as running."""
         return self._process is not None and self._process.poll() is None
 
     @property
@@ -167,7 +169,8 @@ class Child:
     async def stop(self, timeout_s: float) -> None:
         """Stop the process with SIGTERM and, if it still runs after ``timeout_s``, with SIGKILL.
 
-        A process that is blocked in the kernel may still exist when this returns, ten seconds later.
+        After SIGKILL, this waits at most ten more seconds. A process that is blocked in the kernel may
+        outlast that.
         """
         if not self.running:
             return
@@ -194,7 +197,7 @@ class Child:
         return "\n".join(text.splitlines()[-lines:])
 
     def last_words(self) -> str:
-        """The exit reason according to the log: its last unstructured line or error entry."""
+        """The likely reason for the exit: the last log line that is not JSON, or that has error level."""
         for line in reversed(self.tail(WORDS_LINES).splitlines()):
             try:
                 entry = msgspec.json.decode(line)

@@ -1,4 +1,4 @@
-"""Ties child processes to their parent, and reparents orphaned processes.
+"""Makes child processes die with their parent, and lets a process adopt its orphaned descendants.
 
 On Linux, the kernel does both (prctl(2)). Elsewhere, as on macOS, a guardian process kills the children
 (:mod:`consensus.supervisor.guardian`), and orphans cannot be reparented.
@@ -22,7 +22,7 @@ from consensus import project
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _PR_GET_CHILD_SUBREAPER: Final = 37
-# Loaded in advance, because no lock may be taken between fork and exec.
+# Loaded at import time: loading takes a lock, which is unsafe between fork and exec.
 _LIBC: Final = ctypes.CDLL(None, use_errno=True) if sys.platform.startswith("linux") else None
 
 ADOPTS: Final = _LIBC is not None and not _LIBC.prctl(
@@ -46,7 +46,7 @@ def keep_exit_statuses() -> None:
 def end_with(parent: int) -> None:
     """On Linux, have the kernel kill this process when the parent's thread that started it exits.
 
-    If ``parent`` has already exited, this process exits at once.
+    If ``parent`` has already exited, this process exits immediately.
     """
     if _LIBC is None:
         return
@@ -70,7 +70,7 @@ def _guardian_input() -> int:
     global _guardian  # noqa: PLW0603  (one for this process)
     if _guardian is None or _guardian.poll() is not None:
         command = [sys.executable, "-m", "consensus.supervisor.guardian"]
-        # In a session of its own, it does not get the terminal's Ctrl-C.
+        # A new session keeps the terminal's Ctrl-C away from the guardian.
         _guardian = subprocess.Popen(
             command, stdin=subprocess.PIPE, cwd=project.folder(), start_new_session=True
         )

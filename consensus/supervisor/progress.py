@@ -1,4 +1,4 @@
-"""Progress reporting whose failures do not stop the work."""
+"""Wraps a progress callback, so that a failure to report progress does not stop the work."""
 
 from __future__ import annotations
 

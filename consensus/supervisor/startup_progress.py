@@ -1,4 +1,4 @@
-"""Detects a process that hangs while it starts, independently of the speed of the machine."""
+"""Detects a process that hangs during startup, without a fixed timeout that a slow machine would exceed."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class StartupProgress:
 
 
 def _cpu_time_s(child: Child) -> float:
-    import psutil  # imported here, because nodes are forks of a process that imports this module
+    import psutil  # imported late, or the fork server would pass it on to every node
 
     try:
         times = psutil.Process(child.pid).cpu_times() if child.pid is not None else None

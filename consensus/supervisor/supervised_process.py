@@ -29,13 +29,14 @@ class SupervisedProcess:
     Args:
         child: the process; it need not be running yet.
         spawn: starts the process.
-        report: called with a line of text on each crash; its own errors are logged.
+        report: called with a line of text on each crash. Exceptions from it are only logged.
     """
 
     @renamed.arguments(told="report")
     def __init__(self, child: Child, spawn: Callable[[], None], report: Report) -> None:
         self.child = child
         self.wanted = True
+        """The desired state: True for up, False for down."""
         self.restarts = 0
         """The number of restarts after a crash."""
         self.reason = ""
@@ -75,19 +76,22 @@ class SupervisedProcess:
 
     async def _after_crash(self) -> None:
         end = self.child.describe_end()
-        words = self.child.last_words()
-        why = f"{end}: {words}" if words and (self.child.exit_status or 0) > 0 else end
+        last_line = self.child.last_words()
+        cause = f"{end}: {last_line}" if last_line and (self.child.exit_status or 0) > 0 else end
         if self.child.exit_status == CONFIG_ERROR:
-            self.reason = why
+            self.reason = cause
             self._report(f"{self.child.name} {self.reason}; it stays down until restart")
             await self._changed.wait()
             return
         if time.monotonic() - self.child.started_at > STEADY_S:
             self._delay_s = BACKOFF_FIRST_S
         delay_s = self._next_delay()
-        again = f"starting it again in {delay_s:g} s"
-        self.reason = f"{why}; {again}"
-        self._report(f"{self.child.name} {end}; {again}" + (f"; its last line: {words}" if words else ""))
+        restart_note = f"starting it again in {delay_s:g} s"
+        self.reason = f"{cause}; {restart_note}"
+        self._report(
+            f"{self.child.name} {end}; {restart_note}"
+            + (f"; its last line: {last_line}" if last_line else "")
+        )
         await self._pause(delay_s)
         if self.wanted and not self._restart_requested:
             self.restarts += 1

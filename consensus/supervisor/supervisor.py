@@ -22,10 +22,12 @@ from consensus.supervisor.startup_progress import StartupProgress
 from consensus.supervisor.supervised_process import CONFIG_ERROR, SupervisedProcess
 
 DISK_FAILURE: Final = 3
+"""The exit status of a node whose disk has failed."""
 _POLL_S: Final = 0.1
 _NOTE_S: Final = 0.5
+"""The polling interval for node folders that have not been created yet."""
 _FRESH_TRIES: Final = 2
-"""Number of restarts of a new node after which the start of the bank fails."""
+"""The start of the bank fails if a new node still exits after this many restarts."""
 _STOP_SITE_S: Final = 5.0
 _LINE_EVERY_S: Final = 5.0
 SITE_PROCESSOR_MAX_S: Final = 300.0
@@ -37,7 +39,7 @@ _HANGS: Final = (
 
 
 class Site:
-    """The site's process.
+    """Describes how to start the Django site's server process, and how to check that it is up.
 
     Args:
         command: the server's command line.
@@ -62,8 +64,8 @@ class Supervisor:
     Args:
         bank: the bank, not started yet.
         site: the site to run with it, if any.
-        report: called with a line of text for each step of the startup and for each crash; its own errors are
-            logged.
+        report: called with a line of text for each step of the startup and for each crash. Exceptions from it
+            are only logged.
     """
 
     @renamed.arguments(told="report")
@@ -91,7 +93,7 @@ class Supervisor:
         self.bank.prepare()
         try:
             self._server = await control_socket.serve(self.bank.folder.socket_path, self.handle)
-            self._spawn_site()  # its imports take longest
+            self._spawn_site()  # first, because its imports take longest
             await self._start_nodes()
             await self._wait_for_site(timeout_s)
             await self._wait_for_leaders(timeout_s)
@@ -140,8 +142,8 @@ class Supervisor:
                 )
             if time.monotonic() > next_line:
                 last = child.tail(1)
-                words = f"; its last line: {last}" if last else ""
-                self._report(f"waiting for the site to start: {progress.describe()}{words}")
+                log_note = f"; its last line: {last}" if last else ""
+                self._report(f"waiting for the site to start: {progress.describe()}{log_note}")
                 next_line += _LINE_EVERY_S
             await asyncio.sleep(_POLL_S)
 
@@ -153,12 +155,12 @@ class Supervisor:
     async def _wait_for_leaders(self, timeout_s: float) -> None:
         """Wait until each local cluster has a leader and each node has created its folder."""
         deadline = time.monotonic() + timeout_s
-        shown = ""
+        last_text = ""
         while True:
             self._check_failed_nodes()
-            answers = await self.bank.statuses()
-            led = self.bank.led_clusters(answers)
-            missing = sorted(self.bank.local_clusters() - led)
+            statuses = await self.bank.statuses()
+            with_leader = self.bank.led_clusters(statuses)
+            missing = sorted(self.bank.local_clusters() - with_leader)
             uncreated = self.bank.note_created()
             if not missing and not uncreated:
                 return
@@ -169,24 +171,24 @@ class Supervisor:
                 self._watchers.append(asyncio.create_task(self._note_created(), name="note created nodes"))
                 return
             text = (
-                f"{len(answers)} of {len(self.processes)} nodes respond; no leader yet in clusters {missing}"
+                f"{len(statuses)} of {len(self.processes)} nodes respond; no leader yet in clusters {missing}"
             )
-            if text != shown:
+            if text != last_text:
                 self._report(text)
-                shown = text
+                last_text = text
             await asyncio.sleep(_POLL_S)
 
     async def _note_created(self) -> None:
-        """Record each node's folder when it appears: a node whose folder is lost later must not bootstrap."""
-        shown = ""
+        """Record each node's folder once it exists, so that a node that loses it does not bootstrap."""
+        last_error = ""
         while True:
             try:
                 if not self.bank.note_created():
                     return
             except FolderError as error:  # may be transient, such as a full disk
-                if str(error) != shown:
-                    shown = str(error)
-                    self._report(shown)
+                if str(error) != last_error:
+                    last_error = str(error)
+                    self._report(last_error)
             await asyncio.sleep(_NOTE_S)
 
     def _check_failed_nodes(self) -> None:
@@ -225,19 +227,19 @@ class Supervisor:
         op = request.get("op")
         if op == "status":
             return self.status()
-        acts: dict[str, Callable[[SupervisedProcess], None]] = {
+        actions: dict[str, Callable[[SupervisedProcess], None]] = {
             "kill": SupervisedProcess.kill,
             "restart": SupervisedProcess.restart,
             "pause": lambda process: process.child.pause(),
             "resume": lambda process: process.child.resume(),
         }
-        act = acts.get(op) if isinstance(op, str) else None
-        if act is None:
-            raise ValueError(f"op: must be one of {', '.join(acts)} or status, not {op!r}")
+        action = actions.get(op) if isinstance(op, str) else None
+        if action is None:
+            raise ValueError(f"op: must be one of {', '.join(actions)} or status, not {op!r}")
         node = request.get("node")
         if not isinstance(node, int) or node not in self.processes:
             raise LookupError(f"node: must be one of {sorted(self.processes)}, not {node!r}")
-        act(self.processes[node])
+        action(self.processes[node])
         return self.processes[node].status()
 
     def status(self) -> dict[str, Any]:

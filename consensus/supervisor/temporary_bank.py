@@ -1,4 +1,4 @@
-"""A temporary bank for one command, on free ports and in a temporary folder."""
+"""Runs a temporary (*private*) bank for one command, on free ports and in a temporary folder."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def topology_of(clusters: int, nodes: int, accounts: int, balance: int) -> Topol
         OSError: there are too few free ports.
     """
     topology = topology_file.generate(clusters=clusters, nodes=nodes, accounts=accounts, balance=balance)
-    crowded = capacity.warnings(clusters * nodes, capacity.this_machine())
-    for warning in topology_file.warnings(topology) + crowded:
+    capacity_warnings = capacity.warnings(clusters * nodes, capacity.this_machine())
+    for warning in topology_file.warnings(topology) + capacity_warnings:
         to_stderr(f"warning: {warning}")
     return topology_file.with_ports(topology, free_ports(clusters * nodes))
 
@@ -47,7 +47,7 @@ async def private_bank(
     environment: Mapping[str, str] | None = None,
     control_url: str | None = None,
 ) -> AsyncIterator[LocalBank]:
-    """Run a bank in a temporary folder for the block; stop and delete it afterwards, even after SIGTERM.
+    """Run a bank in a temporary folder. On exit, or on SIGTERM, stop the bank and delete the folder.
 
     Args:
         topology: the bank.
