@@ -57,7 +57,7 @@ class _Session:
     def __init__(self, cluster: ClusterId, leader: NodeId) -> None:
         self.cluster = cluster
         self.leader = leader
-        self.session = cluster.to_bytes(16, "big")
+        self.id = cluster.to_bytes(16, "big")
         self.opened = False
         self.next = 0
         self.open: set[int] = set()
@@ -88,8 +88,8 @@ class Bench:
                 recovered = Recovered(incarnation=1, bootstrap=True, learner=False)
                 self._replicas[member] = Replica(member, topology, recovered, member)
         self._sessions = {c.id: _Session(c.id, c.first_leader) for c in topology.clusters}
-        for lane in self._sessions.values():
-            self._requests[lane.leader].append(Open(lane.session))
+        for session in self._sessions.values():
+            self._requests[session.leader].append(Open(session.id))
 
     def run(self, transfers: int) -> None:
         """Run rounds until ``transfers`` more transfers have committed."""
@@ -103,9 +103,9 @@ class Bench:
     def drain(self) -> int:
         """Stop submitting and finish the open transfers; returns the total balance on the leaders."""
         self._clients = 0
-        states = [self._replicas[lane.leader].machine.state for lane in self._sessions.values()]
+        states = [self._replicas[session.leader].machine.state for session in self._sessions.values()]
         for _ in range(ROUNDS_MAX):
-            if not any(lane.open for lane in self._sessions.values()) and not any(
+            if not any(session.open for session in self._sessions.values()) and not any(
                 state.cross.prepared or state.cross.unfinished for state in states
             ):
                 return sum(account.balance for state in states for account in state.accounts.values())
@@ -118,7 +118,7 @@ class Bench:
         before = (self.committed, self.messages, self.message_bytes, self.journal_bytes)
         self.run(transfers)
         done = self.committed - before[0]
-        leaders = {lane.leader for lane in self._sessions.values()}
+        leaders = {session.leader for session in self._sessions.values()}
         used = {node: (self.spent_ns[node] - spent.get(node, 0)) / 1_000 for node in self._replicas}
         return Cost(
             cross_pct=100 * self._cross,
@@ -133,7 +133,7 @@ class Bench:
         )
 
     def _slots(self) -> int:
-        return sum(self._replicas[lane.leader].machine.state.slot for lane in self._sessions.values())
+        return sum(self._replicas[session.leader].machine.state.slot for session in self._sessions.values())
 
     # --- rounds ------------------------------------------------------------------------
 
@@ -200,20 +200,20 @@ class Bench:
         if isinstance(message, Opened):
             self._sessions[message.cluster].opened = True
         elif isinstance(message, Replies | Refused):
-            lane = next(lane for lane in self._sessions.values() if lane.session == message.session)
-            lane.open.difference_update(message.numbers)
+            session = next(session for session in self._sessions.values() if session.id == message.session)
+            session.open.difference_update(message.numbers)
             if isinstance(message, Replies):
                 self.committed += sum(not outcome.status for outcome in message.outcomes)
             else:
                 self.refused += len(message.numbers)
 
     def _submit(self) -> None:
-        if not all(lane.opened for lane in self._sessions.values()):
+        if not all(session.opened for session in self._sessions.values()):
             return
         rng = self._draw
         clusters = self.topology.clusters
         new_items: dict[ClusterId, list[Item]] = defaultdict(list)
-        in_flight = sum(len(lane.open) for lane in self._sessions.values())
+        in_flight = sum(len(session.open) for session in self._sessions.values())
         for _ in range(self._clients - in_flight):
             payer_cluster = clusters[rng.randrange(len(clusters))]
             payee_cluster = payer_cluster
@@ -224,14 +224,14 @@ class Bench:
             payee = rng.randrange(payee_cluster.first_account, payee_cluster.last_account + 1)
             if payer == payee:
                 continue
-            lane = self._sessions[payer_cluster.id]
+            session = self._sessions[payer_cluster.id]
             amount = rng.randrange(1, 11)
-            new_items[payer_cluster.id].append(Item(lane.next, (payer, -amount, payee, amount)))
-            lane.open.add(lane.next)
-            lane.next += 1
+            new_items[payer_cluster.id].append(Item(session.next, (payer, -amount, payee, amount)))
+            session.open.add(session.next)
+            session.next += 1
         for cluster, items in new_items.items():
-            lane = self._sessions[cluster]
-            self._requests[lane.leader].append(Submit(lane.session, min(lane.open), items))
+            session = self._sessions[cluster]
+            self._requests[session.leader].append(Submit(session.id, min(session.open), items))
 
 
 def main(argv: list[str] | None = None) -> int:

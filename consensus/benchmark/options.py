@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from consensus.benchmark import ycsb
-from consensus.benchmark.distribution import DISTRIBUTIONS as DISTRIBUTIONS  # re-exported, as are others
+from consensus.benchmark.distribution import DISTRIBUTIONS as DISTRIBUTIONS  # "X as X" re-exports X
 from consensus.benchmark.distribution import SKEWNESS as SKEWNESS
 from consensus.benchmark.distribution import UNIFORM as UNIFORM
 from consensus.benchmark.distribution import ZIPF as ZIPF

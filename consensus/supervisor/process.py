@@ -38,8 +38,8 @@ class Process(Protocol):
 class Child:
     """A process that can be restarted.
 
-    Only :meth:`wait` and :meth:`stop` are coroutines; the other methods are synchronous. The kernel kills
-    the process when the thread that started it exits, so call :meth:`spawn` on the main thread.
+    Only :meth:`wait` and :meth:`stop` are coroutines; the other methods are synchronous. The kernel kills the
+    process when the thread that started it exits, so call :meth:`spawn` on the main thread.
 
     Args:
         name: the name in messages.

@@ -64,7 +64,7 @@ class EngineClient:
         """The reason under which a failed call is counted in the results."""
         return type(failure).__name__
 
-    # --- BankClient --------------------------------------------------------------------------
+    # --- the BankClient interface ------------------------------------------------------------
 
     async def ready(self, timeout_s: float = 10.0) -> bool:
         return True

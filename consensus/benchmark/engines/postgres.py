@@ -3,9 +3,8 @@
 A transfer within a shard is one call of the SQL function ``pay``. For a transfer across shards, the client
 runs PREPARE TRANSACTION on each primary, then commits on each. A commit waits until one of the two standbys
 has synced it, too (``synchronous_standby_names = 'ANY 1'``), so it is on two of three disks, as in the bank.
-Unlike the
-bank, this setup has no failover, and it does not recover from a client that crashes between prepare and
-commit.
+Unlike the bank, this setup has no failover, and it does not recover from a client that crashes between
+prepare and commit.
 """
 
 from __future__ import annotations
