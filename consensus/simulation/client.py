@@ -1,8 +1,12 @@
-"""A simulated client: session, transactions with retries under the same TxId, deadlines, resolve, reads.
+"""A simulated client, which submits transactions, retries them under the same TxId, and reads.
 
-It follows the rules of the client library without an event loop: the world calls ``tick`` when the client is
-due and ``receive`` for each reply. Every reply is checked by the checker of its cluster. The client sends a
-transaction to the payer's last known owner.
+It follows the rules of the client library, but has no event loop. The simulator
+(:class:`~consensus.simulation.hosts.Hosts`) calls ``tick`` periodically and ``receive`` for each reply. Every
+reply is compared with the model of the cluster that sent it.
+
+A transaction is sent to the cluster that, as far as the client knows, owns the paying account. It is *open*
+until its outcome arrives. After its deadline the client *resolves* it: the client asks for a final outcome,
+which is an abort if the transaction has not run yet.
 """
 
 from __future__ import annotations
@@ -42,13 +46,19 @@ from consensus.simulation.reply_checker import Violation
 from consensus.simulation.seeded_random import SeededRandom
 
 LOST_MAX: Final = 64
+"""Maximum number of transactions that wait for a retry after losing a lock conflict."""
 SOON_US: Final = 5_000
 """Delay before a retry of a transaction whose accounts are migrating."""
 FAR_US: Final = 1 << 60
+"""A time later than any that a run reaches."""
 
 
 class Transaction(msgspec.Struct):
-    """An open transaction. ``again_us``: when to retry it after a refusal because of migrating accounts."""
+    """An open transaction.
+
+    ``place`` is the cluster that it is sent to. ``again_us`` is the time of a send that is due before the
+    usual retry timeout, for example because the accounts were migrating; it is 0 if there is none.
+    """
 
     item: Item
     started_us: int
@@ -59,7 +69,10 @@ class Transaction(msgspec.Struct):
 
 
 class SimClient:
-    """One client with a home cluster. ``draining``: it starts nothing new and finishes open transactions."""
+    """One client, whose transactions are paid from the accounts that its home cluster starts with.
+
+    Once ``draining`` is set, the client starts nothing new and only finishes its open transactions.
+    """
 
     def __init__(
         self,
@@ -80,29 +93,32 @@ class SimClient:
         self.sessions_lost = 0
         self.restarts = 0
         self.crossed = 0
-        """Transactions across clusters that committed."""
+        """Number of committed cross-cluster transactions."""
         self.conflicts = 0
         self.slowest_us = 0
         """Longest time from the first attempt at a transaction across clusters to its commit."""
         self._checkers = checkers
         self._retries: list[tuple[int, Item]] = []
         """Transactions that lost a lock conflict, with the time of their next attempt."""
-        self._draws = SeededRandom(seed, "client", number)
-        self._generator = ClientRequests(self._draws, cluster, others, habits)
-        self._routes = Routes(self._draws, cluster, others)
+        self._rng = SeededRandom(seed, "client", number)
+        self._generator = ClientRequests(self._rng, cluster, others, habits)
+        self._routes = Routes(self._rng, cluster, others)
         self._home = self._routes.home
-        self._reads = ClientReads(self._draws, self._generator, self._routes, habits, checkers, cluster.id)
+        self._reads = ClientReads(self._rng, self._generator, self._routes, habits, checkers, cluster.id)
         self._due_us = FAR_US
         """Lower bound of the next time at which an open request is due."""
         self._begin_session()
 
     def _begin_session(self) -> None:
-        self.session = self._draws.raw(16)
+        self.session = self._rng.raw(16)
         for place in self._routes.places.values():
             place.opened = False
-        self._leaving = False
+        self._ending_session = False
         self._restarted = False
-        """The session belongs to an earlier process: open transactions are only resolved."""
+        """Whether the session was opened by an earlier process.
+
+        If so, open transactions are only resolved.
+        """
         self._next = 0
         self._open: dict[int, Transaction] = {}
 
@@ -124,17 +140,22 @@ class SimClient:
         return sorted(self._open)
 
     def tick(self, now_us: int) -> tuple[list[Frame], int]:
-        """Start new requests and repeat due ones. Returns frames, and the delay until the next tick."""
+        """Start new requests and resend overdue ones.
+
+        Returns the frames to send and the delay until the next tick.
+        """
         frames: list[Frame] = []
-        habits, draws = self.habits, self._draws
+        habits, rng = self.habits, self._rng
         fresh: list[Transaction] = []
         if not self._home.opened:
-            self._enter(self._home, now_us, frames)
+            self._open_session_in(self._home, now_us, frames)
         else:
-            if habits.restarts and self._open and not self.draining and draws.chance(habits.restarts):
+            if habits.restarts and self._open and not self.draining and rng.chance(habits.restarts):
                 self._restart(now_us)
-            self._leaving = self._leaving or (habits.new_session > 0 and draws.chance(habits.new_session))
-            if self._leaving and not self._open and not self.draining:
+            self._ending_session = self._ending_session or (
+                habits.new_session > 0 and rng.chance(habits.new_session)
+            )
+            if self._ending_session and not self._open and not self.draining:
                 self._begin_session()
             else:
                 fresh = self._begin(now_us)
@@ -143,15 +164,15 @@ class SimClient:
         elif fresh:
             self._submit(self._home, [], fresh, now_us, frames)
         room = len(self._reads.pending) < READS_MAX
-        if not self.draining and habits.reads and room and draws.chance(habits.reads):
+        if not self.draining and habits.reads and room and rng.chance(habits.reads):
             frames.append(self._reads.begin(now_us))
             self._due_us = min(self._due_us, now_us + habits.retry_us)
-        return frames, draws.between(habits.tick_min_us, habits.tick_max_us)
+        return frames, rng.between(habits.tick_min_us, habits.tick_max_us)
 
     def _restart(self, now_us: int) -> None:
         """Continue as a new process that has restored only the open transactions."""
         self.restarts += 1
-        self._restarted = self._leaving = True
+        self._restarted = self._ending_session = True
         self._routes.reset()
         self._retries.clear()
         self._reads.pending.clear()
@@ -160,7 +181,7 @@ class SimClient:
             tx.place = self._routes.place_of(payer_of(tx.item))
             tx.again_us = self._due_us = now_us
 
-    def _enter(self, place: Place, now_us: int, frames: list[Frame]) -> None:
+    def _open_session_in(self, place: Place, now_us: int, frames: list[Frame]) -> None:
         """Open the session in a cluster."""
         if now_us - place.open_sent_us >= self.habits.retry_us or place.urgent:
             if not place.urgent:
@@ -170,7 +191,7 @@ class SimClient:
 
     def _begin(self, now_us: int) -> list[Transaction]:
         """Start transactions. Returns those for the home cluster; the rest are marked due for sending."""
-        if self.draining or self._leaving:
+        if self.draining or self._ending_session:
             return []
         retries = self._retries
         room = self.habits.window - len(self._open) - len(retries)
@@ -179,8 +200,8 @@ class SimClient:
                 return []
             room = 1
         fresh: list[Transaction] = []
-        for _ in range(self._draws.below(room + 1)):
-            item = self._again(now_us)
+        for _ in range(self._rng.below(room + 1)):
+            item = self._next_retry(now_us)
             if item is None:
                 self._next += 1
                 item = self._generator.invent(self._next - 1, now_us)
@@ -193,18 +214,18 @@ class SimClient:
         return fresh
 
     def _resend_due(self, now_us: int, fresh: list[Transaction], frames: list[Frame]) -> None:
-        """Repeat all due requests, and note when the next is due."""
+        """Resend all overdue requests, and compute when the next one is due."""
         retry_us = self.habits.retry_us
         due_us = FAR_US
-        begun = {tx.item.number for tx in fresh}
-        before = [tx for number, tx in self._open.items() if number not in begun]
+        fresh_numbers = {tx.item.number for tx in fresh}
+        older = [tx for number, tx in self._open.items() if number not in fresh_numbers]
         for place in self._routes.places.values():
-            sent_there = [tx for tx in before if tx.place is place]
+            sent_there = [tx for tx in older if tx.place is place]
             if not sent_there and (place is not self._home or not fresh):
                 continue
             opened = place.opened or self._restarted
             if sent_there and not opened and place is not self._home:
-                self._enter(place, now_us, frames)
+                self._open_session_in(place, now_us, frames)
                 due_us = min(due_us, place.open_sent_us + retry_us)
             elif opened:
                 due = self._due(place, sent_there, now_us)
@@ -221,6 +242,7 @@ class SimClient:
         self._due_us = min(due_us, now_us + retry_us) if fresh else due_us
 
     def _due(self, place: Place, sent_there: list[Transaction], now_us: int) -> list[Transaction]:
+        """Select the transactions to resend to ``place``. If one has timed out, pick a new target node."""
         sent_by = now_us - self.habits.retry_us
         late = [tx for tx in sent_there if tx.sent_us <= sent_by]
         if late and not place.urgent:
@@ -259,7 +281,7 @@ class SimClient:
         if messages:
             frames.append((place.target, messages))
 
-    def _again(self, now_us: int) -> Item | None:
+    def _next_retry(self, now_us: int) -> Item | None:
         """The next transaction to retry after a lock conflict, with a new number."""
         if not self._retries or self._retries[0][0] > now_us:
             return None
@@ -273,7 +295,7 @@ class SimClient:
     # --- replies ----------------------------------------------------------------------------
 
     def receive(self, now_us: int, node: NodeId, message: Message) -> bool:
-        """Process a reply. Returns whether the next tick is due at once."""
+        """Process a reply. Returns whether the client must tick immediately."""
         place = self._routes.by_node[node]
         if isinstance(message, Replies):
             if message.session == self.session:
@@ -314,8 +336,8 @@ class SimClient:
         if status not in (Status.LOCK_CONFLICT, Status.LOCK_TIMEOUT) or not item.age_us:
             return
         self.conflicts += 1
-        if len(self._retries) < LOST_MAX and self._draws.chance(self.habits.insists):
-            wait_us = self._draws.between(self.habits.back_off_us, 2 * self.habits.back_off_us)
+        if len(self._retries) < LOST_MAX and self._rng.chance(self.habits.insists):
+            wait_us = self._rng.between(self.habits.back_off_us, 2 * self.habits.back_off_us)
             self._retries.append((now_us + wait_us, item))
 
     def _refused(self, now_us: int, node: NodeId, place: Place, message: Refused) -> bool:
@@ -326,16 +348,16 @@ class SimClient:
             self._on_moved(now_us, place, message)
             return False
         if reason == Refusal.SESSION_EXPIRED or (reason == Refusal.SESSION_UNKNOWN and place.opened):
-            hit = [n for n in (message.numbers or self._open) if n in self._open]
-            if not hit:
+            affected = [n for n in (message.numbers or self._open) if n in self._open]
+            if not affected:
                 return False
             if self._restarted:
                 # The payer's owner has no such session: no node can report these outcomes.
-                for number in hit:
+                for number in affected:
                     del self._open[number]
                 return False
             if self.session not in self._checkers[place.cluster.id].bank.evicted:
-                raise Violation("open numbers are remembered", f"{Refusal(reason).name} for {hit}")
+                raise Violation("open numbers are remembered", f"{Refusal(reason).name} for {affected}")
             self.sessions_lost += 1
             self._begin_session()
             return True
@@ -356,12 +378,12 @@ class SimClient:
                     tx.place = owner
                 else:
                     # The account is migrating, or its owner is unknown: try one cluster after the other.
-                    around = list(self._routes.places.values())
-                    tx.place = around[(around.index(place) + 1) % len(around)]
+                    places = list(self._routes.places.values())
+                    tx.place = places[(places.index(place) + 1) % len(places)]
 
 
 def payer_of(item: Item) -> AccountId:
-    """Account of the first debited leg, else of the first leg; 0 without legs."""
+    """The account of the first debited leg. If none is debited, the first account; 0 if there are no legs."""
     legs = item.legs
     for i in range(1, len(legs), 2):
         if legs[i] < 0:

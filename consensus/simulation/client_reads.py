@@ -1,4 +1,4 @@
-"""The reads of a simulated client, at all levels of consistency, with retries."""
+"""The reads of a simulated client, at all consistency levels, with retries."""
 
 from __future__ import annotations
 
@@ -18,12 +18,15 @@ from consensus.simulation.seeded_random import SeededRandom
 
 READS_MAX: Final = 8
 OTHER_LEVELS: Final = (Level.EVENTUAL, Level.RYW, Level.BOUNDED, Level.BOUNDED, Level.LEASE)
+"""The levels other than linearizable, to pick from at random. Bounded is listed twice to double its share."""
 BOUNDS_MS: Final = (20, 120, 600)
 """Staleness bounds for bounded reads: too short, sometimes sufficient, and sufficient without faults."""
 Frame = tuple[NodeId, list[Message]]
 
 
 class PendingRead(msgspec.Struct):
+    """An unanswered read. ``least`` holds the minimum version that it must return for each account."""
+
     item: ReadItem
     least: tuple[int, ...]
     sent_us: int
@@ -44,13 +47,13 @@ class ClientReads:
     ) -> None:
         self.pending: dict[int, PendingRead] = {}
         self.done = 0
-        self._draws = draws
+        self._rng = draws
         self._generator = generator
         self._routes = routes
         self._habits = habits
         self._checkers = checkers
-        self._seen = checkers[home]
-        """Tracks the versions that the client has seen in any cluster."""
+        self._home_checker = checkers[home]
+        """Gives access to the account versions that clients have received from any cluster."""
         self._requests = 0
 
     @property
@@ -60,20 +63,20 @@ class ClientReads:
 
     def begin(self, now_us: int) -> Frame:
         """Start a read."""
-        draws = self._draws
+        rng = self._rng
         self._requests += 1
-        accounts = tuple(dict.fromkeys(self._generator.account() for _ in range(draws.between(1, 4))))
+        accounts = tuple(dict.fromkeys(self._generator.account() for _ in range(rng.between(1, 4))))
         place = self._routes.place_of(accounts[0])
         accounts = tuple([account for account in accounts if self._routes.place_of(account) is place])
-        level = Level.LINEARIZABLE if draws.chance(0.5) else draws.pick(OTHER_LEVELS)
-        bound_ms = draws.pick(BOUNDS_MS) if level == Level.BOUNDED else 0
-        least = self._seen.least_versions(accounts, level, bound_ms, now_us)
+        level = Level.LINEARIZABLE if rng.chance(0.5) else rng.pick(OTHER_LEVELS)
+        bound_ms = rng.pick(BOUNDS_MS) if level == Level.BOUNDED else 0
+        least = self._home_checker.least_versions(accounts, level, bound_ms, now_us)
         item = ReadItem(self._requests, accounts, level, bound_ms, least if level == Level.RYW else ())
         read = self.pending[self._requests] = PendingRead(item, least, now_us, place)
         return self._node(read), [Read([item])]
 
     def repeat(self, now_us: int, busy: Collection[ClusterId]) -> list[Frame]:
-        """Repeat unanswered reads. ``busy``: clusters that also have open transactions of the client."""
+        """Resend unanswered reads. ``busy`` lists the clusters in which the client has open transactions."""
         sent_by = now_us - self._habits.retry_us
         late = [read for read in self.pending.values() if read.sent_us <= sent_by]
         if not late and not self._routes.urgent:
@@ -89,23 +92,23 @@ class ClientReads:
         return frames
 
     def _node(self, read: PendingRead) -> NodeId:
-        """The node for a read: any member for weak levels, mostly the leader for strong ones."""
+        """Pick the node for a read: usually the leader if it is linearizable or lease, else any member."""
         strong = read.item.level in (Level.LINEARIZABLE, Level.LEASE)
-        if strong and not self._draws.chance(self._habits.stray_reads):
+        if strong and not self._rng.chance(self._habits.stray_reads):
             return read.place.target
-        return self._draws.pick(read.place.cluster.members)
+        return self._rng.pick(read.place.cluster.members)
 
     def replied(self, now_us: int, place: Place, message: ReadReplies) -> None:
-        """Check the answers that ``place`` gave."""
+        """Check the read results from the cluster ``place`` against its model."""
         for result in message.results:
             read = self.pending.pop(result.request, None)
             if read is not None:
                 self.done += 1
                 self._checkers[place.cluster.id].read(read.item, result, read.least)
-                self._seen.saw(read.item.accounts, result.values, now_us)
+                self._home_checker.saw(read.item.accounts, result.values, now_us)
 
     def refused(self, node: NodeId, place: Place, message: ReadRefused) -> bool:
-        """``node`` refused reads. Returns whether the client's next tick is due at once."""
+        """Handle reads that ``node`` refused. Returns whether the client must tick immediately."""
         if message.reason == Refusal.NOT_LEADER:
             return self._routes.follow(node, place, message.leader)
         if message.reason == Refusal.VERSION_UNKNOWN:

@@ -11,7 +11,7 @@ from consensus.simulation.seeded_random import SeededRandom
 
 
 class Habits(msgspec.Struct, frozen=True):
-    """Behaviour of the clients in a run. Times in microseconds."""
+    """Settings for the clients of a run. Times are in microseconds."""
 
     window: int = 8
     """Maximum number of open transactions per client."""
@@ -27,7 +27,7 @@ class Habits(msgspec.Struct, frozen=True):
     new_session: float = 0.0
     """Probability per tick that a client starts a new session once its transactions are finished."""
     stray_reads: float = 0.2
-    """Share of strong reads that go to any node, such as a follower or a deposed leader."""
+    """Share of linearizable and lease reads that are sent to a random node, which may not be the leader."""
     hot_accounts: int = 10
     """Number of accounts used per cluster. A small number makes conflicts and empty accounts likely."""
     cross: float = 0.0
@@ -35,10 +35,15 @@ class Habits(msgspec.Struct, frozen=True):
     back_off_us: int = 0
     """Backoff after a lock conflict: the retry waits between one and two times this long."""
     insists: float = 0.5
-    """Probability that a transaction is retried after a lock conflict, with a new number and its old age."""
+    """Probability that a transaction is retried after a lock conflict.
+
+    The retry gets a new number, but keeps the time of the first attempt.
+    """
     restarts: float = 0.0
-    """Probability per tick that a client's process restarts. The new one resolves open transactions, and
-    has to learn of moved accounts again."""
+    """Probability per tick that a client's process restarts.
+
+    The new process resolves the open transactions, and does not know which accounts have moved.
+    """
 
 
 class ClientRequests:
@@ -47,79 +52,89 @@ class ClientRequests:
     def __init__(
         self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
     ) -> None:
-        self._draws = draws
+        self._rng = draws
         self._cluster = cluster
         self._others = others
         self._habits = habits
 
     def invent(self, number: int, now_us: int) -> Item:
-        draws = self._draws
-        if self._others and draws.chance(self._habits.cross):
-            return self._across(number, now_us)
-        if draws.chance(self._habits.odd):
-            return self._odd(number)
-        sender, receiver = self._two()
-        amount = draws.between(1, 40)
+        """Generate a random transaction with this number."""
+        rng = self._rng
+        if self._others and rng.chance(self._habits.cross):
+            return self._cross_cluster(number, now_us)
+        if rng.chance(self._habits.odd):
+            return self._edge_case(number)
+        sender, receiver = self._two_accounts()
+        amount = rng.between(1, 40)
         return Item(number, (sender, -amount, receiver, amount))
 
-    def _across(self, number: int, now_us: int) -> Item:
+    def _cross_cluster(self, number: int, now_us: int) -> Item:
         """A transaction across clusters. The first debited leg is in the home cluster, which coordinates."""
-        draws = self._draws
-        other = draws.pick(self._others)
-        if not draws.chance(self._habits.odd):
-            amount = draws.between(1, 40)
+        rng = self._rng
+        other = rng.pick(self._others)
+        if not rng.chance(self._habits.odd):
+            amount = rng.between(1, 40)
             legs = (self.account(), -amount, self.account(other), amount)
             return Item(number, legs, (), now_us + 1)
         accounts = dict.fromkeys([self.account(), self.account(other)])
-        for _ in range(draws.below(15)):
-            accounts.setdefault(self.account(draws.pick((self._cluster, *self._others))))
-        if draws.chance(0.1):
-            accounts[10**9] = None
-        deltas = [draws.between(-9, 9) for _ in list(accounts)[1:]]
+        for _ in range(rng.below(15)):
+            accounts.setdefault(self.account(rng.pick((self._cluster, *self._others))))
+        if rng.chance(0.1):
+            accounts[10**9] = None  # an account that does not exist
+        deltas = [rng.between(-9, 9) for _ in list(accounts)[1:]]
         first = -abs(sum(deltas)) - 1
         deltas[-1] -= first + sum(deltas)
         conditions: tuple[int, ...] = ()
-        if draws.chance(0.2):
-            conditions = (list(accounts)[1], Condition.BALANCE_AT_LEAST, draws.between(1, 60))
+        if rng.chance(0.2):
+            conditions = (list(accounts)[1], Condition.BALANCE_AT_LEAST, rng.between(1, 60))
         flat = [x for pair in zip(accounts, [first, *deltas], strict=True) for x in pair]
         return Item(number, tuple(flat), conditions, now_us + 1)
 
     def account(self, cluster: Cluster | None = None) -> AccountId:
+        """Pick one of the first ``hot_accounts`` accounts of ``cluster`` (default: the home cluster)."""
         cluster = cluster or self._cluster
         count = min(self._habits.hot_accounts, cluster.last_account - cluster.first_account + 1)
-        return cluster.first_account + self._draws.below(count)
+        return cluster.first_account + self._rng.below(count)
 
-    def _two(self) -> tuple[AccountId, AccountId]:
+    def _two_accounts(self) -> tuple[AccountId, AccountId]:
         sender = self.account()
         receiver = self.account()
         while receiver == sender:
             receiver = self.account()
         return sender, receiver
 
-    def _odd(self, number: int) -> Item:
-        draws = self._draws
-        sender, receiver = self._two()
-        kind = draws.below(9)
-        if kind == 0:
+    def _edge_case(self, number: int) -> Item:
+        """Generate a transaction that is invalid, has zero deltas, has conditions, or has many legs."""
+        rng = self._rng
+        sender, receiver = self._two_accounts()
+        kind = rng.below(9)
+        if kind == 0:  # the same account twice
             return Item(number, (sender, -1, sender, 1))
-        if kind == 1:
+        if kind == 1:  # an account that does not exist
             return Item(number, (sender, -5, 10**9, 5))
-        if kind == 2:
+        if kind == 2:  # the deltas do not sum to zero
             return Item(number, (sender, -5, receiver, 6))
-        if kind == 3:
+        if kind == 3:  # the amount is too large
             return Item(number, (sender, -AMOUNT_MAX - 1, receiver, AMOUNT_MAX + 1))
         if kind == 4:
             return Item(number, (sender, 0, receiver, 0))
         if kind == 5:
-            floor = draws.between(1, 200)
-            conditions = (sender, Condition.BALANCE_AT_LEAST, floor, receiver, Condition.BALANCE_AT_LEAST, 1)
+            min_balance = rng.between(1, 200)
+            conditions = (
+                sender,
+                Condition.BALANCE_AT_LEAST,
+                min_balance,
+                receiver,
+                Condition.BALANCE_AT_LEAST,
+                1,
+            )
             return Item(number, (sender, -1, receiver, 1), conditions)
         if kind == 6:
-            version = draws.below(40)
+            version = rng.below(40)
             return Item(number, (sender, -1, receiver, 1), (sender, Condition.VERSION_EQUALS, version))
         first, last = self._cluster.first_account, self._cluster.last_account
-        accounts = list(range(first, min(last, first + 15) + 1))[: draws.between(3, 16)]
-        deltas = [draws.between(-9, 9) for _ in accounts[1:]]
+        accounts = list(range(first, min(last, first + 15) + 1))[: rng.between(3, 16)]
+        deltas = [rng.between(-9, 9) for _ in accounts[1:]]
         flat: list[int] = [accounts[0], -sum(deltas)]
         for account, delta in zip(accounts[1:], deltas, strict=True):
             flat += (account, delta)

@@ -12,7 +12,10 @@ LONG_AGO_US: Final = -(1 << 60)
 
 
 class Place:
-    """The client's state for one cluster. ``target`` is the presumed leader."""
+    """The client's state for one cluster.
+
+    ``target`` is the presumed leader. ``opened`` is whether the client's session is open in this cluster.
+    """
 
     __slots__ = ("cluster", "open_sent_us", "opened", "target", "urgent")
 
@@ -22,7 +25,7 @@ class Place:
         self.opened = False
         self.open_sent_us = LONG_AGO_US
         self.urgent = False
-        """The leader has changed: resend all pending requests to ``target`` at once."""
+        """Whether the leader has changed, so that all pending requests must be resent to ``target`` now."""
 
 
 class Routes:
@@ -33,8 +36,8 @@ class Routes:
         self.places = {c.id: self.home if c is cluster else Place(c) for c in (cluster, *others)}
         self.by_node = {m: place for place in self.places.values() for m in place.cluster.members}
         self.urgent = False
-        """Whether any :class:`Place` is urgent."""
-        self._draws = draws
+        """Whether ``urgent`` is set on any :class:`Place`."""
+        self._rng = draws
         self._moved: dict[AccountId, tuple[int, ClusterId]] = {}
         """Epoch and owner of accounts that are known to have moved."""
 
@@ -55,14 +58,14 @@ class Routes:
         return self.home
 
     def learn(self, owners: tuple[int, ...]) -> None:
-        """Note moved accounts: flat triples of account, cluster and epoch."""
+        """Record new owners of accounts. ``owners`` is a flat tuple of (account, cluster, epoch) triples."""
         for account, cluster, epoch in zip(owners[::3], owners[1::3], owners[2::3], strict=True):
             if epoch > self._moved.get(account, (0, 0))[0]:
                 self._moved[account] = (epoch, cluster)
 
     def rotate(self, place: Place) -> None:
         """Try another node, since the target did not answer."""
-        place.target = self._draws.pick(place.cluster.members)
+        place.target = self._rng.pick(place.cluster.members)
 
     def follow(self, node: NodeId, place: Place, leader: NodeId) -> bool:
         """Follow the leader hint in a ``not_leader`` refusal. Returns whether the target changed."""
@@ -71,7 +74,10 @@ class Routes:
         return self.set_leader(place, leader)
 
     def set_leader(self, place: Place, leader: NodeId) -> bool:
-        """Note the leader of a cluster. Returns True: the next tick is due at once."""
+        """Record a cluster's new leader.
+
+        Always returns True, meaning that the client must tick immediately.
+        """
         place.target = leader
         place.urgent = self.urgent = True
         return True

@@ -1,7 +1,7 @@
-"""The clock of one node, with its own offset and drift, and the pauses of its process.
+"""The clock of one simulated node, which has an offset and a drift, and the pauses of its process.
 
-World time and node time are integers in microseconds. The core gets node time only, which is monotonic like a
-real CLOCK_MONOTONIC.
+*World time* is the simulator's true time; *node time* is what this clock shows. Both are integers in
+microseconds. The replica sees only node time, which is monotonic like a real CLOCK_MONOTONIC.
 """
 
 from __future__ import annotations

@@ -21,14 +21,15 @@ FAULTS_UNTIL_US: Final = 120_000_000
 """Faults are generated up to this virtual time. Runs reach their step limit earlier."""
 BATCH_DELAYS_MS: Final = (0.0, 2.0, 2.0, 5.0)
 TURNS_US: Final = (0, 0, 200, 2_000)
+"""The values from which ``Config.turn_us`` is picked."""
 LAZY: Final = 0.7
-"""Share of the runs in which idle messages wait, as they do on a live bank."""
+"""Share of the runs in which nodes defer idle messages, as real nodes do. See ``Config.lazy``."""
 
 
 class Config(msgspec.Struct, frozen=True):
     """Everything that determines a run, besides the code.
 
-    ``profile``: the network's behaviour; ``habits``: the clients'.
+    ``profile`` describes the network's behaviour, and ``habits`` the clients' behaviour.
     """
 
     seed: int
@@ -43,23 +44,30 @@ class Config(msgspec.Struct, frozen=True):
     drift_ppm: int = 0
     """Maximum clock drift."""
     hash_every: int = 1
-    """State hashes are compared every this many slots, and after steps that applied several slots."""
+    """State hashes are compared at slots divisible by this, and after steps that apply several slots."""
     wire: bool = False
-    """Encode and decode every message."""
+    """Whether every message is encoded and decoded, instead of being passed as an object."""
     checkpoint_rows: int = 20
-    """Rows that are read from a capture at a time."""
+    """Number of rows of a checkpoint that are written at a time."""
     tight: dict[str, int] = {}
     """Constants of the core that have smaller values in this run (``small_limits``)."""
     audit_every_us: int = 0
-    """Interval of audit cuts; 0: none."""
+    """Interval between audits, which sum the money in all clusters; 0 disables them."""
     move_every_us: int = 0
-    """Interval of migrations; 0: none."""
+    """Interval between migrations; 0 disables them."""
     turn_us: int = 0
-    """Maximum length of a node's loop turn; inputs that arrive within one are processed together."""
+    """Maximum length of one iteration of a node's event loop.
+
+    Inputs that arrive within one iteration are processed together. With 0, each input is processed on
+    arrival.
+    """
     left_down: bool = False
     """At the end, the bank must settle first with a minority of its nodes down, then with all nodes up."""
     lazy: bool = False
-    """Nodes defer idle messages until they have other work, as in ADR 78."""
+    """Whether nodes defer idle messages until they have other work (ADR 78).
+
+    An idle message is a heartbeat that only shows that its sender is alive.
+    """
 
 
 def topology_of(
@@ -72,37 +80,37 @@ def topology_of(
     batch_delay_ms: float = Timings().batch_delay_ms,
 ) -> Topology:
     """A topology of equal clusters with ``nodes`` replicas and ``accounts`` accounts each."""
-    made: list[Cluster] = []
+    built: list[Cluster] = []
     for c in range(clusters):
         members = tuple(Node(c * nodes + i, "simulated", i) for i in range(1, nodes + 1))
-        made.append(Cluster(c + 1, members, c * accounts + 1, (c + 1) * accounts))
-    wide = nodes > 3
+        built.append(Cluster(c + 1, members, c * accounts + 1, (c + 1) * accounts))
+    is_large = nodes > 3
     timings = Timings(
-        election_min_ms=200 if wide else Timings().election_min_ms,
-        election_max_ms=400 if wide else Timings().election_max_ms,
+        election_min_ms=200 if is_large else Timings().election_min_ms,
+        election_max_ms=400 if is_large else Timings().election_max_ms,
         batch_delay_ms=batch_delay_ms,
         # A leader then sends the watermark as Commit, before its next heartbeat would carry it.
         commit_delay_ms=5,
     )
-    return Topology(tuple(made), balance, timings, limits or Limits(), lease)
+    return Topology(tuple(built), balance, timings, limits or Limits(), lease)
 
 
 def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     """Generate the configuration for ``seed``. ``schedule`` replaces the random faults."""
-    draws = SeededRandom(seed, "config")
-    nodes = draws.pick((3, 3, 3, 3, 3, 5, 5, 1))
-    accounts, balance = draws.pick((12, 40, 130)), draws.pick((5, 60, 1_000))
-    limits = _limits(draws)
+    rng = SeededRandom(seed, "config")
+    nodes = rng.pick((3, 3, 3, 3, 3, 5, 5, 1))
+    accounts, balance = rng.pick((12, 40, 130)), rng.pick((5, 60, 1_000))
+    limits = _limits(rng)
     lease = SeededRandom(seed, "lease").chance(0.4)
     delay_ms = SeededRandom(seed, "batch delay").pick(BATCH_DELAYS_MS)
     topology = topology_of(nodes, accounts, balance, limits, lease=lease, batch_delay_ms=delay_ms)
-    profile = _profile(draws)
-    tight = draw_tight(draws)
-    habits = _habits(draws, many_sessions=SESSION_NAMES[0] in tight)
-    kinds = tuple(draws.subset(KINDS, draws.pick((0.1, 0.3, 0.7))))
+    profile = _profile(rng)
+    tight = draw_tight(rng)
+    habits = _habits(rng, many_sessions=SESSION_NAMES[0] in tight)
+    kinds = tuple(rng.subset(KINDS, rng.pick((0.1, 0.3, 0.7))))
     if nodes == 1:
         kinds = tuple(kind for kind in kinds if kind not in DAMAGE)
-    gap_us = draws.pick((30_000, 100_000, 400_000))
+    gap_us = rng.pick((30_000, 100_000, 400_000))
     if schedule is None:
         schedule = draw(seed, topology.clusters[0].members, kinds, gap_us, FAULTS_UNTIL_US)
     return Config(
@@ -110,55 +118,55 @@ def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         topology=topology,
         profile=profile,
         habits=habits,
-        clients=draws.pick((1, 2, 4)),
+        clients=rng.pick((1, 2, 4)),
         schedule=schedule,
-        segment_bytes=draws.pick((2_048, 8_192, 65_536)),
-        sync_us=draws.pick((100, 1_000, 6_000)),
-        drift_ppm=draws.pick((0, 100, 5_000)),
-        hash_every=draws.pick((1, 7, 50)),
-        wire=draws.chance(0.25),
-        checkpoint_rows=draws.pick((5, 50)),
+        segment_bytes=rng.pick((2_048, 8_192, 65_536)),
+        sync_us=rng.pick((100, 1_000, 6_000)),
+        drift_ppm=rng.pick((0, 100, 5_000)),
+        hash_every=rng.pick((1, 7, 50)),
+        wire=rng.chance(0.25),
+        checkpoint_rows=rng.pick((5, 50)),
         tight=tight,
         turn_us=SeededRandom(seed, "turns").pick(TURNS_US),
         lazy=SeededRandom(seed, "lazy").chance(LAZY),
-        left_down=draws.chance(0.5),
+        left_down=rng.chance(0.5),
     )
 
 
-def _limits(draws: SeededRandom) -> Limits:
+def _limits(rng: SeededRandom) -> Limits:
     return Limits(
-        batch_transactions=draws.pick((2, 8, 512)),
-        batch_bytes=draws.pick((400, 2_000, 49_152)),
-        window_slots=draws.pick((1, 2, 8)),
-        queue_transactions=draws.pick((20, 20_000)),
-        checkpoint_slots=draws.pick((8, 20, 60, 200)),
-        checkpoint_bytes=draws.pick((4_000, 8 << 20)),
-        retain_slots=draws.pick((0, 4, 30, 4_096)),
-        retain_bytes=draws.pick((2_000, 4 << 20)),
+        batch_transactions=rng.pick((2, 8, 512)),
+        batch_bytes=rng.pick((400, 2_000, 49_152)),
+        window_slots=rng.pick((1, 2, 8)),
+        queue_transactions=rng.pick((20, 20_000)),
+        checkpoint_slots=rng.pick((8, 20, 60, 200)),
+        checkpoint_bytes=rng.pick((4_000, 8 << 20)),
+        retain_slots=rng.pick((0, 4, 30, 4_096)),
+        retain_bytes=rng.pick((2_000, 4 << 20)),
     )
 
 
-def _profile(draws: SeededRandom) -> Profile:
+def _profile(rng: SeededRandom) -> Profile:
     return Profile(
-        loss=draws.pick((0.0, 0.0, 0.005, 0.03, 0.1)),
-        duplicate=draws.pick((0.0, 0.01, 0.1)),
-        delay_min_us=draws.pick((20, 100, 1_000)),
-        delay_spread_us=draws.pick((100, 1_000, 8_000)),
-        tail=draws.pick((0.0, 0.01, 0.1)),
-        tail_us=draws.pick((5_000, 60_000, 400_000)),
+        loss=rng.pick((0.0, 0.0, 0.005, 0.03, 0.1)),
+        duplicate=rng.pick((0.0, 0.01, 0.1)),
+        delay_min_us=rng.pick((20, 100, 1_000)),
+        delay_spread_us=rng.pick((100, 1_000, 8_000)),
+        tail=rng.pick((0.0, 0.01, 0.1)),
+        tail_us=rng.pick((5_000, 60_000, 400_000)),
     )
 
 
-def _habits(draws: SeededRandom, many_sessions: bool) -> Habits:
+def _habits(rng: SeededRandom, many_sessions: bool) -> Habits:
     return Habits(
-        window=draws.pick((1, 4, 12)),
-        tick_min_us=draws.pick((500, 4_000)),
-        tick_max_us=draws.pick((8_000, 30_000)),
-        retry_us=draws.pick((40_000, 150_000)),
-        deadline_us=draws.pick((300_000, 3_000_000)),
-        reads=draws.pick((0.0, 0.1, 0.6)),
-        odd=draws.pick((0.0, 0.15, 0.5)),
-        hot_accounts=draws.pick((3, 10, 100)),
-        new_session=0.1 if many_sessions else draws.pick((0.0, 0.0, 0.02)),
-        stray_reads=draws.pick((0.0, 0.3)),
+        window=rng.pick((1, 4, 12)),
+        tick_min_us=rng.pick((500, 4_000)),
+        tick_max_us=rng.pick((8_000, 30_000)),
+        retry_us=rng.pick((40_000, 150_000)),
+        deadline_us=rng.pick((300_000, 3_000_000)),
+        reads=rng.pick((0.0, 0.1, 0.6)),
+        odd=rng.pick((0.0, 0.15, 0.5)),
+        hot_accounts=rng.pick((3, 10, 100)),
+        new_session=0.1 if many_sessions else rng.pick((0.0, 0.0, 0.02)),
+        stray_reads=rng.pick((0.0, 0.3)),
     )

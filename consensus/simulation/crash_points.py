@@ -1,8 +1,9 @@
-"""Crash points of a run: before and after every message, and before, during and after every write.
+"""Enumerates the points at which a test can crash a node during two-phase commit.
 
-A first run without faults records all points. Each is named by its event and the number of equal events
-before it. Further runs of the same configuration are identical up to a point, so a test can crash a node
-exactly there. The list is complete by construction.
+There is a point before and after every message, and before, during and after every write. A first run without
+faults records all points, so none is missed. A point is identified by its event and by the number of equal
+events before it. Later runs of the same configuration are identical up to the crash, so a test can crash a
+node at exactly that point.
 """
 
 from __future__ import annotations
@@ -21,13 +22,15 @@ from consensus.protocol.types import NodeId, Slot
 
 BETWEEN_CLUSTERS = (TxPrepare, TxVote, TxDecision, TxAck, TxResolve, TxPending)
 ENTRY_NAMES = {CrossPrepare: "P", PartPrepare: "P", Decide: "CA", PartDecide: "CA", Finish: "F"}
+"""Labels of log entries: P is prepare, CA is commit or abort, and F is finish."""
 
 
 class Moment(NamedTuple):
-    """A phase of an operation of a node.
+    """An instant at which the simulator calls its hook: before, during or after an operation of a node.
 
-    ``act``: send or receive (``about`` is the message, ``other`` the peer), or persist (``about`` is a
-    list of records). ``phase``: before, after, or for persist also during.
+    ``act`` is "send", "receive" or "persist". For the first two, ``about`` is the message and ``other`` is
+    the peer. For "persist", ``about`` is a list of records. ``phase`` is "before" or "after"; for "persist"
+    it may also be "during".
     """
 
     act: str
@@ -38,7 +41,7 @@ class Moment(NamedTuple):
 
 
 class Point(NamedTuple):
-    """The ``nth`` occurrence of a moment, counting from 1. ``label``: names of the message or records."""
+    """The ``nth`` occurrence of a :class:`Moment`, counted from 1. ``label`` names its message or records."""
 
     act: str
     phase: str
@@ -48,14 +51,14 @@ class Point(NamedTuple):
     nth: int
 
     def __str__(self) -> str:
-        far = f" {'to' if self.act == 'send' else 'from'} n{self.other}" if self.other else ""
-        return f"{self.phase} n{self.node} {self.act}s {self.label}{far}, no. {self.nth}"
+        peer = f" {'to' if self.act == 'send' else 'from'} n{self.other}" if self.other else ""
+        return f"{self.phase} n{self.node} {self.act}s {self.label}{peer}, no. {self.nth}"
 
 
 class CrashPoints:
     """Calls ``act`` at every crash point of two-phase commit.
 
-    Other moments (heartbeats, sessions, views) are ignored.
+    Messages and writes that concern only heartbeats, sessions or elections are ignored.
     """
 
     def __init__(self, cluster_of: dict[NodeId, int], act: Callable[[Point], None]) -> None:
@@ -66,7 +69,7 @@ class CrashPoints:
         """Names of a slot's entries, by cluster and slot."""
 
     def moment(self, moment: Moment) -> None:
-        """The function to set as the world's ``hook``."""
+        """Handle one :class:`Moment`. Assign this method to ``World.hook``."""
         cluster = self._cluster_of[moment.node]
         if moment.act == "persist":
             label = "+".join(filter(None, [self._record(cluster, record) for record in moment.about]))

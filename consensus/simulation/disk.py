@@ -1,8 +1,8 @@
 """The disk of one simulated node: journal segments in the real format, and the rows of the last checkpoint.
 
-One write is in flight at a time; records that are appended meanwhile join the next one (group commit). A
-crash may tear the write in flight: any subset of its 512-byte sectors reaches the disk. Recovery uses the
-worker's code (``consensus.storage.segments``) on files in memory.
+One write is in flight at a time. Records that are appended during it join the next write (group commit). A
+crash may tear the write in flight: any subset of its 512-byte sectors reaches the disk. Recovery runs the
+production code (``consensus.storage.segments``) on files in memory.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Disk:
 
     def __init__(self, seed: int, node: NodeId, segment_bytes: int) -> None:
         self.node = node
-        self._draws = SeededRandom(seed, "disk", node)
+        self._rng = SeededRandom(seed, "disk", node)
         self._size = segment_bytes
         self._files = MemoryFiles()
         self._rows: dict[tuple[str, Any], Row] = {}
@@ -70,16 +70,19 @@ class Disk:
     # --- lifecycle -----------------------------------------------------------------
 
     def format(self, promised: Ballot) -> None:
-        """Create the data folder of a new incarnation, with the promise ``promised``."""
-        self._make(Tracked(promised, 0, False))
+        """Create the data folder of a new bank, with ``promised`` as the initial promise."""
+        self._create_journal(Tracked(promised, 0, False))
 
     def wipe(self, life: int = 0) -> None:
-        """Delete everything. The node will start as a learner; with a ``life``, as a replacement."""
+        """Delete everything, so that the node restarts as a learner and does not vote until it has caught up.
+
+        A nonzero ``life`` (a member's generation number) makes it the replacement of a lost machine.
+        """
         self._files = MemoryFiles()
         self._rows = {}
-        self._make(Tracked(BALLOT_NONE, 0, True, {self.node: life} if life else {}))
+        self._create_journal(Tracked(BALLOT_NONE, 0, True, {self.node: life} if life else {}))
 
-    def _make(self, tracked: Tracked) -> None:
+    def _create_journal(self, tracked: Tracked) -> None:
         identity = self._identity(1)
         fd = segments.prepare(self._files, _FOLDER, identity, self._size)
         head = encode_record(tracked.head(INCARNATION), seed_of(encode_header(identity)))
@@ -88,7 +91,7 @@ class Disk:
         segments.publish(self._files, _FOLDER, 1)
 
     def recover(self, bootstrap: bool) -> tuple[Recovered, str]:
-        """Read the disk for a starting process; also returns the reason if records may be missing."""
+        """Read the disk for a starting process. Also returns why records may be missing, if any may be."""
         rows = decode_rows(encode_rows([self._rows[key] for key in sorted(self._rows, key=repr)]))
         found = segments.recover(
             self._files, _FOLDER, self.node, INCARNATION, self._size, self.checkpoint_slot
@@ -96,16 +99,16 @@ class Disk:
         self._begin(found)
         return Recovered(INCARNATION, bootstrap, found.tracked.learner, rows, found.records), found.loss
 
-    def _begin(self, found: Found) -> None:
-        current = found.current
+    def _begin(self, journal: Found) -> None:
+        current = journal.current
         self._fd = current.fd
         self._current = current.identity
         self._seed = current.seed
         self._end = self._written = current.offset
         self._slot = current.slot
-        self._tracked = found.tracked
+        self._tracked = journal.tracked
         self._accepted: AcceptedValue | None = None
-        self._closed = dict(found.closed)
+        self._closed = dict(journal.closed)
         self._parts: list[bytes] = []
         self._records: list[Record] = []
         self._entering: SegmentId | None = None
@@ -132,22 +135,22 @@ class Disk:
 
     def _tear(self, write: Write) -> int:
         """Store a random subset of the write's sectors. Returns the number of bytes before the first gap."""
-        whole = self._draws.chance(0.25)
-        nothing = not whole and self._draws.chance(0.33)
-        data, held, start = write.data, self._files.bytes_of(self._fd), self._written
-        kept = 0
+        whole = self._rng.chance(0.25)
+        nothing = not whole and self._rng.chance(0.33)
+        data, content, start = write.data, self._files.bytes_of(self._fd), self._written
+        stored_sectors = 0
         reached = len(data)
         sectors = range(start // SECTOR_BYTES, (start + len(data) - 1) // SECTOR_BYTES + 1)
         for sector in sectors:
-            if whole or (not nothing and self._draws.chance(0.5)):
+            if whole or (not nothing and self._rng.chance(0.5)):
                 low = max(start, sector * SECTOR_BYTES)
                 high = min(start + len(data), (sector + 1) * SECTOR_BYTES)
-                held[low:high] = data[low - start : high - start]
-                kept += 1
+                content[low:high] = data[low - start : high - start]
+                stored_sectors += 1
             else:
                 reached = min(reached, max(0, sector * SECTOR_BYTES - start))
         self.crashes_writing += 1
-        self.crashes_torn += 0 < kept < len(sectors)
+        self.crashes_torn += 0 < stored_sectors < len(sectors)
         return reached
 
     # --- appending -------------------------------------------------------------------
@@ -177,16 +180,16 @@ class Disk:
         return self.writing is not None or bool(self._parts or self._waiting)
 
     def start_write(self) -> bool:
-        """Start the next write. False if one is in flight, or there are no records."""
+        """Start the next write. Returns False if a write is in flight or there are no records."""
         if self.writing is not None:
             return False
         if self._parts:
-            self._gather()
+            self._queue_write()
         if not self._waiting:
             return False
         self.writing = self._waiting.popleft()
         if self.writing.enter is not None:
-            self._enter(self.writing.enter)
+            self._switch_segment(self.writing.enter)
         return True
 
     def finish_write(self) -> tuple[Position, list[Record]]:
@@ -199,7 +202,7 @@ class Disk:
         self.synced = write.position
         return write.position, write.records
 
-    def _gather(self) -> None:
+    def _queue_write(self) -> None:
         data = b"".join(self._parts)
         self._waiting.append(Write(data, self._parts, self._records, self._position, self._entering))
         self._parts, self._records, self._entering = [], [], None
@@ -207,7 +210,7 @@ class Disk:
     def _roll(self) -> None:
         """Close the current segment and start the next one with a head record."""
         if self._parts:
-            self._gather()
+            self._queue_write()
         self._closed[self._current.number] = self._slot
         self._current = self._entering = self._identity(self._current.number + 1)
         self._seed = seed_of(encode_header(self._current))
@@ -219,7 +222,7 @@ class Disk:
         self._slot = 0
         self._entered = self._position
 
-    def _enter(self, identity: SegmentId) -> None:
+    def _switch_segment(self, identity: SegmentId) -> None:
         self._files.close(self._fd)
         self._fd = segments.prepare(self._files, _FOLDER, identity, self._size)
         segments.publish(self._files, _FOLDER, identity.number)
@@ -230,7 +233,11 @@ class Disk:
         return SegmentId(self.node, INCARNATION, number, self._nonce)
 
     def drop_below(self, slot: Slot) -> None:
-        """Remove the oldest segments whose every slot is at or below ``slot``; never the current one."""
+        """Remove the oldest segments that hold no slot above ``slot``.
+
+        The current segment is never removed.
+        """
+        # Keep the old segments until the current one has a synced record.
         if self._entered and self.synced <= self._entered:
             return
         numbers: list[int] = []
@@ -247,7 +254,7 @@ class Disk:
     # --- checkpoints -----------------------------------------------------------------
 
     def stage(self, capture: Capture, limit: int) -> bool:
-        """Read a piece of a capture. Returns whether there may be more."""
+        """Buffer up to ``limit`` rows of a checkpoint in progress. Returns whether there may be more."""
         rows = capture.take(limit)
         self._staged.extend(rows)
         return bool(rows)
@@ -275,21 +282,21 @@ class Disk:
     # --- damage (only while no process runs on this disk) -------------------------------
 
     def flip_bit(self) -> bool:
-        """Flip one bit in a random segment. False if there is none."""
+        """Flip one bit in a random segment. Returns False if there is no segment."""
         paths = sorted(path for path in self._files.content if path.suffix == ".segment")
         if not paths:
             return False
-        held = self._files.content[self._draws.pick(paths)]
-        at = self._draws.below(len(held.rstrip(b"\0")))
-        held[at] ^= 1 << self._draws.below(8)
+        content = self._files.content[self._rng.pick(paths)]
+        offset = self._rng.below(len(content.rstrip(b"\0")))
+        content[offset] ^= 1 << self._rng.below(8)
         return True
 
     def damage_checkpoint(self) -> bool:
-        """Change one value of the checkpoint. False when there is none yet."""
+        """Change one value of the checkpoint. Returns False if there is no checkpoint yet."""
         keys = sorted((key for key in self._rows if key[0] == "accounts"), key=repr)
         if not keys:
             return False
-        key = self._draws.pick(keys)
+        key = self._rng.pick(keys)
         row = self._rows[key]
         assert row.values is not None
         self._rows[key] = Row(row.table, row.key, (row.values[0] + 1, *row.values[1:]))

@@ -1,10 +1,12 @@
 """Exhaustive search of all behaviours of a small cluster, with the real replica code.
 
-Three nodes form one cluster. Node 1 leads in ballot (1, 1) and proposes some slots; others campaign once
-each, at any time. A message may arrive at any time after it was sent: once, twice or never. So a state
-consists of the three nodes' states (:mod:`consensus.simulation.small_world`), the set of sent messages that
-can still have an effect (:mod:`consensus.simulation.stale_messages`), and the synced votes. The search is
-breadth first, so it finds a shortest path to a violation. It stores a 64-bit hash of each visited state.
+Three nodes form one cluster. Node 1 leads in ballot (1, 1) and proposes some slots. Other nodes may campaign
+once each, at any time. A message may arrive at any time after it was sent: once, twice or never.
+
+A state therefore consists of the three nodes' states (:mod:`consensus.simulation.small_world`), the set of
+sent messages that can still have an effect (:mod:`consensus.simulation.stale_messages`), and the *votes*. A
+vote is an accepted value that a node has synced to its disk. The search is breadth first, so it finds a
+shortest path to a violation. It stores only a 64-bit hash of each visited state.
 
 Invariants of every state:
 
@@ -39,7 +41,7 @@ MAJORITY: Final = majority(len(NODES))
 PROGRESS_EVERY: Final = 10_000
 TOLD_EVERY: Final = PROGRESS_EVERY  # its name in an earlier release
 State = tuple[int, int, int, int, int]
-"""Indexes of the three nodes' states, then sent messages and synced votes as bit sets."""
+"""The indexes of the three nodes' states, then a bit set of sent messages and a bit set of votes."""
 SET_BYTES: Final = 128
 """Size of a bit set in a state's hash; a larger set ends the search with an error."""
 
@@ -51,9 +53,10 @@ def name_of(state: State) -> int:
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """Bounds of a search. ``asks``: slots that the first leader proposes.
+    """The bounds of a search.
 
-    ``candidates`` campaign once each. ``restarts``: total number of restarts, at any point of any step.
+    The first leader proposes ``asks`` slots. Each of the ``candidates`` campaigns at most once. ``restarts``
+    limits the total number of restarts, which may happen at any point of any step.
     """
 
     name: str
@@ -74,7 +77,7 @@ SCOPES: Final = {
 
 
 class Found(msgspec.Struct):
-    """Result of a search. ``violation``: the broken invariant, if any; ``way``: the steps that lead to it."""
+    """The result of a search. ``violation`` is the broken invariant, if any; ``way`` is the path to it."""
 
     scope: str
     states: int = 0
@@ -82,13 +85,17 @@ class Found(msgspec.Struct):
     node_states: int = 0
     messages: int = 0
     chosen: int = 0
-    """States in which the same slot is chosen in two ballots."""
+    """Number of distinct sets of votes in which some slot is chosen in two ballots."""
     violation: str = ""
     way: list[str] = []
 
 
 class Step(NamedTuple):
-    """A step: a message arrives (``event`` is its number), or an event of :func:`small_world.act`."""
+    """One step of a node.
+
+    ``event`` is the index of an arriving message, or the name of another event. See :func:`small_world.act`
+    for the names and for ``crash``.
+    """
 
     node: NodeId
     event: int | str
@@ -106,7 +113,7 @@ class Event(NamedTuple):
 
 
 class Move(NamedTuple):
-    """A transition of one node: its new state, and the bits of new messages and votes."""
+    """A transition of one node: the index of its new state, and bit sets of its new messages and votes."""
 
     local: int
     sent: int
@@ -114,10 +121,10 @@ class Move(NamedTuple):
 
 
 class Search:
-    """One search.
+    """A breadth-first search within one :class:`Scope`.
 
-    ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states. ``forgetful``:
-    omit from each state the messages and votes that can have no further effect.
+    ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states. If ``forgetful`` is
+    set, states omit the messages and votes that can have no further effect.
     """
 
     @renamed.arguments(told="on_progress")
@@ -129,32 +136,39 @@ class Search:
         self.way: list[Event] = []
         """The shortest path to a violation."""
         self._scope = scope
-        self._report = on_progress
+        self._on_progress = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
         self._locals: list[Local] = []
+        """All distinct node states, by index."""
         self._local_ids: dict[object, int] = {}
         self._moves: list[dict[tuple[int | str, bool], Move | None]] = []
         self._messages: list[tuple[NodeId, NodeId, Message]] = []
         self._message_ids: dict[tuple[NodeId, NodeId, object], int] = {}
         self._addressed = dict.fromkeys(NODES, 0)
+        """For each node, the bit set of the messages that are addressed to it."""
         self._questions = 0
+        """Bit set of the messages that request an answer (Fetch and Prepare)."""
         self._accepts = 0
         self._spent: dict[tuple[int, bool], tuple[int, int]] = {}
-        """(node state, restart possible) → (count of messages checked, bit set of the spent ones)."""
+        """Cache of the messages that can no longer affect a node.
+
+        It maps (node state, whether a restart is possible) to (number of messages examined, bit set of those
+        without effect).
+        """
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
         self._chosen: dict[int, dict[Slot, bytes]] = {}
-        self._before, self._steps = array("L", [0]), array("L", [0])
-        """Predecessor of each state, and the step from there, in the order of visits."""
+        self._predecessors, self._steps = array("L", [0]), array("L", [0])
+        """For each state, in the order of visits: its predecessor, and the step that led from there."""
         self._step_ids: dict[Step, int] = {}
-        self._counted: dict[tuple[tuple[Ballot, ...], int], int] = {}
+        self._relevant_votes_cache: dict[tuple[tuple[Ballot, ...], int], int] = {}
 
     # --- searching -------------------------------------------------------------------------
 
     def run(self) -> Found:
         found = self.found
         disk = self._scope.restarts > 0
-        starts = [self._entered(node, begin(node, self._topology, self._scope.asks, disk)) for node in NODES]
+        starts = [self._intern(node, begin(node, self._topology, self._scope.asks, disk)) for node in NODES]
         first: State = (
             starts[0].local,
             starts[1].local,
@@ -163,10 +177,10 @@ class Search:
             starts[0].votes | starts[1].votes | starts[2].votes,
         )
         seen = {name_of(first)}
-        waiting = deque([first])
-        while waiting:
-            state = waiting.popleft()
-            here = found.states
+        queue = deque([first])
+        while queue:
+            state = queue.popleft()
+            current = found.states
             found.states += 1
             for step in self._events(state):
                 try:
@@ -175,22 +189,22 @@ class Search:
                         continue
                     found.transitions += 1
                     after = self._after(state, step.node, move)
-                    name = name_of(after)
-                    if name in seen:
+                    state_hash = name_of(after)
+                    if state_hash in seen:
                         continue
                     self._check(after, step.node)
                 except (ViolationError, AssertionError) as error:
                     found.violation = str(error) or "an assertion of the core"
-                    steps = [*self._way(here), step]
+                    steps = [*self._path_to(current), step]
                     found.way = list(map(self._line, steps))
                     self.way = list(map(self._event, steps))
                     return self._summary()
-                seen.add(name)
-                self._before.append(here)
+                seen.add(state_hash)
+                self._predecessors.append(current)
                 self._steps.append(self._step_ids.setdefault(step, len(self._step_ids)))
-                waiting.append(after)
+                queue.append(after)
             if found.states % PROGRESS_EVERY == 0:
-                self._report(self._summary())
+                self._on_progress(self._summary())
         return self._summary()
 
     def _summary(self) -> Found:
@@ -207,7 +221,7 @@ class Search:
             sent &= ~self._unneeded(numbers, sent)
         votes = state[4] | move.votes
         if self.forgetful:
-            votes = self._counting(numbers, votes)
+            votes = self._relevant_votes(numbers, votes)
         return (one, two, three, sent, votes)
 
     def _unneeded(self, numbers: list[int], sent: int) -> int:
@@ -217,13 +231,14 @@ class Search:
         unneeded = 0
         for number in numbers:
             unneeded |= self._spent_for(number, may_restart)
-        # Votes are critical: verify by execution that an Accept causes none.
+        # A wrongly omitted Accept could hide a violation, so deliver each one to verify that it has no
+        # effect.
         for mid in _bits(sent & unneeded & self._accepts):
             target = self._messages[mid][1]
             try:
                 has_effect = self._move(numbers[target - 1], mid, crash=False) is not None
             except (ViolationError, AssertionError):
-                has_effect = True  # found again when the message arrives, as the last step of the path
+                has_effect = True  # keep it, so that its delivery reports the violation with a path
             if has_effect:
                 unneeded ^= 1 << mid
         for mid in _bits(sent & self._questions & ~unneeded):
@@ -232,34 +247,38 @@ class Search:
                 unneeded |= 1 << mid
         return unneeded
 
-    def _counting(self, numbers: list[int], votes: int) -> int:
-        """The ``votes`` that can still be part of a majority, without any beyond the first majority."""
+    def _relevant_votes(self, numbers: list[int], votes: int) -> int:
+        """The ``votes`` that can still be part of a majority.
+
+        Votes beyond a complete majority are dropped.
+        """
         promised = tuple(self._locals[number].promised for number in numbers)
-        known = self._counted.get((promised, votes))
-        if known is None:
-            by: dict[tuple[Slot, Ballot, bytes], list[int]] = {}
+        relevant = self._relevant_votes_cache.get((promised, votes))
+        if relevant is None:
+            votes_by_value: dict[tuple[Slot, Ballot, bytes], list[int]] = {}
             for number, vote in enumerate(self._votes):
                 if votes >> number & 1:
-                    by.setdefault((vote.slot, vote.ballot, vote.value), []).append(number)
-            known = 0
-            for (_, ballot, _), numbers_ in by.items():
-                voted = {self._votes[number].node for number in numbers_}
-                free = {node for node, most in zip(NODES, promised, strict=True) if most <= ballot}
-                if len(voted | free) >= MAJORITY:
-                    for number in numbers_[:MAJORITY]:
-                        known |= 1 << number
-            self._counted[promised, votes] = known
-        return known
+                    votes_by_value.setdefault((vote.slot, vote.ballot, vote.value), []).append(number)
+            relevant = 0
+            for (_, ballot, _), vote_ids in votes_by_value.items():
+                voted = {self._votes[number].node for number in vote_ids}
+                may_vote = {node for node, promise in zip(NODES, promised, strict=True) if promise <= ballot}
+                if len(voted | may_vote) >= MAJORITY:
+                    for number in vote_ids[:MAJORITY]:
+                        relevant |= 1 << number
+            self._relevant_votes_cache[promised, votes] = relevant
+        return relevant
 
-    def _spent_for(self, number: int, again: bool) -> int:
-        seen, mask = self._spent.get((number, again), (0, 0))
-        if seen < len(self._messages):
+    def _spent_for(self, number: int, may_restart: bool) -> int:
+        """Bit set of the messages that can no longer affect the node state with index ``number``."""
+        examined, mask = self._spent.get((number, may_restart), (0, 0))
+        if examined < len(self._messages):
             local = self._locals[number]
-            for mid in range(seen, len(self._messages)):
+            for mid in range(examined, len(self._messages)):
                 source, target, message = self._messages[mid]
-                if target == local.node and spent(source, message, local, again):
+                if target == local.node and spent(source, message, local, may_restart):
                     mask |= 1 << mid
-            self._spent[number, again] = (len(self._messages), mask)
+            self._spent[number, may_restart] = (len(self._messages), mask)
         return mask
 
     def _events(self, state: State) -> Iterator[Step]:
@@ -285,9 +304,10 @@ class Search:
 
     def _move(self, number: int, event: int | str, crash: bool) -> Move | None:
         """The transition of a node's state by ``event``; None if nothing changes."""
-        known = self._moves[number]
-        move = known.get((event, crash), known)
-        if move is not known:
+        cache = self._moves[number]
+        # The cache itself is the marker for a miss, because None is a valid cached result.
+        move = cache.get((event, crash), cache)
+        if move is not cache:
             return move  # type: ignore[return-value]
         local = self._locals[number]
         message = None
@@ -298,13 +318,13 @@ class Search:
         name = event if isinstance(event, str) else "message"
         done = act(local, self._topology, name, message, crash, disk)
         self._check_node(local, done, restarted=crash or event == "restart")
-        made: Move | None = self._entered(local.node, done)
-        if made == Move(number, 0, 0):
-            made = None
-        known[event, crash] = made
-        return made
+        transition: Move | None = self._intern(local.node, done)
+        if transition == Move(number, 0, 0):
+            transition = None
+        cache[event, crash] = transition
+        return transition
 
-    def _entered(self, node: NodeId, done: Done) -> Move:
+    def _intern(self, node: NodeId, done: Done) -> Move:
         """Assign indexes to the new state, messages and votes of an event."""
         key = done.after.key
         number = self._local_ids.setdefault(key, len(self._locals))
@@ -363,18 +383,21 @@ class Search:
             return Event(step.node, "message", step.crash, source, message)
         return Event(step.node, step.event, step.crash)
 
-    def _way(self, number: int) -> list[Step]:
+    def _path_to(self, number: int) -> list[Step]:
         """The steps to the ``number``-th visited state."""
         names = list(self._step_ids)
         steps: list[Step] = []
         while number:
             steps.append(names[self._steps[number]])
-            number = self._before[number]
+            number = self._predecessors[number]
         return steps[::-1]
 
 
 def meaning_of(message: Message) -> object:
-    """Key of a message's meaning: equal for all messages that only announce a leader and its watermark."""
+    """A key that is equal for messages with the same effect.
+
+    Commit, Heartbeat and NewViewNotice all just announce a ballot and how far the log is chosen.
+    """
     if isinstance(message, Commit | Heartbeat | NewViewNotice):
         return (message.ballot, message.watermark)
     return encode(message)

@@ -1,4 +1,9 @@
-"""Injects the faults of a schedule, and clears them afterwards."""
+"""Injects the faults of a schedule into a simulated run, and clears them afterwards.
+
+Each kind of fault is implemented by the method of the same name: ``crash`` by ``_crash``, and so on. The
+method returns whether the fault was possible. ``node.life`` counts a node's process starts; a scheduled
+recovery compares it so that it does not affect a later process.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +36,14 @@ class Injector:
         kind = fault.kind
         node = self.world.nodes[fault.node]
         if kind.endswith("_leader"):
-            found = self._leader(node)
+            leader = self._leader(node)
             kind = kind.removesuffix("_leader")
-            if found is None:
+            if leader is None:
                 self.left_out[fault.kind] += 1
                 return
-            node = found
-        act: Callable[[SimNode, Fault], bool] = getattr(self, f"_{kind}")
-        if act(node, fault):
+            node = leader
+        apply_fault: Callable[[SimNode, Fault], bool] = getattr(self, f"_{kind}")
+        if apply_fault(node, fault):
             self.done[fault.kind] += 1
         else:
             self.left_out[fault.kind] += 1
@@ -66,10 +71,10 @@ class Injector:
         world = self.world
         for cluster in world.config.topology.clusters:
             nodes = [world.nodes[member] for member in cluster.members]
-            spare = 0 if world.checkers[cluster.id].damaged() else (len(nodes) - 1) // 2
+            crash_count = 0 if world.checkers[cluster.id].damaged() else (len(nodes) - 1) // 2
             leader = self._leader(nodes[0])
             order = sorted(nodes, key=lambda node: (node is not leader, node.id))
-            for node in order[:spare]:
+            for node in order[:crash_count]:
                 node.crash()
                 self.crashes += 1
 
@@ -87,6 +92,7 @@ class Injector:
         return world.nodes[max(leading)[1]] if leading else None
 
     def _later(self, fault: Fault, act: Callable[[Any], None], argument: Any) -> None:
+        """Schedule ``act(argument)`` for the time at which ``fault`` ends."""
         self.world.push(self.world.now_us + max(1, fault.for_us), act, argument)
 
     def _others(self, node: SimNode) -> list[int]:
@@ -144,6 +150,7 @@ class Injector:
         return self._cut_links([(node.id, o) for o in others] + [(o, node.id) for o in others], fault)
 
     def _deaf(self, node: SimNode, fault: Fault) -> bool:
+        """Drop all messages to the node; it can still send."""
         return self._cut_links([(other, node.id) for other in self._others(node)], fault)
 
     def _cut_links(self, links: list[tuple[int, int]], fault: Fault) -> bool:

@@ -1,4 +1,11 @@
-"""The hosts of a simulated run: nodes with disks and clocks, clients, network, and the event queue."""
+"""The machines of a simulated run: nodes with disks and clocks, clients, the network, and the event queue.
+
+:class:`~consensus.simulation.world.World` adds faults to this and runs the queue. Three terms recur:
+
+* ``life`` counts a node's process starts. Events carry it, so that events for a crashed process are ignored.
+* A *turn* is one iteration of a node's event loop. Inputs that arrive in one turn are processed together.
+* An *idle message* only shows that its sender is alive. The receiver may defer it until it has other work.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +45,7 @@ from consensus.simulation.tracing import Tracer
 from consensus.simulation.whole_bank import WholeBank
 
 _STEP: Final = Packing("<qii")
+"""What each step adds to the run's hash: the time, the node, and the number of records to persist."""
 _WAKE: Final = Wake()
 
 
@@ -62,9 +70,9 @@ class Hosts:
         self.clients: dict[int, SimClient] = {}
         self._queue: list[tuple[int, int, Callable[[Any], None], Any]] = []
         self._order = count()
-        self._disk_draws: dict[NodeId, SeededRandom] = {}
-        self._timer_draws: dict[NodeId, SeededRandom] = {}
-        self._turn_draws: dict[NodeId, SeededRandom] = {}
+        self._disk_rngs: dict[NodeId, SeededRandom] = {}
+        self._timer_rngs: dict[NodeId, SeededRandom] = {}
+        self._turn_rngs: dict[NodeId, SeededRandom] = {}
         self._connections: dict[tuple[int, NodeId], int] = {}
         self._clients_of: dict[int, int] = {}
         self._connection_ids = count(1)
@@ -79,14 +87,14 @@ class Hosts:
         checker = Checker(config.topology, cluster, self.whole, config.hash_every, sessions_max)
         self.checkers[cluster.id] = checker
         for member in cluster.members:
-            draws = SeededRandom(config.seed, "clock", member)
-            clock = Clock(draws.below(1 << 40), draws.between(-config.drift_ppm, config.drift_ppm))
+            rng = SeededRandom(config.seed, "clock", member)
+            clock = Clock(rng.below(1 << 40), rng.between(-config.drift_ppm, config.drift_ppm))
             disk = Disk(config.seed, member, config.segment_bytes)
             node = SimNode(config.seed, member, config.topology, disk, clock, checker)
             self.nodes[member] = node
-            self._disk_draws[member] = SeededRandom(config.seed, "sync", member)
-            self._timer_draws[member] = SeededRandom(config.seed, "timer", member)
-            self._turn_draws[member] = SeededRandom(config.seed, "turn", member)
+            self._disk_rngs[member] = SeededRandom(config.seed, "sync", member)
+            self._timer_rngs[member] = SeededRandom(config.seed, "timer", member)
+            self._turn_rngs[member] = SeededRandom(config.seed, "turn", member)
             node.format()
             node.boot(bootstrap=True)
             self.push(0, self._wake, (node, node.life, 0))
@@ -112,13 +120,13 @@ class Hosts:
         now = self.now_us
         replica = node.replica
         assert replica is not None
-        out, leaving = node.step(now, input)
+        out, sends = node.step(now, input)
         self.steps += 1
         tracer = self.tracer
         if tracer is not None:
             tracer.stepped(self, node, out.events)
-        note = self._pending_hash
-        note += _STEP.pack(now, node.id, len(out.persist))
+        hash_input = self._pending_hash
+        hash_input += _STEP.pack(now, node.id, len(out.persist))
         hooked = self.hook is not None
         if hooked and out.persist:
             records = [append.record for append in out.persist]
@@ -128,9 +136,9 @@ class Hosts:
         delays = self.network.delays
         wire = self.config.wire
         lazy = self.config.lazy
-        for send in leaving:
+        for send in sends:
             data = encode(send.message)
-            note += data
+            hash_input += data
             message = data if wire else send.message
             deliver = self._store_idle if lazy and send.is_idle else self._deliver
             for to in send.to:
@@ -146,32 +154,32 @@ class Hosts:
                 if hooked and self._ended_by_hook("send", "after", node, send.message, to):
                     return
         for reply in out.replies:
-            note += encode(reply.message)
+            hash_input += encode(reply.message)
             if not replica.frozen:
                 if tracer is not None:
                     tracer.replied(self, node.id, reply.message)
                 self._send_reply(node, reply)
         if out.checkpoint is not None:
-            note += out.checkpoint.state_hash
+            hash_input += out.checkpoint.state_hash
             push(now + self._sync_us(node), self._checkpoint, (node, node.life))
         if out.persist or type(input) is Persisted:
             self.start_write(node)
-        if replica.wake_at_us < node.wake_due_us:  # else the earlier wake schedules this one
+        if replica.wake_at_us < node.wake_due_us:  # otherwise the pending wake will schedule this one
             self._schedule_wake(node, replica.wake_at_us)
-        if len(note) > 1 << 16:
-            self._hash.update(note)
-            note.clear()
+        if len(hash_input) > 1 << 16:
+            self._hash.update(hash_input)
+            hash_input.clear()
 
-    def _put(self, node: SimNode, input: Input, idle: Iterable[Input] = ()) -> None:
-        """Add inputs to the node's current loop turn, or step at once if turns are off."""
+    def _add_input(self, node: SimNode, input: Input, idle: Iterable[Input] = ()) -> None:
+        """Add inputs to the node's current turn. If ``turn_us`` is 0, step the node immediately."""
         if not self.config.turn_us:
             node.inbox += idle
             self.step(node, input)
             return
-        begins = not node.inbox
+        starts_turn = not node.inbox
         node.inbox += (*idle, input)
-        if begins:
-            took_us = self._turn_draws[node.id].below(self.config.turn_us)
+        if starts_turn:
+            took_us = self._turn_rngs[node.id].below(self.config.turn_us)
             self.push(self.now_us + took_us, self._end_turn, (node, node.life))
 
     def _end_turn(self, argument: tuple[SimNode, int]) -> None:
@@ -182,11 +190,11 @@ class Hosts:
             inputs, node.inbox = node.inbox, []
             self.step(node, InputGroup(inputs))
 
-    def _ended_by_hook(self, act: str, phase: str, node: SimNode, about: Any, other: NodeId = 0) -> bool:
+    def _ended_by_hook(self, act: str, phase: str, node: SimNode, subject: Any, other: NodeId = 0) -> bool:
         """Call the hook, which must be set. Returns whether it crashed the node."""
         assert self.hook is not None
         life = node.life
-        self.hook(Moment(act, phase, node.id, about, other))
+        self.hook(Moment(act, phase, node.id, subject, other))
         return node.replica is None or node.life != life
 
     def start_write(self, node: SimNode) -> None:
@@ -195,28 +203,30 @@ class Hosts:
             self.push(self.now_us + self._sync_us(node), self._synced, (node, node.life))
 
     def _sync_us(self, node: SimNode) -> int:
-        draws = self._disk_draws[node.id]
-        took = self.config.sync_us + draws.below(self.config.sync_us)
-        if draws.chance(0.02):
-            took += draws.below(20_000)
-        return took * node.disk_slowdown
+        rng = self._disk_rngs[node.id]
+        duration_us = self.config.sync_us + rng.below(self.config.sync_us)
+        if rng.chance(0.02):
+            duration_us += rng.below(20_000)
+        return duration_us * node.disk_slowdown
 
     def _schedule_wake(self, node: SimNode, wake_at_us: int) -> None:
-        """Schedule a wake when the node's clock shows ``wake_at_us``, or a little later, as real timers do.
+        """Schedule a timer for when the node's clock shows ``wake_at_us``.
 
-        Call this only if no earlier wake is scheduled.
+        Like a real timer, it fires a bit late.
+
+        Call this only if no earlier timer is scheduled.
         """
         clock = node.clock
         now = self.now_us
         at = max(now, clock.world(wake_at_us)) if wake_at_us > clock.local(now) else now
         if at < node.wake_us:
             node.wake_us, node.wake_due_us = at, wake_at_us
-            draws = self._timer_draws[node.id]
-            late = draws.below(60_000) if draws.chance(0.002) else draws.below(40)
+            rng = self._timer_rngs[node.id]
+            late = rng.below(60_000) if rng.chance(0.002) else rng.below(40)
             self.push(at + late, self._wake, (node, node.life, at))
 
     def _deferred(self, node: SimNode, act: Callable[[Any], None], argument: Any) -> bool:
-        """Whether the node's process is paused. The event is then scheduled for the end of the pause."""
+        """If the node's process is paused, reschedule the event for the end of the pause and return True."""
         until = node.clock.paused_until_us
         if until > self.now_us:
             self.push(until, act, argument)
@@ -237,6 +247,7 @@ class Hosts:
             self._schedule_wake(node, due)
 
     def _deliver(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
+        """Deliver a message. ``argument`` is (source, target, message, its number in the trace or 0)."""
         source, target, message, number = argument
         node = self.nodes[target]
         if node.replica is None:
@@ -254,7 +265,7 @@ class Hosts:
         if self.tracer is not None and number:
             self.tracer.received(self, source, target, messages[0], number)
         idle = self._idle_inputs(node, 0 if type(messages[0]) is PreVote else source)
-        self._put(node, Receive(source, messages), idle)
+        self._add_input(node, Receive(source, messages), idle)
         if hooked and node.replica is not None:
             self._ended_by_hook("receive", "after", node, messages[0], source)
 
@@ -268,9 +279,9 @@ class Hosts:
 
     def _idle_inputs(self, node: SimNode, sender: NodeId = 0) -> list[Input]:
         """Dequeue the idle messages from ``sender`` (0: from all senders) for the node's next step."""
-        found: list[Input] = []
+        inputs: list[Input] = []
         if not node.idle:
-            return found
+            return inputs
         waiting, node.idle = node.idle, []
         for idle in waiting:
             if sender and idle.source != sender:
@@ -279,11 +290,11 @@ class Hosts:
             messages = decoded(idle.message)
             if self.tracer is not None and idle.number:
                 self.tracer.received(self, idle.source, node.id, messages[0], idle.number)
-            found.append(Receive(idle.source, messages, idle.arrived_us))
-        return found
+            inputs.append(Receive(idle.source, messages, idle.arrived_us))
+        return inputs
 
     def _undelivered(self, argument: tuple[NodeId, NodeId, Any, int], why: str) -> None:
-        """Trace a message that arrives at a node which is down or failed."""
+        """Trace a message that arrives at a node that has crashed or acts disconnected."""
         source, target, message, number = argument
         if self.tracer is not None and number:
             data = message if type(message) is bytes else encode(message)
@@ -330,15 +341,15 @@ class Hosts:
     # --- clients ---------------------------------------------------------------------
 
     def connection(self, client: int, node: NodeId) -> int:
-        """Number of the client's connection to the node; a new one after a reset."""
-        found = self._connections.get((client, node))
-        if found is None:
-            found = self._connections[client, node] = next(self._connection_ids)
-            self._clients_of[found] = client
-        return found
+        """The id of the client's connection to the node. After a reset, a new connection is made."""
+        connection = self._connections.get((client, node))
+        if connection is None:
+            connection = self._connections[client, node] = next(self._connection_ids)
+            self._clients_of[connection] = client
+        return connection
 
     def client_of(self, connection: int) -> int:
-        """Number of the connection's client; 0 after a reset."""
+        """The number of the client that owns the connection; 0 if the connection was reset."""
         return self._clients_of.get(connection, 0)
 
     def reset_connection(self, client: int, node: NodeId) -> None:
@@ -379,7 +390,7 @@ class Hosts:
             return
         if not self._deferred(node, self._request, argument) and not node.replica.frozen:
             idle = () if node.replica.leads else self._idle_inputs(node)
-            self._put(node, Requests(connection, messages), idle)
+            self._add_input(node, Requests(connection, messages), idle)
 
     def _send_reply(self, node: SimNode, reply: ReplyTo) -> None:
         client = self._clients_of.get(reply.connection)

@@ -1,8 +1,12 @@
 """Safety invariants of one cluster, checked after every step and independently of the core.
 
-The checker records which nodes have synced which accepted values. From that it derives the chosen values, and
-from those, through ``model``, the bank's state and every outcome. It compares them with each replica's
-messages, chosen slots, applied state, and replies.
+The checker records which nodes have synced which accepted values, and derives the chosen values from that. It
+applies them to a reference model (:mod:`consensus.simulation.model`) to get the bank's state and every
+outcome. It compares the results with each replica's messages, chosen slots, applied state, and replies.
+
+A log's *watermark* is the slot up to which it is complete and known to be chosen. Its *floor* is the slot up
+to which its entries have been discarded. A *learner* is a node that may have lost data, and must not vote
+until it has caught up. It is then called *rebuilt*.
 """
 
 from __future__ import annotations
@@ -46,7 +50,7 @@ VOTES: Final = (Promise, Accepted, HeartbeatAck)
 
 
 class Watched:
-    """Last observed state of a node's current process, and what its disk must have."""
+    """The last observed state of a node's process, and the promises that the node has synced and sent."""
 
     __slots__ = (
         "applied",
@@ -106,8 +110,8 @@ class Checker(ReplyChecker):
         self._values: dict[Slot, dict[Ballot, bytes]] = {}
         self._accepted: dict[Slot, dict[Ballot, set[NodeId]]] = {}
         self._own: dict[NodeId, dict[Slot, AcceptedValue]] = {node: {} for node in cluster.members}
-        """By node and slot: the last synced acceptance."""
-        self._lost_candidates: set[NodeId] = set()
+        """For each node and slot, the last accepted value that the node has synced."""
+        self._ever_damaged: set[NodeId] = set()
         self.state_transfers = 0
         self.rebuilt = 0
         self._leaders: dict[Ballot, int] = {}
@@ -129,8 +133,8 @@ class Checker(ReplyChecker):
         """Check an appended record: each (ballot, slot) has one value."""
         if type(record) is AcceptedValue:
             values = self._values.setdefault(record.slot, {})
-            held = values.setdefault(record.ballot, record.value)
-            if held is not record.value and held != record.value:
+            first_value = values.setdefault(record.ballot, record.value)
+            if first_value is not record.value and first_value != record.value:
                 raise Violation(
                     "one value per ballot and slot", f"slot {record.slot}, ballot {record.ballot}"
                 )
@@ -144,9 +148,9 @@ class Checker(ReplyChecker):
                 assert isinstance(record, AcceptedValue)
                 watched.synced_promise = max(watched.synced_promise, record.ballot)
                 self._own[node][record.slot] = record
-                by = self._accepted.setdefault(record.slot, {}).setdefault(record.ballot, set())
-                by.add(node)
-                if len(by) >= self.majority:
+                acceptors = self._accepted.setdefault(record.slot, {}).setdefault(record.ballot, set())
+                acceptors.add(node)
+                if len(acceptors) >= self.majority:
                     self._choose(record.slot, record.ballot, record.value)
             elif kind is Promised:
                 assert isinstance(record, Promised)
@@ -156,25 +160,25 @@ class Checker(ReplyChecker):
                 watched.marked = record.learner
 
     def _choose(self, slot: Slot, ballot: Ballot, value: bytes) -> None:
-        held = self.chosen.get(slot)
-        if held is not None:
-            if held != value:
+        earlier = self.chosen.get(slot)
+        if earlier is not None:
+            if earlier != value:
                 raise Violation("agreement", f"slot {slot}: two values chosen")
             return
         self.chosen[slot] = value
         self._chosen_in[slot] = ballot
         self.chosen_top = max(self.chosen_top, slot)
-        while (following := self.chosen.get(self.chosen_to + 1)) is not None:
+        while (next_value := self.chosen.get(self.chosen_to + 1)) is not None:
             self.chosen_to += 1
             try:
-                self._changed[self.chosen_to] = self.bank.apply(self.chosen_to, decode_batch(following))
+                self._changed[self.chosen_to] = self.bank.apply(self.chosen_to, decode_batch(next_value))
             except ModelError as error:
                 raise Violation("money and sessions", str(error)) from error
 
     def lost(self, node: NodeId) -> None:
-        """The disk of ``node`` was damaged."""
+        """Record that the disk of ``node`` was damaged."""
         self._watched[node].damaged = True
-        self._lost_candidates.add(node)
+        self._ever_damaged.add(node)
 
     def damaged(self) -> list[NodeId]:
         """Nodes with damaged disks that have not recovered, or whose journal does not record that yet."""
@@ -183,7 +187,7 @@ class Checker(ReplyChecker):
     # --- replicas ----------------------------------------------------------------------
 
     def booted(self, node: NodeId, replica: Replica) -> None:
-        """A process started: no synced record may be missing, unless it is a learner."""
+        """Check a process that has just started. Unless it is a learner, it must have every synced record."""
         watched = self._watched[node]
         acceptor, log = replica.acceptor, replica.acceptor.log
         if acceptor.learner:
@@ -303,6 +307,7 @@ class Checker(ReplyChecker):
         leader = replica.leader
         assert leader is not None
         ballot = leader.ballot
+        # The leader is identified by node and process start (``life``), packed into one integer.
         if self._leaders.setdefault(ballot, node << 32 | life) != node << 32 | life:
             raise Violation("one leader per ballot", f"{ballot} twice")
         log = replica.acceptor.log
@@ -317,14 +322,15 @@ class Checker(ReplyChecker):
                 raise Violation("leader completeness", f"n{node} leads {ballot} without chosen slot {slot}")
 
     def _check_rebuilt(self, node: NodeId, replica: Replica) -> None:
-        """A rebuilt node must keep its earlier promises, unless the candidate also lost its disk."""
+        """A rebuilt node must keep its earlier promises, unless the promised candidate also lost its disk."""
         watched = self._watched[node]
         watched.damaged = False
         self.rebuilt += 1
-        given = watched.sent_promise
-        if given > replica.acceptor.promised and given.node not in self._lost_candidates:
+        sent_promise = watched.sent_promise
+        if sent_promise > replica.acceptor.promised and sent_promise.node not in self._ever_damaged:
             raise Violation(
-                "a rebuilt node keeps its promises", f"n{node} gave {given}, now {replica.acceptor.promised}"
+                "a rebuilt node keeps its promises",
+                f"n{node} gave {sent_promise}, now {replica.acceptor.promised}",
             )
 
     # --- messages ------------------------------------------------------------------------
@@ -375,5 +381,5 @@ class Checker(ReplyChecker):
     # --- at rest ----------------------------------------------------------------------------
 
     def at_rest(self, replicas: dict[NodeId, Replica]) -> None:
-        """The bank is at rest: every replica must equal the model completely."""
+        """Check that every replica equals the model completely. Call this once all activity has ceased."""
         check_at_rest(self.bank, replicas)

@@ -3,7 +3,7 @@
 The bank is "at rest" when every request is answered, no transaction is in doubt, and the replicas of each
 cluster are identical.
 
-With ``left_down`` this must hold first with only a majority of each cluster.
+If ``Config.left_down`` is set, the bank must first come to rest with only a majority of each cluster up.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def recover(world: World, commits: int) -> None:
     """End all faults, and run until ``commits`` transactions have committed in total.
 
     Raises:
-        Violation: it takes too long.
+        Violation: the commits take longer than :data:`RECOVER_US`.
     """
     world.injector.end_all()
     world.network.profile = QUIET
@@ -42,19 +42,19 @@ def settle(world: World) -> None:
     """End all faults, let clients finish, and run until the bank is at rest.
 
     Raises:
-        Violation: it takes too long, or replicas differ.
+        Violation: the bank is not at rest within :data:`SETTLE_US`, or replicas differ.
     """
     recover(world, 0)
     for client in world.clients.values():
         client.draining = True
     if world.config.left_down:
         world.injector.take_minorities_down()
-        _rest(world)
+        _run_to_rest(world)
         world.injector.start_all()
-    _rest(world)
+    _run_to_rest(world)
 
 
-def _rest(world: World) -> None:
+def _run_to_rest(world: World) -> None:
     if not world.run_until(lambda: not unrest(world), SETTLE_US):
         raise Violation(
             "liveness", f"not at rest {SETTLE_US // 1_000_000} s after the faults: {unrest(world)}"
@@ -69,7 +69,7 @@ def _rest(world: World) -> None:
 
 
 def unrest(world: World) -> str:
-    """Why the bank is not at rest, in words; empty if it is."""
+    """The reason why the bank is not at rest; an empty string if it is at rest."""
     for client in world.clients.values():
         if not client.idle:
             return f"client {client.number} waits for {client.open_numbers}"
@@ -92,11 +92,11 @@ def _unrest_in(world: World, cluster: Cluster) -> str:
             return f"n{member} has {len(cross.prepared)} prepared, {len(cross.unfinished)} unfinished"
         moves = replica.machine.state.moves
         if moves.migrating or moves.batches:
-            return f"n{member} has batches on their way: {sorted(moves.batches)}"
+            return f"n{member} has unfinished migrations: {sorted(moves.batches)}"
         if replica.leads and replica.leader is not None and replica.leader.in_flight:
             return f"n{member} has slots in flight"
     leaders: list[NodeId] = [member for member, replica in replicas.items() if replica.leads]
     if len(leaders) != 1:
         return f"leaders: {leaders}"
     followed = {replica.acceptor.leader for replica in replicas.values()}
-    return "" if followed == set(leaders) else f"followed are {sorted(followed)}, leads {leaders}"
+    return "" if followed == set(leaders) else f"nodes follow {sorted(followed)}, but {leaders} leads"

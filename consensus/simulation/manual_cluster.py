@@ -1,8 +1,9 @@
 """A simulated bank that is stepped by hand: the caller triggers every message, sync and timer.
 
-It has the same nodes, disks and checkers as :mod:`consensus.simulation.world`, without randomness, for tests
-of one scenario and for transcripts. Messages wait in the order of sending until :meth:`ManualCluster.quiet`
-or :meth:`ManualCluster.deliver` delivers them; cut links drop them, held links keep them.
+It has the same nodes, disks and checkers as :mod:`consensus.simulation.world`, but no randomness. Tests use
+it to play one exact scenario. Messages wait in the order in which they were sent, until
+:meth:`ManualCluster.quiet` or :meth:`ManualCluster.deliver` delivers them. A link that is *cut* drops its
+messages; a link that is *held* keeps them for later.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ class Flight(NamedTuple):
 
 
 class Note(NamedTuple):
-    """An event for ``watch``: kind, node, and the object that it concerns."""
+    """An event that is passed to ``ManualCluster.watch``.
+
+    ``what`` is the input, record or message concerned.
+    """
 
     kind: str
     node: NodeId
@@ -55,13 +59,14 @@ class ManualCluster:
         self.topology = topology or topology_of(nodes, accounts=10, balance=100, limits=limits)
         self.now_us = 1_000_000
         self.flying: list[Flight] = []
+        """Messages that were sent and not yet delivered, oldest first."""
         self.dropped: list[Flight] = []
         """Messages dropped by cut links, for tests that deliver them later."""
         self.answers: dict[int, list[Message]] = {}
         """All replies of each connection, oldest first."""
         self.watch: Callable[[Note], None] = lambda note: None
         self.intercept: Callable[[Flight], bool] = lambda flight: True
-        """Called for each message that is sent; False drops it."""
+        """Called for each message that is sent. If it returns False, the message is dropped."""
         self.stuck: set[NodeId] = set()
         """Nodes whose disk never finishes a sync."""
         self.unsaved: set[NodeId] = set()
@@ -96,13 +101,13 @@ class ManualCluster:
 
     def replica(self, node: NodeId) -> Any:
         """The replica of ``node``; typed Any, so that tests may use private attributes."""
-        found = self.nodes[node].replica
-        assert found is not None, f"n{node} is down"
-        return found
+        replica = self.nodes[node].replica
+        assert replica is not None, f"n{node} is down"
+        return replica
 
     @property
     def leaders(self) -> list[NodeId]:
-        """Nodes that lead and have established their view, deposed ones included."""
+        """The nodes that consider themselves established leaders, including those that have been replaced."""
         return [n for n, node in self.nodes.items() if node.replica is not None and node.replica.leads]
 
     def replies(self, connection: int, kind: type[Message]) -> list[Any]:
@@ -169,7 +174,7 @@ class ManualCluster:
         return self.nodes[node].up and not self.nodes[node].frozen
 
     def deliver(self, source: NodeId, target: NodeId, count: int = 0) -> int:
-        """Deliver the messages on one link, held or not: all, or the first ``count``."""
+        """Deliver all messages on one link, or the first ``count``, even if it is held. Returns how many."""
         due = [f for f in self.flying if (f.source, f.target) == (source, target)]
         due = due[:count] if count else due
         for flight in due:
@@ -185,7 +190,7 @@ class ManualCluster:
         return len(lost)
 
     def sync(self, node: NodeId) -> bool:
-        """Write and sync the appended records of ``node``. False if there are none."""
+        """Write and sync the appended records of ``node``. Returns False if there are none."""
         target = self.nodes[node]
         target.disk.start_write()
         if target.disk.writing is None:
@@ -196,7 +201,7 @@ class ManualCluster:
         return True
 
     def checkpoint(self, node: NodeId, rows: int = 1_000) -> bool:
-        """Write the next piece of the checkpoint of ``node``. False if there is none."""
+        """Write the next piece of the checkpoint of ``node``. Returns False if none is in progress."""
         target = self.nodes[node]
         if target.capture is None:
             return False
@@ -207,7 +212,10 @@ class ManualCluster:
         return True
 
     def campaign(self, node: NodeId) -> None:
-        """Expire the election timeout of ``node`` now; other nodes grant the pre-vote despite a leader."""
+        """Expire the election timeout of ``node`` now.
+
+        The other nodes will grant its pre-vote even if they have a leader.
+        """
         for other in self.nodes.values():
             if other.replica is not None:
                 other.replica.election.leader_seen_us = -FAR_US
@@ -237,7 +245,9 @@ class ManualCluster:
         raise AssertionError(f"no end of steps at {self.now_us} µs")
 
     def _once(self) -> bool:
-        # Crash tests call this hundreds of thousands of times, so it checks conditions before calling.
+        """Run one event that is due. Returns False if there is none."""
+        # Crash tests call this hundreds of thousands of times. The cheap conditions below avoid needless
+        # method calls.
         for node, target in self.nodes.items():
             replica = target.replica
             if replica is None or node in self.stopped:
@@ -288,7 +298,7 @@ class ManualCluster:
     # --- faults ------------------------------------------------------------------------
 
     def cut(self, source: NodeId, target: NodeId, both: bool = True) -> None:
-        """Drop all messages from ``source`` to ``target``, and with ``both`` in both directions."""
+        """Drop all messages from ``source`` to ``target``. With ``both``, drop the reverse direction too."""
         self._cut.add((source, target))
         if both:
             self._cut.add((target, source))
@@ -331,9 +341,9 @@ class ManualCluster:
         self.nodes[node].checker.lost(node)
 
     def fail(self, node: NodeId) -> None:
-        """Fail the node (``F`` in a test set)."""
+        """Make the node act disconnected while it keeps its state (the ``F`` command of a test set)."""
         self.step(node, self.nodes[node].freeze())
 
     def recover(self, node: NodeId) -> None:
-        """Recover the node (``R`` in a test set)."""
+        """Reconnect a node after :meth:`fail` (the ``R`` command of a test set)."""
         self.step(node, self.nodes[node].thaw())

@@ -8,7 +8,7 @@ from consensus.storage.files import Files
 
 
 class MemoryFiles(Files):
-    """Files that are durable at once. ``disk`` simulates torn writes."""
+    """Files whose writes are durable immediately. :mod:`consensus.simulation.disk` simulates torn writes."""
 
     def __init__(self) -> None:
         self.content: dict[Path, bytearray] = {}
@@ -25,10 +25,10 @@ class MemoryFiles(Files):
         return self._open[fd]
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
-        held = self._open[fd]
-        if len(held) < offset:
-            held.extend(bytes(offset - len(held)))
-        held[offset : offset + len(data)] = data
+        content = self._open[fd]
+        if len(content) < offset:
+            content.extend(bytes(offset - len(content)))
+        content[offset : offset + len(data)] = data
 
     def write_durably(self, fd: int, data: bytes, offset: int) -> None:
         self.write(fd, data, offset)
@@ -50,10 +50,10 @@ class MemoryFiles(Files):
         del self._open[fd]
 
     def read(self, path: Path) -> bytes:
-        found = self.content.get(path)
-        if found is None:
+        content = self.content.get(path)
+        if content is None:
             raise FileNotFoundError(2, "no such file", str(path))
-        return bytes(found)
+        return bytes(content)
 
     def rename(self, old: Path, new: Path) -> None:
         self.content[new] = self.content.pop(old)

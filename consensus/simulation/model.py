@@ -3,6 +3,10 @@
 It is written from the protocol's rules, independently of ``consensus.core.bank``, and simple rather than
 fast: it keeps all balances, versions, sessions and outcomes forever. Its balances are the committed ones: a
 prepared transaction locks accounts but changes no balance before its decision.
+
+Legs are flat tuples of (account, delta) pairs. ``homes`` gives the owning cluster of each leg. A
+cross-cluster transaction may be attempted several times. An attempt is identified by its *attempt slot*
+(``at``), the slot in which the coordinator prepared it. ``self.held`` contains the prepared transactions.
 """
 
 from __future__ import annotations
@@ -73,13 +77,13 @@ class Bank(ModelState):
             raise ModelError(f"slot {slot} after {self.slot}")
         self.slot = slot
         changed: set[AccountId] = set()
-        held = dict(self.held)
+        held_before = dict(self.held)
         for entry in batch.entries:
             if isinstance(entry, Transact):
                 self._transact(entry, changed)
             elif isinstance(entry, (CrossPrepare, PartPrepare, Decide, PartDecide, Finish, Audit)):
                 try:
-                    self._cross(entry, changed)
+                    self._apply_two_phase(entry, changed)
                 except WholeBankError as error:
                     raise ModelError(str(error)) from error
             elif isinstance(entry, OpenSession):
@@ -93,16 +97,16 @@ class Bank(ModelState):
                 except WholeBankError as error:
                     raise ModelError(str(error)) from error
             elif isinstance(entry, Abort):
-                self._finish(entry.session, [entry.number], (entry.payer,), entry.reason)
+                self._abort(entry.session, [entry.number], (entry.payer,), entry.reason)
             elif isinstance(entry, Resolve):
-                self._finish(entry.session, entry.numbers, entry.payers, Status.COORDINATOR_TIMEOUT)
+                self._abort(entry.session, entry.numbers, entry.payers, Status.COORDINATOR_TIMEOUT)
             elif isinstance(entry, EvictSessions):
                 for session in entry.sessions:
                     self._evict(session)
             else:
                 assert isinstance(entry, NewView)
                 self.views += 1
-        if self.held != held:
+        if self.held != held_before:
             self._snapshots.append(Snapshot.of(self.held))
             self._snapshot_slots.append(slot)
         if changed and sum(self.balances.values()) != self.total:
@@ -121,11 +125,12 @@ class Bank(ModelState):
                 continue
             verdict = self._run(item, changed)
             if verdict is not None:
-                self._end(entry.session, session, item.number, verdict)
+                self._record_outcome(entry.session, session, item.number, verdict)
 
-    def _finish(
+    def _abort(
         self, session_id: SessionId, numbers: list[int], payers: tuple[AccountId, ...], reason: int
     ) -> None:
+        """Abort each transaction, unless it is prepared, has an outcome, or its payer is not here."""
         session = self._used(session_id)
         if session is None:
             return
@@ -134,13 +139,15 @@ class Bank(ModelState):
             if TxId(session_id, number) in self.held or payer in self.migrating or self._is_elsewhere(payer):
                 continue
             if number not in session.verdicts and session.accepts(number):
-                self._end(session_id, session, number, Verdict(reason, self.slot, ()))
+                self._record_outcome(session_id, session, number, Verdict(reason, self.slot, ()))
 
     def _is_elsewhere(self, payer: AccountId) -> bool:
         """Whether another cluster owns ``payer``."""
         return payer not in self.balances and 1 <= payer <= self.accounts_total
 
-    def _end(self, session_id: SessionId, session: ModelSession, number: int, verdict: Verdict) -> None:
+    def _record_outcome(
+        self, session_id: SessionId, session: ModelSession, number: int, verdict: Verdict
+    ) -> None:
         tx = TxId(session_id, number)
         before = self.ended.setdefault(tx, verdict)
         if before is not verdict:
@@ -152,13 +159,13 @@ class Bank(ModelState):
         status = self._status(item, legs)
         if status is None:
             return None
-        if not _shape(item) or any(account not in self.balances for account in legs):
+        if not _is_well_formed(item) or any(account not in self.balances for account in legs):
             return Verdict(status, self.slot, ())
         if status == Status.COMMITTED:
-            self._move(legs, changed)
+            self._apply_deltas(legs, changed)
         return Verdict(status, self.slot, self._versions_and_balances(legs))
 
-    def _move(self, legs: dict[AccountId, int], changed: set[AccountId]) -> None:
+    def _apply_deltas(self, legs: dict[AccountId, int], changed: set[AccountId]) -> None:
         for account, delta in legs.items():
             if delta:
                 self.balances[account] += delta
@@ -173,8 +180,11 @@ class Bank(ModelState):
         return tuple([x for account in legs for x in (self.versions[account], self.balances[account])])
 
     def _status(self, item: Item, legs: dict[AccountId, int]) -> Status | None:
-        """The transaction's status if it runs now; None if it has no effect (foreign account, lock)."""
-        if not _shape(item):
+        """The status that the transaction gets if it runs now.
+
+        Returns None if it cannot run, because an account is locked, migrating, or owned by another cluster.
+        """
+        if not _is_well_formed(item):
             return Status.INVALID
         missing = [account for account in legs if account not in self.balances]
         if any(1 <= account <= self.accounts_total for account in missing):
@@ -185,9 +195,9 @@ class Bank(ModelState):
             return Status.UNKNOWN_ACCOUNT
         if self.busy(legs):
             return None
-        return self._judge(legs, item.conditions)
+        return self._check_funds_and_conditions(legs, item.conditions)
 
-    def _judge(self, legs: dict[AccountId, int], conditions: tuple[int, ...]) -> Status:
+    def _check_funds_and_conditions(self, legs: dict[AccountId, int], conditions: tuple[int, ...]) -> Status:
         for account, delta in legs.items():
             if self.balances[account] + delta < 0:
                 return Status.INSUFFICIENT_FUNDS
@@ -204,7 +214,7 @@ class Bank(ModelState):
 
     # --- across clusters -----------------------------------------------------------------
 
-    def _cross(self, entry: Entry, changed: set[AccountId]) -> None:
+    def _apply_two_phase(self, entry: Entry, changed: set[AccountId]) -> None:
         if isinstance(entry, CrossPrepare):
             session = self._used(entry.session)
             if session is not None:
@@ -212,14 +222,14 @@ class Bank(ModelState):
                 for item in entry.items:
                     self._prepare(TxId(entry.session, item.number), session, item)
         elif isinstance(entry, PartPrepare):
-            self._pass_below(entry.coordinator, entry.finished_below)
+            self._advance_finished_below(entry.coordinator, entry.finished_below)
             for row in entry.rows:
                 self._prepare_part(entry.coordinator, row)
         elif isinstance(entry, Decide):
             for decision in entry.rows:
                 self._decide(decision, changed)
         elif isinstance(entry, PartDecide):
-            self._pass_below(entry.coordinator, entry.finished_below)
+            self._advance_finished_below(entry.coordinator, entry.finished_below)
             for decided in entry.rows:
                 self._decide_part(
                     entry.coordinator,
@@ -239,13 +249,13 @@ class Bank(ModelState):
             return
         if tx in self.unfinished:
             return
-        own = _own(item.legs, item.homes, self.own)
+        own = _legs_in(item.legs, item.homes, self.own)
         status = Status.INVALID
-        seen: tuple[int, ...] = ()
-        if _shape(item) and len(item.homes) == len(item.legs) // 2:
+        leg_states: tuple[int, ...] = ()
+        if _is_well_formed(item) and len(item.homes) == len(item.legs) // 2:
             missing = [account for account in own if account not in self.balances]
-            gone = any(1 <= account <= self.accounts_total for account in missing)
-            if gone or any(account in self.migrating for account in own):
+            moved_away = any(1 <= account <= self.accounts_total for account in missing)
+            if moved_away or any(account in self.migrating for account in own):
                 self.unfinished.add(tx)
                 return
             if missing:
@@ -253,10 +263,12 @@ class Bank(ModelState):
             elif self.busy(own):
                 return
             else:
-                status = self._judge(own, item.conditions)
-                seen = self._in_place(item.legs, item.homes, {self.own: self._versions_and_balances(own)})
+                status = self._check_funds_and_conditions(own, item.conditions)
+                leg_states = self._in_leg_order(
+                    item.legs, item.homes, {self.own: self._versions_and_balances(own)}
+                )
         if status:
-            self._end(tx.session, session, tx.number, Verdict(status, self.slot, seen))
+            self._record_outcome(tx.session, session, tx.number, Verdict(status, self.slot, leg_states))
             self.whole.decided(self.own, tx, self.slot, False, {})
             self.unfinished.add(tx)
             return
@@ -264,6 +276,7 @@ class Bank(ModelState):
         self.whole.prepared(self.own, tx, self._part(own))
 
     def _prepare_part(self, coordinator: ClusterId, row: PrepareRow) -> None:
+        """Prepare this cluster's legs of a transaction as a participant."""
         tx = TxId(row.session, row.number)
         held = self.held.get(tx)
         if held is not None:
@@ -277,7 +290,7 @@ class Bank(ModelState):
         legs = dict(zip(row.legs[::2], row.legs[1::2], strict=True))
         if any(account not in self.balances for account in legs) or self.busy(legs):
             return
-        if self._judge(legs, row.conditions) == Status.COMMITTED:
+        if self._check_funds_and_conditions(legs, row.conditions) == Status.COMMITTED:
             self.held[tx] = Held(coordinator, row.attempt_slot, row.legs)
             self.whole.prepared(self.own, tx, self._part(legs))
 
@@ -288,37 +301,41 @@ class Bank(ModelState):
         return Part(_flat(legs), tuple(after))
 
     def _decide(self, row: DecideRow, changed: set[AccountId]) -> None:
+        """Apply a decision as the coordinator."""
         tx = TxId(row.session, row.number)
         held = self.held.get(tx)
         if held is None or not held.homes:
             return
         del self.held[tx]
         self.unfinished.add(tx)
-        legs = {home: _flat(_own(held.all_legs, held.homes, home)) for home in held.homes}
+        legs = {home: _flat(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
         if row.status == MOVED:
             return
         parts = self.whole.decided(self.own, tx, held.at, not row.status, legs)
         if row.status == Status.COMMITTED:
-            after = self._in_place(held.all_legs, held.homes, {c: part.after for c, part in parts.items()})
+            after = self._in_leg_order(
+                held.all_legs, held.homes, {c: part.after for c, part in parts.items()}
+            )
             if row.legs != after:
                 raise ModelError(f"{tx} reports {row.legs}, not {after}")
             self._commit(held.legs, changed)
         else:
-            own = _own(held.all_legs, held.homes, self.own)
-            pairs = zip(held.homes, _twos(row.legs), strict=True)
-            if [pair for home, pair in pairs if home == self.own] != _twos(self._versions_and_balances(own)):
+            own = _legs_in(held.all_legs, held.homes, self.own)
+            pairs = zip(held.homes, _pairs(row.legs), strict=True)
+            if [pair for home, pair in pairs if home == self.own] != _pairs(self._versions_and_balances(own)):
                 raise ModelError(f"{tx} aborts and reports {row.legs}")
         session = self.sessions.get(row.session)
         if session is not None and session.in_window(row.number):
-            self._end(row.session, session, row.number, Verdict(row.status, self.slot, row.legs))
+            self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, row.legs))
 
     def _commit(self, legs: tuple[int, ...], changed: set[AccountId]) -> None:
-        self._move(dict(zip(legs[::2], legs[1::2], strict=True)), changed)
+        self._apply_deltas(dict(zip(legs[::2], legs[1::2], strict=True)), changed)
         self.total += sum(legs[1::2])
 
     def _decide_part(
         self, coordinator: ClusterId, tx: TxId, at: Slot, commit: bool, changed: set[AccountId]
     ) -> None:
+        """Apply the coordinator's decision as a participant."""
         held = self.held.get(tx)
         if held is not None and held.coordinator == coordinator:
             if at < held.at:
@@ -331,17 +348,19 @@ class Bank(ModelState):
             self._finished[tx] = (coordinator, at, commit)
 
     def _is_over(self, tx: TxId, coordinator: ClusterId, at: Slot) -> bool:
+        """Whether this participant has committed ``tx``, or has finished attempt ``at`` or a later one."""
         finished = self._finished.get(tx)
         return finished is not None and (finished[2] or (finished[0] == coordinator and finished[1] >= at))
 
-    def _pass_below(self, coordinator: ClusterId, at: Slot) -> None:
+    def _advance_finished_below(self, coordinator: ClusterId, at: Slot) -> None:
+        """Record that the coordinator has finished all attempts before slot ``at``, and forget them."""
         if at > self._below.get(coordinator, 0):
             self._below[coordinator] = at
             gone = [tx for tx, (c, number, _) in self._finished.items() if c == coordinator and number < at]
             for tx in gone:
                 del self._finished[tx]
 
-    def _in_place(
+    def _in_leg_order(
         self, legs: tuple[int, ...], homes: tuple[ClusterId, ...], values_of: dict[ClusterId, tuple[int, ...]]
     ) -> tuple[int, ...]:
         """(version, balance) of each leg, in leg order; (-1, -1) where its cluster reported none."""
@@ -353,7 +372,7 @@ class Bank(ModelState):
         return tuple(flat)
 
 
-def _own(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> dict[AccountId, int]:
+def _legs_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> dict[AccountId, int]:
     """The legs in ``cluster``."""
     pairs = zip(legs[::2], legs[1::2], homes, strict=False)
     return {account: delta for account, delta, home in pairs if home == cluster}
@@ -363,7 +382,7 @@ def _flat(legs: dict[AccountId, int]) -> tuple[int, ...]:
     return tuple([x for pair in legs.items() for x in pair])
 
 
-def _twos(flat: tuple[int, ...]) -> list[tuple[int, int]]:
+def _pairs(flat: tuple[int, ...]) -> list[tuple[int, int]]:
     return list(zip(flat[::2], flat[1::2], strict=True))
 
 
@@ -371,8 +390,11 @@ def _triples(conditions: tuple[int, ...]) -> list[tuple[int, int, int]]:
     return [(conditions[i], conditions[i + 1], conditions[i + 2]) for i in range(0, len(conditions), 3)]
 
 
-def _shape(item: Item | CrossItem) -> bool:
-    """Whether it has 2–16 zero-sum legs on distinct accounts, within limits, and conditions only on those."""
+def _is_well_formed(item: Item | CrossItem) -> bool:
+    """Whether the transaction has 2–16 legs on distinct accounts, and its deltas sum to zero.
+
+    Amounts must be within the limit, and its conditions (at most 16) must refer to accounts of its legs.
+    """
     if len(item.legs) % 2 or not 2 <= len(item.legs) // 2 <= 16:
         return False
     accounts, deltas = item.legs[::2], item.legs[1::2]

@@ -1,4 +1,9 @@
-"""Migrations in the model of the bank."""
+"""Migrations of accounts between clusters, in the simulator's reference model of the bank.
+
+Accounts move in batches. The source cluster *prepares* a batch, which blocks its accounts. The destination
+*reserves* the batch and *installs* its data. The source then *flips* it, giving up ownership, and the
+destination *activates* it. If the source rolls the batch back instead, the destination *drops* it.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ BatchId = tuple[ClusterId, int]
 
 
 class Out(NamedTuple):
-    """An outgoing batch. ``end``: "" while it is migrating, then "flipped" or "rolled back"."""
+    """An outgoing batch. ``end`` is "" while it is migrating, then "flipped" or "rolled back"."""
 
     destination: ClusterId
     accounts: tuple[AccountId, ...]
@@ -43,10 +48,11 @@ class ModelMigration:
         self.epochs: dict[AccountId, int] = {}
         self.out: dict[int, Out] = {}
         self.coming: dict[BatchId, str] = {}
-        """"reserved", "installed", "active" or "dropped"."""
+        """The stage of each incoming batch: "reserved", "installed", "active" or "dropped"."""
         self._installed: dict[BatchId, list[MovedAccount]] = {}
         self._parts: set[tuple[bytes, int]] = set()
         self._below: dict[ClusterId, int] = {}
+        """For each source cluster, the number below which all its batches are finished."""
 
     def apply(self, entry: MoveEntry, changed: set[AccountId]) -> None:
         """Apply one entry."""
@@ -55,7 +61,7 @@ class ModelMigration:
         elif isinstance(entry, MoveFlip):
             self._flip(entry.number, changed)
         elif isinstance(entry, MoveRollback):
-            self._leave(entry.number, "rolled back")
+            self._end_outgoing(entry.number, "rolled back")
         elif isinstance(entry, MoveFinish):
             for number in entry.numbers:
                 if number in self.out and self.out[number].end:
@@ -80,7 +86,7 @@ class ModelMigration:
             self.out[number] = Out(entry.destination, tuple(free), "")
             self._bank.migrating.update(dict.fromkeys(free, number))
 
-    def _leave(self, number: int, end: str) -> Out | None:
+    def _end_outgoing(self, number: int, end: str) -> Out | None:
         batch = self.out.get(number)
         if batch is None or batch.end:
             return None
@@ -90,7 +96,7 @@ class ModelMigration:
         return batch
 
     def _flip(self, number: int, changed: set[AccountId]) -> None:
-        batch = self._leave(number, "flipped")
+        batch = self._end_outgoing(number, "flipped")
         if batch is None:
             return
         bank = self._bank
@@ -111,10 +117,10 @@ class ModelMigration:
     ) -> None:
         batch = (entry.source, entry.number)
         if not isinstance(entry, MoveInstall):
-            self._pass_below(entry.source, entry.below)
+            self._advance_finished_below(entry.source, entry.below)
         step = self.coming.get(batch, "")
         if isinstance(entry, MoveReserve):
-            if not step and not self._over(batch):
+            if not step and not self._is_finished(batch):
                 self.coming[batch] = "reserved"
         elif isinstance(entry, MoveInstall):
             if step == "reserved":
@@ -123,15 +129,15 @@ class ModelMigration:
             if step == "installed":
                 self.coming[batch] = "active"
                 self._activate(batch, changed)
-        elif step != "active" and not self._over(batch):
+        elif step != "active" and not self._is_finished(batch):
             self.coming[batch] = "dropped"
 
-    def _over(self, batch: BatchId) -> bool:
+    def _is_finished(self, batch: BatchId) -> bool:
         return batch[1] < self._below.get(batch[0], 0)
 
-    def _pass_below(self, source: ClusterId, below: int) -> None:
+    def _advance_finished_below(self, source: ClusterId, below: int) -> None:
         self._below[source] = max(below, self._below.get(source, 0))
-        self.coming = {batch: step for batch, step in self.coming.items() if not self._over(batch)}
+        self.coming = {batch: step for batch, step in self.coming.items() if not self._is_finished(batch)}
 
     def _install(self, batch: BatchId, entry: MoveInstall) -> None:
         if entry.accounts:
@@ -167,7 +173,8 @@ class ModelMigration:
             self.epochs[a.id] = a.epoch + 1
             changed.add(a.id)
             bank.owned.setdefault(a.id, [(0, False)]).append((bank.slot, True))
-            # Versions made in other clusters have no balance here.
+            # The history is indexed by version, so pad it for the versions that were created in other
+            # clusters.
             history = bank.history.setdefault(a.id, [])
             while len(history) < a.version:
                 history.append((bank.slot, NOWHERE))

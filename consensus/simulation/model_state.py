@@ -1,4 +1,8 @@
-"""State of the model of the bank. It keeps all history."""
+"""The state of the simulator's reference model of one cluster, including its history.
+
+:mod:`consensus.simulation.model` applies log entries to this state. The checkers use the history to verify
+replicas that lag behind.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ from consensus.protocol.types import (
 from consensus.simulation.whole_bank import WholeBank
 
 OPEN_SPAN: Final = 16_384
+"""A session accepts this many transaction numbers, starting at its ``settled_below``."""
 
 
 class Verdict(NamedTuple):
@@ -29,7 +34,9 @@ class Verdict(NamedTuple):
 class Held(NamedTuple):
     """A prepared transaction.
 
-    ``at`` is the attempt slot. ``legs`` are this cluster's legs; only the coordinator has ``all_legs``.
+    ``at`` is the slot in which the coordinator prepared this attempt. ``legs`` are this cluster's legs, as
+    flat (account, delta) pairs. Only the coordinator has ``all_legs``, and ``homes``, the cluster of each
+    leg.
     """
 
     coordinator: ClusterId
@@ -40,7 +47,10 @@ class Held(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """Prepared transactions after one slot (coordinator, attempt slot, local legs), with locks and undo."""
+    """The prepared transactions after one slot, with their locks and undo records.
+
+    ``prepared`` maps each transaction to (coordinator, attempt slot, this cluster's legs).
+    """
 
     prepared: dict[TxId, tuple[ClusterId, Slot, tuple[int, ...]]]
     locks: dict[AccountId, TxId]
@@ -66,10 +76,11 @@ class ModelError(AssertionError):
 
 
 class ModelSession:
-    """A session. ``verdicts``: outcomes of numbers at or above ``settled_below``.
+    """A client's session in one cluster.
 
-    ``used``: slot of the last entry that concerned it. ``opened``: whether its client has opened it here;
-    else it exists only because of migrated accounts.
+    The client has received all outcomes below ``settled_below``; ``verdicts`` holds the later ones. ``used``
+    is the slot of the last entry that concerned the session. ``opened`` is false if the client has not opened
+    the session here, and it only arrived with migrated accounts.
     """
 
     __slots__ = ("opened", "settled_below", "used", "verdicts")
@@ -91,7 +102,7 @@ class ModelSession:
     def settle(self, below: int) -> None:
         if below > self.settled_below:
             self.settled_below = below
-            self.verdicts = {number: kept for number, kept in self.verdicts.items() if number >= below}
+            self.verdicts = {number: verdict for number, verdict in self.verdicts.items() if number >= below}
 
 
 class ModelState:
@@ -120,13 +131,13 @@ class ModelState:
         self.displaced = 0
         """Number of sessions evicted to make room for a session that migrated here."""
         self.ended: dict[TxId, Verdict] = {}
-        """All outcomes, forever."""
+        """The outcome of every transaction so far; nothing is ever removed."""
         whole.ended[own] = self.ended
         self.views = 0
         self.history: dict[AccountId, list[tuple[Slot, int]]] = {
             account: [(0, balance)] for account in self.balances
         }
-        """By account, for each version: the slot that made it, and the balance."""
+        """For each account, a list indexed by version: the slot that created the version, and the balance."""
         self.owned: dict[AccountId, list[tuple[Slot, bool]]] = {
             account: [(0, True)] for account in self.balances
         }
@@ -134,10 +145,14 @@ class ModelState:
         self.migrating: dict[AccountId, int] = {}
         """Migrating accounts, with the number of their batch."""
         self.held: dict[TxId, Held] = {}
+        """The prepared transactions."""
         self.unfinished: set[TxId] = set()
+        """Transactions that this coordinator has ended, but whose Finish entry is not applied yet."""
         self.audit = 0
         self._finished: dict[TxId, tuple[ClusterId, Slot, bool]] = {}
+        """The last attempt that was decided here as a participant: (coordinator, attempt slot, committed)."""
         self._below: dict[ClusterId, Slot] = {}
+        """For each coordinator, the slot below which all its attempts are finished."""
         self._snapshots: list[Snapshot] = [Snapshot.of({})]
         self._snapshot_slots: list[Slot] = [0]
         """The slot from which each snapshot holds."""
@@ -149,11 +164,14 @@ class ModelState:
     def owned_at(self, account: AccountId, slot: Slot) -> bool:
         """Whether the account was owned here after ``slot``."""
         owned = self.owned.get(account, [])
-        found = bisect_right(owned, (slot, True))
-        return bool(found) and owned[found - 1][1]
+        index = bisect_right(owned, (slot, True))
+        return bool(index) and owned[index - 1][1]
 
     def is_news(self, session: SessionId, settled_below: int) -> bool:
-        """Whether to store a migrated session without outcomes: it is newer, or there is room."""
+        """Whether a migrated session that has no outcomes must be stored.
+
+        An unknown session is stored if there is room; a known one if its ``settled_below`` has advanced.
+        """
         known = self.sessions.get(session)
         if known is None:
             return len(self.sessions) < self.sessions_max
@@ -165,9 +183,9 @@ class ModelState:
             idle = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
             self._evict(idle)
             self.displaced += 1
-        found = self.sessions.setdefault(session, ModelSession(self.slot, opened))
-        found.used = self.slot
-        return found
+        stored = self.sessions.setdefault(session, ModelSession(self.slot, opened))
+        stored.used = self.slot
+        return stored
 
     def _evict(self, session: SessionId) -> None:
         gone = self.sessions.pop(session, None)
@@ -177,10 +195,10 @@ class ModelState:
 
     def _used(self, session: SessionId) -> ModelSession | None:
         """The session of an entry, marked as used; None if it does not exist."""
-        found = self.sessions.get(session)
-        if found is not None:
-            found.used = self.slot
-        return found
+        stored = self.sessions.get(session)
+        if stored is not None:
+            stored.used = self.slot
+        return stored
 
     def error(self, text: str) -> ModelError:
         return ModelError(text)

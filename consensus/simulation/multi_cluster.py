@@ -15,7 +15,7 @@ FAULTS_UNTIL_US: Final = 20_000_000
 SEVERAL: Final = 0.9
 """Share of the runs with more than one cluster."""
 MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
-"""Intervals of migrations."""
+"""The intervals between migrations from which a run picks one."""
 RESTARTS: Final = (0.0, 0.0, 0.01, 0.05)
 """Probabilities per tick that a client's process restarts."""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
@@ -36,33 +36,33 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
 
 def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     """Two or three clusters, transactions across them, audit cuts, and faults in each."""
-    draws = SeededRandom(seed, "clusters")
+    rng = SeededRandom(seed, "clusters")
     base = draw_config(seed, schedule=[])
     limits: Limits = base.topology.limits
     limits = msgspec.structs.replace(limits, batch_bytes=max(BATCH_BYTES_MIN, limits.batch_bytes))
-    nodes = draws.pick((1, 3, 3, 3))
+    nodes = rng.pick((1, 3, 3, 3))
     if nodes == 3 and SeededRandom(seed, "five").chance(0.15):
         nodes = 5
-    topology = topology_of(nodes, 12, draws.pick((20, 60, 1_000)), limits, draws.pick((2, 3)))
-    kinds = tuple(draws.subset(KINDS, draws.pick((0.1, 0.3, 0.7))))
+    topology = topology_of(nodes, 12, rng.pick((20, 60, 1_000)), limits, rng.pick((2, 3)))
+    kinds = tuple(rng.subset(KINDS, rng.pick((0.1, 0.3, 0.7))))
     if not CRASHES.intersection(kinds) and SeededRandom(seed, "crash").chance(0.6):
         kinds = (*kinds, SeededRandom(seed, "crash", 1).pick(sorted(CRASHES)))
     members = topology.clusters[0].members
     if len(members) == 1:
         kinds = tuple(kind for kind in kinds if kind in ("crash", "pause", "slow_disk", "reset_connections"))
-    gap_us = draws.pick((100_000, 400_000))
+    gap_us = rng.pick((100_000, 400_000))
     if schedule is None:
-        drawn = [
+        faults = [
             fault
             for cluster in topology.clusters
             for fault in draw(seed << 8 | cluster.id, cluster.members, kinds, gap_us, FAULTS_UNTIL_US)
         ]
-        schedule = sorted(drawn, key=lambda fault: fault.at_us)
-    habits = msgspec.structs.replace(base.habits, cross=draws.pick((0.3, 0.8)))
+        schedule = sorted(faults, key=lambda fault: fault.at_us)
+    habits = msgspec.structs.replace(base.habits, cross=rng.pick((0.3, 0.8)))
     return msgspec.structs.replace(
         base,
         topology=topology,
         schedule=schedule,
         habits=habits,
-        audit_every_us=draws.pick((20_000, 100_000)),
+        audit_every_us=rng.pick((20_000, 100_000)),
     )

@@ -39,9 +39,9 @@ class Link:
 
     __slots__ = ("cut", "delay_us", "draw", "loss")
 
-    def __init__(self, draw: Callable[[], float]) -> None:
-        self.draw = draw
-        """Every message consumes two random numbers, even if it is lost."""
+    def __init__(self, next_random: Callable[[], float]) -> None:
+        self.draw = next_random
+        """The link's random number generator. Every message consumes two numbers, even if it is lost."""
         self.cut = False
         self.delay_us = 0
         """Additional delay caused by a fault."""
@@ -60,32 +60,35 @@ class Network:
         self.profile = profile
 
     def link(self, source: End, target: End) -> Link:
-        found = self._links.get((source, target))
-        if found is None:
-            found = self._links[source, target] = Link(stream(self._seed, "link", source, target))
-        return found
+        link = self._links.get((source, target))
+        if link is None:
+            link = self._links[source, target] = Link(stream(self._seed, "link", source, target))
+        return link
 
     def delays(self, source: End, target: End) -> tuple[int, ...]:
         """Delays of the copies of a message that is sent now, in microseconds; empty if it is lost."""
         link = self._links.get((source, target)) or self.link(source, target)
         profile = self.profile
-        draw = link.draw
-        fate, late = draw(), draw()
-        if link.cut or fate < profile.loss + link.loss:
+        next_random = link.draw
+        loss_roll, delay_roll = next_random(), next_random()
+        if link.cut or loss_roll < profile.loss + link.loss:
             self.lost += 1
             return ()
-        first = link.delay_us + self._delay(late)
-        if 1 - fate <= profile.duplicate:
+        first = link.delay_us + self._delay(delay_roll)
+        if 1 - loss_roll <= profile.duplicate:
             self.doubled += 1
-            return (first, link.delay_us + self._delay((1 - fate) / profile.duplicate))
+            return (first, link.delay_us + self._delay((1 - loss_roll) / profile.duplicate))
         return (first,)
 
-    def _delay(self, late: float) -> int:
-        """Map ``late``, a uniform random number in [0, 1), to a delay; the lowest values give the tail."""
+    def _delay(self, roll: float) -> int:
+        """Map ``roll``, a uniform random number in [0, 1), to a delay.
+
+        The lowest values give the long delays.
+        """
         profile = self.profile
-        if late < profile.tail:
-            return profile.delay_min_us + profile.delay_spread_us + int(late / profile.tail * profile.tail_us)
-        return profile.delay_min_us + int(late * profile.delay_spread_us)
+        if roll < profile.tail:
+            return profile.delay_min_us + profile.delay_spread_us + int(roll / profile.tail * profile.tail_us)
+        return profile.delay_min_us + int(roll * profile.delay_spread_us)
 
     # --- faults ----------------------------------------------------------------
 

@@ -1,8 +1,8 @@
 """One simulated node: the process around a replica, with its disk and clock.
 
-It handles the outputs of a step by the same rules as a worker: it appends and syncs records in groups, sends
-a message once the journal is synced up to its position, and writes checkpoints in pieces. A checkpoint
-takes effect only when it is complete.
+It handles the outputs of a step by the same rules as a real node. It appends and syncs records in groups. It
+holds a message back until the records that the message depends on are synced. It writes checkpoints in
+pieces, and a checkpoint takes effect only when it is complete.
 """
 
 from __future__ import annotations
@@ -29,10 +29,14 @@ from consensus.simulation.invariants import Checker
 from consensus.simulation.seeded_random import key_of
 
 FAR_US = 1 << 60
+"""A time later than any that a run reaches."""
 
 
 class Idle(NamedTuple):
-    """An idle message awaiting processing. ``number`` is its sequence number on the link, for the trace."""
+    """A deferred *idle message*: one that only shows that its sender is alive.
+
+    ``number`` is its sequence number on the link, for the trace.
+    """
 
     source: NodeId
     target: NodeId
@@ -43,7 +47,11 @@ class Idle(NamedTuple):
 
 
 class SimNode:
-    """A node, which persists across crashes. ``life`` counts its process starts."""
+    """A node, which outlives the crashes of its process.
+
+    ``life`` counts its process starts. ``replica`` is None while it is down. A *frozen* node runs, but acts
+    disconnected (the ``fail`` fault).
+    """
 
     def __init__(
         self, seed: int, node: NodeId, topology: Topology, disk: Disk, clock: Clock, checker: Checker
@@ -57,9 +65,9 @@ class SimNode:
         self.capture: Capture | None = None
         """The checkpoint that is being written."""
         self.wake_us = FAR_US
-        """World time of the earliest scheduled wake."""
+        """Simulator time at which the earliest scheduled timer fires."""
         self.wake_due_us = FAR_US
-        """The time of that wake by the node's clock, as it was requested."""
+        """The time for which the replica requested that timer, on the node's clock."""
         self.disk_stuck = False
         """Set by faults: no sync completes while this is true."""
         self.disk_slowdown = 1
@@ -67,7 +75,7 @@ class SimNode:
         self._seed = seed
         self._topology = topology
         self.inbox: list[Input] = []
-        """Inputs for the next step, which arrived in the current turn of its loop."""
+        """Inputs for the next step, which arrived in the current iteration of the node's event loop."""
         self.idle: list[Idle] = []
         """Idle messages, oldest first."""
         self._waiting_sends: list[Send] = []
@@ -83,7 +91,7 @@ class SimNode:
     # --- lifecycle -------------------------------------------------------------------
 
     def format(self) -> None:
-        """Create the data folder of a new incarnation."""
+        """Create the data folder of a new bank, with a promise to the cluster's first leader."""
         first = Ballot(1, self._topology.cluster_by_node[self.id].first_leader)
         self.disk.format(first)
         self.checker.formatted(self.id, first)
@@ -94,7 +102,8 @@ class SimNode:
         self.life += 1
         recovered, _ = self.disk.recover(bootstrap)
         seed = key_of(self._seed, "life", self.id, self.life)
-        # The wall clock is right at first and drifts. Nodes compare ages of transactions by it.
+        # The last argument makes the node's wall clock start at the true time; it then drifts. Nodes use the
+        # wall clock to compare the ages of transactions.
         self.replica = Replica(self.id, self._topology, recovered, seed, -self.clock.offset_us)
         self.wake_us = self.wake_due_us = FAR_US
         self.checker.booted(self.id, self.replica)
@@ -131,10 +140,10 @@ class SimNode:
             self.disk.begin_checkpoint()
         if out.truncate_to:
             self.disk.drop_below(out.truncate_to)
-        return out, self._leaving(out.sends) if out.sends or self._waiting_sends else []
+        return out, self._release_sends(out.sends) if out.sends or self._waiting_sends else []
 
-    def _leaving(self, sends: list[Send]) -> list[Send]:
-        """Messages whose records are synced; others wait. A failed node's messages are dropped."""
+    def _release_sends(self, sends: list[Send]) -> list[Send]:
+        """Return the messages whose records are synced, and keep the rest. A frozen node sends nothing."""
         replica = self.replica
         assert replica is not None
         synced = replica.ctx.synced

@@ -32,7 +32,7 @@ class ReplyChecker:
         self.acknowledged: dict[TxId, Outcome] = {}
 
     def answered(self, session: SessionId, number: int, outcome: Outcome) -> None:
-        """A client received an outcome: it must follow from the log, and be the only one."""
+        """Check an outcome that a client received. It must follow from the log, and match earlier replies."""
         tx = TxId(session, number)
         verdict = self.bank.ended.get(tx)
         if verdict is None:
@@ -50,7 +50,10 @@ class ReplyChecker:
                 raise Violation("one outcome per transaction", str(error)) from error
 
     def saw(self, accounts: tuple[AccountId, ...], values: tuple[int, ...], now_us: int) -> None:
-        """A client has received these versions: no later linearizable read may return older ones."""
+        """Record versions that a client has received; later linearizable reads must not return older ones.
+
+        ``values`` is a flat tuple of (version, balance) pairs.
+        """
         known = self.whole.seen_versions
         for account, version in zip(accounts, values[::2], strict=False):
             seen = known.setdefault(account, [(0, 0)])
@@ -69,11 +72,11 @@ class ReplyChecker:
     def _known_at(self, account: AccountId, at_us: int) -> int:
         """The newest version that any client had received by world time ``at_us``."""
         seen = self.whole.seen_versions.get(account, [])
-        place = bisect_right(seen, at_us, key=lambda known: known[0])
-        return seen[place - 1][1] if place else 0
+        index = bisect_right(seen, at_us, key=lambda known: known[0])
+        return seen[index - 1][1] if index else 0
 
     def read(self, item: ReadItem, result: ReadResult, least: tuple[int, ...]) -> None:
-        """A client received the result of a read that must return at least the versions ``least``."""
+        """Check the result of a read, which must return at least the versions ``least``."""
         for i, account in enumerate(item.accounts):
             version, balance = result.values[2 * i], result.values[2 * i + 1]
             if not shown_at(self.bank.history[account], version, balance, result.slot):

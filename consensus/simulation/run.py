@@ -1,4 +1,8 @@
-"""Runs one or many seeds, optionally in several processes, and reports the results."""
+"""Runs the simulator for one or many seeds, optionally in several processes, and reports the results.
+
+A seed determines a run's configuration and its *schedule*, the list of faults. When a run violates an
+invariant, its schedule is *shrunk*: faults are removed for as long as the run still fails.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +31,7 @@ from consensus.simulation.tracing import Tracer, tracing
 from consensus.simulation.world import World
 
 Around = Callable[[], AbstractContextManager[None]]
+"""Makes a context manager inside which one seed runs."""
 STEPS: Final = 5_000
 """Number of replica steps with faults; recovery at the end of the run takes additional steps."""
 COMMITS: Final = 100
@@ -38,9 +43,11 @@ _COLLECT_EVERY: Final = 50_000
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """The invariant that a run broke, and the step. Seed, ``steps`` and ``schedule`` reproduce the run.
+    """A violated invariant.
 
-    ``steps``: the number requested for the run; ``step``: where it failed.
+    ``seed``, ``steps`` and ``schedule`` reproduce the run.
+
+    ``steps`` is the number of steps that was requested; ``step`` is the step at which the run failed.
     """
 
     seed: int
@@ -78,10 +85,11 @@ def play(
     until_us: int = 0,
     begin: Callable[[Config], World] = World,
 ) -> tuple[World, Violation | None]:
-    """Run a configuration for ``steps`` and ``commits``, then without faults until it is at rest.
+    """Run with faults for ``steps`` steps, then without faults until ``commits`` transactions have committed.
 
-    ``until_us``: stop without a violation if the steps take longer than this; 0: no limit. A failed assertion
-    of the core counts as a violation. ``begin`` makes the world.
+    The run then continues until the bank is at rest. If the steps are not done by the virtual time
+    ``until_us``, it stops there without a violation; 0 means no limit. A failed assertion of the core counts
+    as a violation. ``begin`` creates the :class:`World`.
     """
     with tightened(config.tight):
         world = begin(config)
@@ -94,7 +102,7 @@ def play(
         except Violation as violation:
             return world, violation
         except AssertionError as error:
-            return world, Violation("assertion of the core", str(error) or _place(error))
+            return world, Violation("assertion of the core", str(error) or _assertion_location(error))
     return world, None
 
 
@@ -112,36 +120,40 @@ def run_seed(
 ) -> Run:
     """Run a seed, with its random faults or with the given ``schedule``.
 
-    ``small``: when it fails, find a smaller schedule that fails in the same way.
+    If the run fails and ``small`` is set, search for a smaller schedule that fails in the same way.
     """
     config = config_of(seed, schedule, scenario)
-    begun = time.perf_counter()
+    started = time.perf_counter()
     with _infrequent_gc():
         world, violation = play(config, steps, commits=COMMITS)
-    seconds = time.perf_counter() - begun
+    seconds = time.perf_counter() - started
     failure = None
     if violation is not None:
         faults = [fault for fault in config.schedule if fault.at_us <= world.now_us]
-        found = world
+        failed_world = world
         if small:
             # With fewer faults it must fail by about the same time, or it counts as a different failure.
             until_us = 0 if world.injector.ended else world.now_us + LATER_US
-            faults, found, violation = _shrunk(faults, world, violation, seed, steps, scenario, until_us)
+            faults, failed_world, violation = _shrunk(
+                faults, world, violation, seed, steps, scenario, until_us
+            )
         failure = Failure(
             seed,
             violation.invariant,
-            found.steps,
+            failed_world.steps,
             violation.detail,
             to_plain(faults),
             steps,
             scenario,
-            found.events,
+            failed_world.events,
         )
-    hashed = world.trace_hash
-    return Run(seed, len(world.nodes), world.steps, seconds, hashed, coverage(world), seen(world), failure)
+    trace_hash = world.trace_hash
+    return Run(
+        seed, len(world.nodes), world.steps, seconds, trace_hash, coverage(world), seen(world), failure
+    )
 
 
-def _set_aside() -> None:
+def _freeze_gc() -> None:
     """Exempt existing objects, mostly modules, from garbage collection, and raise its threshold."""
     gc.collect()
     gc.freeze()
@@ -185,7 +197,10 @@ def _shrunk(
     scenario: str,
     until_us: int,
 ) -> tuple[list[Fault], World, Violation]:
-    """A smaller schedule that breaks the same invariant, and how its run ends."""
+    """Find a smaller schedule that breaks the same invariant.
+
+    Returns it with its run's world and violation.
+    """
 
     def fails(tried: list[Fault]) -> bool:
         nonlocal world, violation
@@ -207,10 +222,10 @@ def run_seeds(
     scenario: str = "",
     around: Around = nullcontext,
 ) -> Iterator[Run]:
-    """Run every seed, in order, on ``jobs`` processes, each in a context that ``around`` makes."""
+    """Run the seeds on ``jobs`` processes, and yield the results in order. Each runs inside ``around()``."""
     if jobs <= 1 or len(seeds) <= 1:
         old_threshold = gc.get_threshold()
-        _set_aside()
+        _freeze_gc()
         try:
             for seed in seeds:
                 yield _run_within(around, seed, steps, schedule, scenario)
@@ -219,7 +234,7 @@ def run_seeds(
             gc.unfreeze()
         return
     context = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(min(jobs, len(seeds)), context, _set_aside) as pool:
+    with ProcessPoolExecutor(min(jobs, len(seeds)), context, _freeze_gc) as pool:
         yield from pool.map(
             _run_within, repeat(around), seeds, repeat(steps), repeat(schedule), repeat(scenario)
         )
@@ -275,9 +290,9 @@ def report(runs: list[Run]) -> dict[str, Any]:
         "seeds": len(runs),
         "passed": len(runs) - len(failures),
         "failures": failures,
-        "steps_per_second": _pace(runs),
+        "steps_per_second": _steps_per_second(runs),
         "steps_per_second_by_nodes": {
-            str(nodes): _pace([run for run in runs if run.nodes == nodes]) for nodes in sizes
+            str(nodes): _steps_per_second([run for run in runs if run.nodes == nodes]) for nodes in sizes
         },
         "runs": [
             {
@@ -295,13 +310,13 @@ def report(runs: list[Run]) -> dict[str, Any]:
     return plain
 
 
-def _pace(runs: list[Run]) -> int:
+def _steps_per_second(runs: list[Run]) -> int:
     """Mean steps per second of one process."""
     seconds = sum(run.seconds for run in runs)
     return round(sum(run.steps for run in runs) / seconds) if seconds else 0
 
 
-def _place(error: AssertionError) -> str:
+def _assertion_location(error: AssertionError) -> str:
     """Function and module of an assertion without a message."""
     frame = error.__traceback__
     while frame is not None and frame.tb_next is not None:

@@ -18,7 +18,11 @@ ROUGH: Final = Profile(
 
 
 class Scenario(msgspec.Struct, frozen=True):
-    """Three clusters of ``nodes`` replicas, ``kinds`` of faults about ``gap_us`` apart in each."""
+    """A scenario on three clusters of ``nodes`` replicas.
+
+    ``about`` describes it. In each cluster, faults of the given ``kinds`` occur about ``gap_us`` apart.
+    ``cross`` is the share of cross-cluster transactions.
+    """
 
     about: str
     kinds: tuple[str, ...] = ()
@@ -29,29 +33,29 @@ class Scenario(msgspec.Struct, frozen=True):
     drift_ppm: int = 0
     cross: float = 0.5
     restarts: float = 0.0
-    """See :class:`~consensus.simulation.client_requests.Habits`."""
+    """Probability per tick that a client's process restarts."""
 
 
 SCENARIOS: Final[dict[str, Scenario]] = {
     "calm": Scenario("Nothing goes wrong."),
     "leader-crashes": Scenario("Leaders crash and come back from their disks.", ("crash_leader",)),
     "power-failure": Scenario(
-        "All nodes of a cluster lose power at once, what was not synced is gone.", ("crash_all",)
+        "All nodes of a cluster lose power at the same time, and unsynced data is lost.", ("crash_all",)
     ),
     "partitions": Scenario(
-        "Links are cut, both ways or one way, and whole nodes with them.",
+        "Links are cut, in one or both directions, and whole nodes are isolated.",
         ("cut", "cut_one_way", "isolate", "isolate_leader", "deaf"),
     ),
-    "slow-disks": Scenario("Disks are slow, or do not end a sync.", ("slow_disk", "stuck_disk_leader")),
+    "slow-disks": Scenario("Disks are slow, or hang during a sync.", ("slow_disk", "stuck_disk_leader")),
     "lost-disks": Scenario(
-        "Disks lose everything, or a bit of it; nodes are rebuilt from the others.",
+        "Disks are wiped or corrupted; nodes are rebuilt from the others.",
         ("lose_disk", "flip_bit", "damage_checkpoint", "crash"),
     ),
     "rough-network": Scenario(
-        "Messages are lost, doubled, late and out of order.", ("lossy_link", "slow_link"), profile=ROUGH
+        "Messages are lost, duplicated, delayed and reordered.", ("lossy_link", "slow_link"), profile=ROUGH
     ),
     "wrong-clocks": Scenario(
-        "Clocks run up to half a percent apart, and processes stand still.",
+        "Clocks drift by up to half a percent, and processes are paused.",
         ("pause", "pause_leader"),
         drift_ppm=5_000,
     ),
@@ -62,7 +66,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
         move_every_us=5_000,
     ),
     "client-restarts": Scenario(
-        "Clients end and their successors ask how transactions ended, while accounts move and leaders crash.",
+        "Clients restart and ask how their transactions ended, while accounts move and leaders crash.",
         ("crash_leader", "isolate_leader"),
         gap_us=500_000,
         move_every_us=5_000,
@@ -84,14 +88,14 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
     base = cross_config(seed, schedule=[])
     topology = topology_of(scenario.nodes, 12, 1_000, Limits(checkpoint_slots=60, retain_slots=30), 3)
     if schedule is None:
-        drawn = [
+        faults = [
             fault
             for cluster in topology.clusters
             for fault in draw(
                 seed << 8 | cluster.id, cluster.members, scenario.kinds, scenario.gap_us, FAULTS_UNTIL_US
             )
         ]
-        schedule = sorted(drawn, key=lambda fault: fault.at_us)
+        schedule = sorted(faults, key=lambda fault: fault.at_us)
     habits = msgspec.structs.replace(
         base.habits, cross=scenario.cross, window=4, hot_accounts=12, restarts=scenario.restarts
     )

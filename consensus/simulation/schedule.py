@@ -1,7 +1,8 @@
 """Fault schedules, generated from a seed or read from a file.
 
-A fault that is impossible at its time (a crash of a node that is down, damage to a further disk when a
-minority is damaged) is skipped and counted. So any subset of a schedule is a valid schedule.
+A schedule is the list of faults of a simulated run. A fault that is impossible when its time comes is skipped
+and counted. Examples are a crash of a node that is down, and disk damage that would leave no healthy
+majority. So any subset of a schedule is a valid schedule.
 """
 
 from __future__ import annotations
@@ -21,9 +22,10 @@ DAMAGE: Final = ("lose_disk", "flip_bit", "damage_checkpoint")
 
 
 class Fault(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One fault. ``other`` is the far end of a link; kinds that end in ``_leader`` affect the current leader.
+    """One fault, which starts at ``at_us`` and lasts ``for_us``.
 
-    ``strength``: a factor for slow disks and links, a probability for lossy links.
+    ``other`` is the far end of a link. Kinds that end in ``_leader`` affect the current leader of the node's
+    cluster. ``strength`` is a factor for slow disks and links, and a probability for lossy links.
     """
 
     at_us: int
@@ -46,26 +48,26 @@ def draw(
     seed: int, members: tuple[NodeId, ...], kinds: tuple[str, ...], gap_us: int, until_us: int
 ) -> list[Fault]:
     """Generate random faults of these kinds up to ``until_us``, in bursts ``gap_us`` apart on average."""
-    draws = SeededRandom(seed, "schedule")
+    rng = SeededRandom(seed, "schedule")
     faults: list[Fault] = []
-    at = draws.below(2 * gap_us)
+    at = rng.below(2 * gap_us)
     while at < until_us and kinds:
         start = at
         while True:
-            fault = _draw_one(draws, members, kinds, start)
+            fault = _draw_one(rng, members, kinds, start)
             faults.append(fault)
-            if not draws.chance(BURST):
+            if not rng.chance(BURST):
                 break
-            around = draws.pick((fault.at_us, fault.at_us + fault.for_us))
-            start = max(0, around + draws.between(-3_000, 30_000))
-        at += 1 + draws.below(2 * gap_us)
+            around = rng.pick((fault.at_us, fault.at_us + fault.for_us))
+            start = max(0, around + rng.between(-3_000, 30_000))
+        at += 1 + rng.below(2 * gap_us)
     return sorted(faults, key=lambda fault: fault.at_us)
 
 
-def _draw_one(draws: SeededRandom, members: tuple[NodeId, ...], kinds: tuple[str, ...], at: int) -> Fault:
-    node, other = draws.pick(members), draws.pick(members)
-    for_us = draws.between(5_000, 80_000) if draws.chance(0.4) else draws.between(80_000, 900_000)
-    return Fault(at, draws.pick(kinds), node, other, for_us, draws.between(1, 60) / 100)
+def _draw_one(rng: SeededRandom, members: tuple[NodeId, ...], kinds: tuple[str, ...], at: int) -> Fault:
+    node, other = rng.pick(members), rng.pick(members)
+    for_us = rng.between(5_000, 80_000) if rng.chance(0.4) else rng.between(80_000, 900_000)
+    return Fault(at, rng.pick(kinds), node, other, for_us, rng.between(1, 60) / 100)
 
 
 def to_plain(faults: list[Fault]) -> list[dict[str, Any]]:
@@ -76,7 +78,8 @@ def to_plain(faults: list[Fault]) -> list[dict[str, Any]]:
 class Replay(msgspec.Struct, frozen=True):
     """A failing run for ``simulate --schedule``. A missing seed or step count comes from the command line.
 
-    ``invariant``: the broken invariant. ``finds``: in a regression test, the mutation that it detects.
+    ``invariant`` is the invariant that the run breaks. In a regression test, ``finds`` names the mutation (a
+    deliberately injected bug) that the run detects.
     """
 
     schedule: list[Fault]

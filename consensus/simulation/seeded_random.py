@@ -15,7 +15,7 @@ from random import Random
 from typing import Final, TypeVar
 
 _WORD_BYTES: Final = 6
-"""Bytes of each 53-bit draw that :meth:`SeededRandom.raw` uses."""
+"""Number of bytes that :meth:`SeededRandom.raw` takes from each 53-bit random number."""
 T = TypeVar("T")
 
 
@@ -54,11 +54,11 @@ class SeededRandom:
         return choices[int(self._next() * len(choices))]
 
     def subset(self, choices: Sequence[T], probability: float) -> list[T]:
-        """Each of ``choices`` with ``probability``, in their order."""
+        """Select each of ``choices`` with ``probability``, keeping their order."""
         return [choice for choice in choices if self._next() < probability]
 
     def raw(self, size: int) -> bytes:
-        """``size`` bytes."""
+        """Return ``size`` random bytes."""
         words = -(-size // _WORD_BYTES)
         drawn = [self.below(1 << 8 * _WORD_BYTES).to_bytes(_WORD_BYTES, "little") for _ in range(words)]
         return b"".join(drawn)[:size]

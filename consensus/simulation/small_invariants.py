@@ -1,4 +1,8 @@
-"""Invariants of the exhaustive search. The stepped cluster also checks them after each move of a path."""
+"""The Paxos invariants that the exhaustive search checks.
+
+:mod:`consensus.simulation.stepping.searched_cluster` checks them too, when a visitor replays a path that the
+search found. A *vote* is an accepted value that a node has synced to its disk.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,9 @@ class Beliefs(Protocol):
 
 
 def check_node(before: Beliefs, after: Beliefs, votes: Iterable[Vote], restarted: bool) -> None:
-    """Check an event at one node. ``votes``: the acceptances that it synced.
+    """Check a node's state before and after an event.
+
+    ``votes`` are the votes that it synced in the event.
 
     Raises:
         ViolationError: the node breaks a promise, or forgets a chosen value although it was not restarted.
@@ -62,12 +68,12 @@ def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], boo
     Raises:
         ViolationError: a ballot or a slot has two values.
     """
-    by: dict[tuple[Slot, Ballot], dict[bytes, set[NodeId]]] = {}
+    voters: dict[tuple[Slot, Ballot], dict[bytes, set[NodeId]]] = {}
     for vote in votes:
-        by.setdefault((vote.slot, vote.ballot), {}).setdefault(vote.value, set()).add(vote.node)
+        voters.setdefault((vote.slot, vote.ballot), {}).setdefault(vote.value, set()).add(vote.node)
     chosen: dict[Slot, bytes] = {}
     twice = False
-    for (slot, ballot), values in sorted(by.items()):
+    for (slot, ballot), values in sorted(voters.items()):
         if len(values) > 1:
             raise ViolationError(f"two values for slot {slot} in ballot {ballot}")
         ((value, nodes),) = values.items()
@@ -81,7 +87,7 @@ def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], boo
 
 
 def describe(value: bytes) -> str:
-    """The entries of a slot's value, and the ballot in which it was proposed first."""
+    """Describe a slot's value by its entry types and the ballot in which it was first proposed."""
     batch = decode_batch(value)
     names = ", ".join(type(entry).__name__ for entry in batch.entries) or "a no-op"
     return f"{names} of ballot {tuple(batch.ballot)}"

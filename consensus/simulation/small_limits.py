@@ -35,7 +35,7 @@ SESSION_NAMES: Final = (
 
 
 def draw_tight(draws: SeededRandom) -> dict[str, int]:
-    """Values for one run. Half of the runs keep most real values."""
+    """Pick smaller limits for one run. Half of the runs leave most limits at their real values."""
     probability = draws.pick((0.1, 0.6))
     values = {
         name: draws.pick(choices[:-1]) for name, choices in CHOICES.items() if draws.chance(probability)

@@ -1,8 +1,8 @@
 """States of a single replica in the exhaustive search, and their transitions.
 
-A replica is a pure function of its inputs, so the inputs determine its state. :class:`Local` has them and a
-key: the part of the replica that affects votes, promises and chosen values, without clocks. Replicas with
-equal keys are one state, and each event's effect on a state is computed once.
+A replica is deterministic, so its inputs determine its state. A :class:`Local` stores these inputs and a key.
+The key is the part of the replica's state that affects votes, promises and chosen values; it omits clocks.
+Replicas with equal keys count as one state, so each event's effect on a state is computed only once.
 """
 
 from __future__ import annotations
@@ -25,8 +25,10 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 START_US: Final = 1_000_000
 WAKES_MAX: Final = 50
 UNHEARD: Final = frozenset((PreVote, PreVoteReply, HeartbeatAck, Nack))
-"""Messages that the search leaves out. A pre-vote may be granted at any time, acknowledgements
-choose no values, and without Nacks a deposed leader continues, which is the worse case.
+"""Message types that the search leaves out.
+
+Pre-votes are not needed, because the search grants one at any time. Heartbeat acknowledgements choose no
+values. Without Nacks a deposed leader keeps proposing, which is the more dangerous case.
 """
 
 
@@ -55,7 +57,9 @@ class Budget(NamedTuple):
 
 
 class Local:
-    """A state of one node, taken from ``run``, which may then be dropped.
+    """A snapshot of one node's state.
+
+    It keeps no reference to the :class:`Run` that it was taken from.
 
     Attributes:
         inputs: all inputs since the process started, with their times.
@@ -88,8 +92,8 @@ class Local:
         self.chosen = {slot: entry.value for slot, entry in _entries(replica).items() if entry.chosen}
         for slot in self.chosen:
             self.counting.pop(slot, None)
-        found = _disk(run.records, replica.topology, run.node) if disk else None
-        self.key = (run.node, budget, _key(replica), found)
+        on_disk = _disk_key(run.records, replica.topology, run.node) if disk else None
+        self.key = (run.node, budget, _key(replica), on_disk)
 
     def run(self, topology: Topology) -> Run:
         """A replica in this state, rebuilt from its inputs."""
@@ -100,7 +104,13 @@ class Local:
 
 
 class Run:
-    """Steps a replica whose records are synced at once, and collects messages and votes."""
+    """Steps one replica and collects its messages and votes.
+
+    Records are synced immediately.
+
+    ``found`` holds the journal records at the start of the process, and ``records`` the current ones.
+    ``fresh`` is whether this is the node's first start.
+    """
 
     def __init__(self, node: NodeId, topology: Topology, records: tuple[Record, ...], fresh: bool) -> None:
         recovered = Recovered(1, bootstrap=fresh, learner=False, records=list(records))
@@ -117,7 +127,7 @@ class Run:
         """Messages that were sent before any record of the last event was synced."""
 
     def feed(self, now_us: int, input: Input) -> None:
-        """Step with an input, and with all wakes that are due at once."""
+        """Step with an input, then run all timers that are already due."""
         self.inputs.append((now_us, input))
         self.now_us = now_us
         self._step(input)
@@ -147,21 +157,18 @@ class Run:
             if condition():
                 return
             self.feed(self.replica.wake_at_us, Wake())
-        raise AssertionError(f"node {self.node}: waited in vain")
+        raise AssertionError(f"node {self.node}: the condition did not come true")
 
 
 def begin(node: NodeId, topology: Topology, asks: int, disk: bool) -> Done:
-    """A started node of a new bank; the first leader has already proposed ``asks`` slots.
-
-    Proposing them at the start misses no behaviour, since messages may be delayed.
-    """
+    """Start a node of a new bank. If it is the first leader, it proposes ``asks`` slots."""
     head = SegmentHead(1, Ballot(1, topology.cluster_by_node[node].first_leader), 0, False)
     run = Run(node, topology, (head,), fresh=True)
     run.feed(START_US, Wake())
     if run.replica.leads:
         for number in range(asks):
-            _ask(run, number)
-    return Done(Local(run, Budget(), disk), _carried(run.sends), run.votes)
+            _propose_slot(run, number)
+    return Done(Local(run, Budget(), disk), _searched_messages(run.sends), run.votes)
 
 
 def act(
@@ -172,13 +179,14 @@ def act(
     crash: bool = False,
     disk: bool = False,
 ) -> Done:
-    """The effect of ``event`` on ``local``; ``message``, with its sender, arrives if there is one.
+    """Apply an event to the node state ``local``.
 
-    ``crash``: the process crashes before any record of the event is synced. With the event ``restart``, it
-    crashes between events instead.
+    The event is the arrival of ``message`` (sender and content), or else "campaign", "commit" (the leader
+    announces chosen slots) or "restart". With ``crash``, the process crashes before any record of the event
+    is synced. A "restart" is a crash between two events. For ``disk``, see ``Local.key``.
     """
     run = local.run(topology)
-    before, kept = len(run.sends), run.records
+    sends_before, records_before = len(run.sends), run.records
     run.votes, run.unsynced_sends = [], []
     budget = local.budget
     if message is not None:
@@ -192,15 +200,15 @@ def act(
         assert leader is not None
         run.wake_until(lambda: leader.commit_us == 0)
     if not crash and event != "restart":
-        return Done(Local(run, budget, disk), _carried(run.sends[before:]), run.votes)
+        return Done(Local(run, budget, disk), _searched_messages(run.sends[sends_before:]), run.votes)
     budget = budget._replace(restarts=budget.restarts + 1)
-    restarted = Run(local.node, topology, kept, fresh=False)
+    restarted = Run(local.node, topology, records_before, fresh=False)
     restarted.feed(run.now_us, Wake())
-    return Done(Local(restarted, budget, disk), _carried(run.unsynced_sends if crash else []), [])
+    return Done(Local(restarted, budget, disk), _searched_messages(run.unsynced_sends if crash else []), [])
 
 
-def _ask(run: Run, number: int) -> None:
-    """A client opens a session, which takes one slot."""
+def _propose_slot(run: Run, number: int) -> None:
+    """Make the leader propose one slot, by opening a client session."""
     leader = run.replica.leader
     assert leader is not None
     slot = leader.next_slot
@@ -217,7 +225,7 @@ def _campaign(run: Run) -> None:
     run.feed(run.now_us, Receive(other, [reply]))
 
 
-def _carried(sends: list[Send]) -> list[tuple[NodeId, Message]]:
+def _searched_messages(sends: list[Send]) -> list[tuple[NodeId, Message]]:
     return [(to, send.message) for send in sends if type(send.message) not in UNHEARD for to in send.to]
 
 
@@ -267,13 +275,13 @@ def _key(replica: Replica) -> tuple[Any, ...]:
     )
 
 
-def _disk(records: tuple[Record, ...], topology: Topology, node: NodeId) -> tuple[Any, ...]:
+def _disk_key(records: tuple[Record, ...], topology: Topology, node: NodeId) -> tuple[Any, ...]:
     """The state that a restart would recover."""
-    found = rebuild(
+    recovered = rebuild(
         Recovered(1, bootstrap=False, learner=False, records=list(records)),
         topology,
         topology.cluster_by_node[node],
     )
-    log = found.log
+    log = recovered.log
     entries = [(s, e) for s in range(log.floor + 1, log.last + 1) if (e := log.get(s)) is not None]
-    return (found.promised, log.watermark, tuple((s, e.ballot, e.chosen, e.value) for s, e in entries))
+    return (recovered.promised, log.watermark, tuple((s, e.ballot, e.chosen, e.value) for s, e in entries))

@@ -1,8 +1,9 @@
 """Detects messages without further effect, which the exhaustive search leaves out of its states.
 
-A message is spent if its arrival changes nothing at its receiver and causes no message with an effect, now
-and in every later state. This relies on promises, watermarks and acceptances never decreasing, which the
-search verifies. ``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
+A message is *spent* if, now and in every later state, its arrival changes nothing at its receiver and causes
+no message that has an effect. This relies on three things never decreasing, which the search verifies:
+promises, accepted ballots, and the watermark (the slot up to which a node knows its log to be chosen).
+``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
 """
 
 from __future__ import annotations
@@ -28,12 +29,14 @@ from consensus.simulation.small_world import Local
 def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
     """Whether ``message`` from ``source`` has no further effect on ``target``.
 
-    ``again``: the target may still restart, which loses its watermark.
+    ``again`` is true if the target may still restart, and so may forget which slots are chosen.
     """
     match message:
         case Accept():
-            taken = target.promised == message.ballot == target.accepted.get(message.slot)
-            return message.ballot < target.promised or (taken and _is_known(message.watermark, target, again))
+            accepted = target.promised == message.ballot == target.accepted.get(message.slot)
+            return message.ballot < target.promised or (
+                accepted and _is_known(message.watermark, target, again)
+            )
         case Commit() | Heartbeat() | NewViewNotice():
             adopted = message.ballot == target.promised and _is_known(message.watermark, target, again)
             return message.ballot < target.promised or adopted
@@ -51,7 +54,10 @@ def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
 
 
 def unwanted(message: Message, target: Local, sender: Local, again: bool) -> bool:
-    """Whether a query is useless: ``sender`` does not need the answer, and it has no other effect."""
+    """Whether a Fetch or Prepare is useless: ``sender`` needs no answer, and it has no other effect.
+
+    ``again`` is true if a node may still restart.
+    """
     match message:
         case Fetch():
             return message.last <= sender.watermark and not again
@@ -61,7 +67,8 @@ def unwanted(message: Message, target: Local, sender: Local, again: bool) -> boo
 
 
 QUESTIONS: Final = (Fetch, Prepare)
+"""The message types that :func:`unwanted` examines."""
 
 
-def _is_known(watermark: Slot, target: Local, again: bool) -> bool:
-    return watermark <= (0 if again else target.watermark)
+def _is_known(watermark: Slot, target: Local, may_restart: bool) -> bool:
+    return watermark <= (0 if may_restart else target.watermark)

@@ -1,4 +1,8 @@
-"""Compares replicas with the model of their cluster: prepared transactions, locks, and everything at rest."""
+"""Compares replicas with the reference model (:mod:`consensus.simulation.model`) of their cluster.
+
+Prepared transactions and locks are compared during a run. The whole state is compared at its end, when the
+bank is *at rest*: all requests are answered and no transaction is in doubt.
+"""
 
 from __future__ import annotations
 
@@ -17,15 +21,15 @@ def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:
     Raises:
         Violation: they do not.
     """
-    held = bank.held_at(state.slot)
+    expected = bank.held_at(state.slot)
     cross = state.cross
-    found = {tx: (p.coordinator, p.attempt_slot, p.legs) for tx, p in cross.prepared.items()}
-    if found != held.prepared:
-        detail = f"n{node} at {state.slot}: {found}, not {held.prepared}"
+    actual = {tx: (p.coordinator, p.attempt_slot, p.legs) for tx, p in cross.prepared.items()}
+    if actual != expected.prepared:
+        detail = f"n{node} at {state.slot}: {actual}, not {expected.prepared}"
         raise Violation("prepared follows from the log", detail)
-    if cross.locks != held.locks:
+    if cross.locks != expected.locks:
         raise Violation("no lock without a prepared transaction", f"n{node}: {cross.locks}")
-    if cross.undo != held.undo:
+    if cross.undo != expected.undo:
         raise Violation("undo records are the prepared deltas", f"n{node}: {cross.undo}")
 
 
@@ -49,8 +53,8 @@ def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:
     if state.moves.batches or state.moves.migrating or bank.moves.out:
         raise Violation("batches of accounts come to an end", f"n{node}: {state.moves.batches}")
     for account, balance in bank.balances.items():
-        held = state.accounts[account]
-        if (held.balance, held.version) != (balance, bank.versions[account]):
+        actual = state.accounts[account]
+        if (actual.balance, actual.version) != (balance, bank.versions[account]):
             raise Violation("replicas identical at rest", f"n{node}: account {account}")
     if set(state.sessions) != set(bank.sessions):
         raise Violation("replicas identical at rest", f"n{node}: sessions")

@@ -1,8 +1,8 @@
-"""Records a run in the trace schema of live banks, so that the same viewer plays it.
+"""Records a simulated run in the trace format of real banks, so that the same viewer can play it.
 
-Times are virtual and start in the year 2000, unlike those of real runs. Slots, elections and
-their messages are traced by the code of live nodes (:mod:`consensus.trace.slottrace`). All other messages are
-traced, too, since a run is short. Tracing does not change a run.
+Times are virtual and start in the year 2000. Slots, elections and their messages are traced by the same code
+as on real nodes (:mod:`consensus.trace.slottrace`). Other messages are traced too, since a run is short.
+Tracing does not change a run.
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ from consensus.trace.slottrace import SlotTrace
 T0_US: Final = 946_684_800_000_000
 """2000-01-01, UTC."""
 WINDOW_US: Final = 100_000
+"""Interval between the ``agg`` events, which report the status of every node."""
 TX_MAX: Final = 8
 """Maximum number of transactions traced per message; each gets its own event."""
 CONNECTION: Final = "sim"
@@ -46,7 +47,7 @@ _NAMES: Final[dict[type[Message], str]] = {
     **migration.TRACE_NAMES,
 }
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
-_TOUCHING: Final = frozenset(("tx.apply", "tx.lock"))
+_TX_IN_SLOT_EVENTS: Final = frozenset(("tx.apply", "tx.lock"))
 _UNTRACED: Final = frozenset((paxos.HeartbeatAck,))
 """Not traced: these make up half of all messages, and the viewer does not show them."""
 _encode: Final = msgspec.json.Encoder().encode
@@ -75,7 +76,7 @@ class Tracer:
         self._clusters = topology.cluster_by_node
         self._sequence = dict.fromkeys(topology.nodes, 0)
         self._up: dict[NodeId, int] = {}
-        """Number of the current process by node; missing while the node is down."""
+        """For each node that is up, how many times its process has started."""
         self._now_us = 0
         self._window_us = 0
         self._counts: Counter[tuple[NodeId, NodeId]] = Counter()
@@ -102,7 +103,7 @@ class Tracer:
         self._now_us = world.now_us
         if node.replica is not None:
             node.replica.trace_level = 1
-        self._processes(world)
+        self._write_process_changes(world)
         for event in events:
             kind, fields = event.kind, event.fields
             if kind in _SLOT_EVENTS:
@@ -111,14 +112,14 @@ class Tracer:
             elif kind in ELECTION_EVENTS:
                 self._elections[node.id].on_event(kind, fields)
             else:
-                if kind in _TOUCHING:
+                if kind in _TX_IN_SLOT_EVENTS:
                     self._slots[node.id].touched(fields["s"], 1)
                 elif kind == "tx.submit":
                     self._submitted.setdefault((node.id, fields["tx"]), world.now_us)
                 self._write_event(node.id, kind, 0, fields)
         if world.now_us >= self._window_us:
             self._window_us = world.now_us + WINDOW_US
-            self._statuses(world)
+            self._write_statuses(world)
 
     def replied(self, world: Watched, node: NodeId, message: Message) -> None:
         """A node replies to a client; the reply is traced even if the client never receives it."""
@@ -141,17 +142,17 @@ class Tracer:
     def sent(
         self, world: Watched, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
     ) -> int:
-        """A message is sent; ``lost``: it will not arrive. Returns its number on the link."""
+        """Trace a sent message, which will not arrive if ``lost`` is set. Returns its number on the link."""
         self._now_us = world.now_us
         self._counts[source, to] += 1
         number = self._counts[source, to]
         kind = type(message)
         if kind in ELECTION_KINDS:
-            self._elections[source].sent(to, _mid(source, to, number), data)
+            self._elections[source].sent(to, _message_id(source, to, number), data)
         elif kind in SLOT_KINDS:
             self._slots[source].sent(to, CONNECTION, [data], number)
         else:
-            self._other("msg.send", source, source, to, number, message, len(data))
+            self._write_message("msg.send", source, source, to, number, message, len(data))
         if lost:
             self.lost(world, source, to, data, message, number, "lost on the way")
         return number
@@ -159,14 +160,14 @@ class Tracer:
     def received(self, world: Watched, source: NodeId, to: NodeId, message: Message, number: int) -> None:
         """A message arrives, before it is processed."""
         self._now_us = world.now_us
-        self._processes(world)
+        self._write_process_changes(world)
         kind = type(message)
         if kind in ELECTION_KINDS:
-            self._elections[to].received(source, _mid(source, to, number), message)
+            self._elections[to].received(source, _message_id(source, to, number), message)
         elif kind in SLOT_KINDS:
             self._slots[to].received(source, CONNECTION, [message], number)
         else:
-            self._other("msg.recv", to, source, to, number, message, len(codec.encode(message)))
+            self._write_message("msg.recv", to, source, to, number, message, len(codec.encode(message)))
 
     def lost(
         self, world: Watched, source: NodeId, to: NodeId, data: bytes, message: Message, number: int, why: str
@@ -179,22 +180,22 @@ class Tracer:
         elif kind in SLOT_KINDS:
             self._slots[source].lost(to, data, why)
         else:
-            self._other("msg.drop", source, source, to, number, message, len(data), why)
+            self._write_message("msg.drop", source, source, to, number, message, len(data), why)
 
     def mark(self, world: Watched, text: str) -> None:
         """Write a caption for what follows."""
         self._now_us = world.now_us
-        self._processes(world)
+        self._write_process_changes(world)
         self._write_event(0, "mark", 0, {"text": text})
 
     def violated(self, world: Watched, name: str, detail: str) -> None:
-        """An invariant is broken: the last event of a failing run."""
+        """Trace a broken invariant. This is the last event of a failing run."""
         self._now_us = world.now_us
         self._write_event(0, "check", 0, {"name": name, "ok": False, "detail": detail[:500]})
 
     # --- writing ---------------------------------------------------------------------------
 
-    def _other(
+    def _write_message(
         self,
         kind: str,
         reporter: NodeId,
@@ -208,14 +209,14 @@ class Tracer:
         """Write a message that belongs to no slot or election: an event for each of its transactions."""
         if type(message) in _UNTRACED:
             return
-        fields = {"mid": _mid(source, to, number), "n": source, "to": to, "bytes": size, "why": why}
+        fields = {"mid": _message_id(source, to, number), "n": source, "to": to, "bytes": size, "why": why}
         fields["m"] = _NAMES.get(type(message), "")
         rows = getattr(message, "rows", ()) if isinstance(message, txn.TxnMessage) else ()
         ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
-        for about in [{"tx": tx} for tx in ids] or [{}]:
-            self._write_event(reporter, kind, 0, {**fields, **about})
+        for tx_field in [{"tx": tx} for tx in ids] or [{}]:
+            self._write_event(reporter, kind, 0, {**fields, **tx_field})
 
-    def _processes(self, world: Watched) -> None:
+    def _write_process_changes(self, world: Watched) -> None:
         """Write which processes have started or crashed since the last step."""
         for node in world.nodes.values():
             before = self._up.get(node.id)
@@ -231,14 +232,14 @@ class Tracer:
                 self._write_event(node.id, "node.up", 0, {})
 
     def _begin(self, node: NodeId) -> None:
-        """A process starts, with new trace state."""
+        """Create the trace state for a node's new process."""
         write = partial(self._write_event, node)
         others = tuple(member for member in self._clusters[node].members if member != node)
         self._slots[node] = SlotTrace(node, others, write, _dropped, self)
         self._slots[node].watched(1)
         self._elections[node] = ElectionTrace(node, write, _dropped, self)
 
-    def _statuses(self, world: Watched) -> None:
+    def _write_statuses(self, world: Watched) -> None:
         nodes: dict[str, Any] = {}
         for node in world.nodes.values():
             if node.replica is None:
@@ -250,7 +251,10 @@ class Tracer:
     def _write_event(
         self, node: NodeId, kind: str, least: int, fields: Mapping[str, Any], ts: int = 0
     ) -> int:
-        """Write an event. Returns its sequence number on ``node``."""
+        """Write an event, and return its sequence number on ``node``.
+
+        Node 0 stands for the bank as a whole. ``least``, the event's minimum trace level, is ignored.
+        """
         event: dict[str, Any] = {"k": kind, "n": node, "inc": 1, "ts": ts or self.wall_us()}
         if node:
             self._sequence[node] += 1
@@ -262,7 +266,7 @@ class Tracer:
         return self._sequence.get(node, 0)
 
 
-def _mid(source: NodeId, to: NodeId, number: int) -> str:
+def _message_id(source: NodeId, to: NodeId, number: int) -> str:
     return f"{CONNECTION}.{source}.{to}.{number}"
 
 

@@ -3,6 +3,10 @@
 Each cluster's model (``model.Bank``) reports the effects of its log here; replicas are not inspected. The
 rules are those of atomic commitment (Gray and Lamport, *Consensus on Transaction Commit*, 2006, 2): no two
 clusters decide a transaction differently, and a commit requires that every cluster is prepared.
+
+Accounts migrate in batches. The source cluster *flips* a batch when it gives up the accounts, and the
+destination *activates* it when it starts to serve them. An *audit cut* is a consistent snapshot of the money
+in all clusters.
 """
 
 from __future__ import annotations
@@ -45,30 +49,30 @@ class WholeBank:
         self.cuts = 0
         """Number of complete audit cuts, all with the right total."""
         self.seen_versions: dict[AccountId, list[tuple[int, int]]] = {}
-        """By account: world times, and the highest version that any client had received by then."""
+        """For each account, pairs of (time, highest version that any client had received by then)."""
         self._decided: dict[TxId, bool] = {}
-        self._given_up: set[tuple[TxId, ClusterId, int]] = set()
+        self._aborted_attempts: set[tuple[TxId, ClusterId, int]] = set()
         """Attempts (transaction, coordinator, attempt slot) that a participant aborted."""
         self._reported: dict[TxId, Any] = {}
         self._forgotten: dict[TxId, set[ClusterId]] = {}
         """Clusters that evicted a transaction's session while its client still used it."""
         self._parts: dict[TxId, dict[ClusterId, Part]] = {}
-        self._due: dict[tuple[TxId, ClusterId], int] = {}
-        """By committed transaction and participant: balance change that is not applied yet."""
+        self._unapplied: dict[tuple[TxId, ClusterId], int] = {}
+        """The balance change that a participant has yet to apply, by (committed transaction, participant)."""
         self.ended: dict[ClusterId, dict[TxId, Any]] = {}
         """All outcomes (``model.Verdict``) by cluster."""
         self.moved = 0
         """Number of accounts that have migrated."""
         self._owner: dict[AccountId, tuple[ClusterId, int]] = {}
-        self._on_its_way: dict[tuple[ClusterId, int], tuple[ClusterId, dict[AccountId, Carried]]] = {}
+        self._migrating_batches: dict[tuple[ClusterId, int], tuple[ClusterId, dict[AccountId, Carried]]] = {}
         self._reports: dict[int, dict[ClusterId, AuditReport]] = {}
-        self._counted = 0
+        self._last_cut = 0
         """Number of the last cut that was counted."""
 
     @property
     def in_flight(self) -> int:
         """Net balance change of committed transactions that participants have not applied yet."""
-        return sum(self._due.values())
+        return sum(self._unapplied.values())
 
     # --- decisions -------------------------------------------------------------------
 
@@ -78,31 +82,32 @@ class WholeBank:
     def decided(
         self, own: ClusterId, tx: TxId, at: int, commit: bool, legs: dict[ClusterId, tuple[int, ...]]
     ) -> dict[ClusterId, Part]:
-        """The coordinator decided attempt ``at``. ``legs``: the transaction's legs by cluster.
+        """Record that the coordinator ``own`` decided the attempt that it prepared in slot ``at``.
 
-        Returns the prepared parts by cluster.
+        ``legs`` holds the transaction's legs by cluster. Returns the prepared parts by cluster.
 
         Raises:
-            WholeBankError: it was decided differently before, or commits although a cluster is not prepared.
+            WholeBankError: an earlier decision differs, or this is a commit and a cluster is not prepared.
         """
+        # If another cluster has evicted the outcome, the transaction may run again and end differently.
         if self._forgotten.get(tx, {own}) != {own}:
             self._decided[tx] = commit
         before = self._decided.setdefault(tx, commit)
         parts = self._parts.get(tx, {})
-        if before != commit or (commit and (tx, own, at) in self._given_up):
+        if before != commit or (commit and (tx, own, at) in self._aborted_attempts):
             raise WholeBankError(f"{tx} commits and aborts")
         if not commit:
             self.aborted += 1
             return parts
         self.committed += 1
         for cluster, wanted in legs.items():
-            held = parts.get(cluster)
-            if held is None:
+            part = parts.get(cluster)
+            if part is None:
                 raise WholeBankError(f"{tx} commits although cluster {cluster} is not prepared")
-            if held.legs != wanted:
-                raise WholeBankError(f"{tx}: cluster {cluster} prepared {held.legs}, not {wanted}")
+            if part.legs != wanted:
+                raise WholeBankError(f"{tx}: cluster {cluster} prepared {part.legs}, not {wanted}")
             if cluster != own:
-                self._due[tx, cluster] = sum(wanted[1::2])
+                self._unapplied[tx, cluster] = sum(wanted[1::2])
         return parts
 
     def settled(self, cluster: ClusterId, tx: TxId, attempt: tuple[ClusterId, int], commit: bool) -> None:
@@ -117,18 +122,18 @@ class WholeBank:
                 raise WholeBankError(
                     f"{tx} commits in cluster {cluster} without a decision of its coordinator"
                 )
-            if self._due.pop((tx, cluster), None) is None:
+            if self._unapplied.pop((tx, cluster), None) is None:
                 raise WholeBankError(f"{tx} commits twice in cluster {cluster}")
-        elif (tx, cluster) in self._due:
+        elif (tx, cluster) in self._unapplied:
             raise WholeBankError(f"{tx} is committed, but aborts in cluster {cluster}")
         else:
-            self._given_up.add((tx, *attempt))
+            self._aborted_attempts.add((tx, *attempt))
 
     def outcome_received(self, tx: TxId, verdict: Any) -> None:
         """A client received the outcome of ``tx``.
 
         Raises:
-            WholeBankError: it received another outcome before, from an earlier owner of the payer.
+            WholeBankError: the client received another outcome before, from an earlier owner of the payer.
         """
         first = self._reported.setdefault(tx, verdict)
         if first != verdict and tx not in self._forgotten:
@@ -148,11 +153,11 @@ class WholeBank:
                     )
 
     def forget(self, own: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
-        """Cluster ``own`` evicted a session with outcomes that its client may still ask for.
+        """Record that cluster ``own`` evicted a session whose outcomes the client may still ask for.
 
-        The cluster refuses the session from then on, which is checked elsewhere. But a new owner of the payer
-        does not get these outcomes: transactions run once only while their session is stored
-        (``docs/fault-model.md``).
+        The cluster refuses the session from then on, which is checked elsewhere. But if the paying account
+        migrates, its new owner does not get these outcomes and may run the transactions again. Exactly-once
+        execution is guaranteed only while the session is stored (``docs/fault-model.md``).
         """
         for number in numbers:
             self._forgotten.setdefault(TxId(session, number), set()).add(own)
@@ -167,14 +172,14 @@ class WholeBank:
         Raises:
             WholeBankError: the source does not own all the accounts, or the batch was flipped before.
         """
-        if batch in self._on_its_way:
+        if batch in self._migrating_batches:
             raise WholeBankError(f"batch {batch} is flipped twice")
         for account, carried in accounts.items():
             owner, epoch = self._owner.get(account, (batch[0], 0))
             if (owner, epoch + 1) != (batch[0], carried.epoch):
                 raise WholeBankError(f"cluster {batch[0]} flips account {account} of cluster {owner}")
             self._owner[account] = (0, epoch)
-        self._on_its_way[batch] = (destination, accounts)
+        self._migrating_batches[batch] = (destination, accounts)
 
     def arrived(
         self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, Carried]
@@ -184,11 +189,11 @@ class WholeBank:
         Raises:
             WholeBankError: no such batch was flipped to it, or the contents differ.
         """
-        if self._on_its_way.get(batch) != (destination, accounts):
+        if self._migrating_batches.get(batch) != (destination, accounts):
             raise WholeBankError(
-                f"cluster {destination} activates batch {batch}, in flight: {self._on_its_way}"
+                f"cluster {destination} activates batch {batch}, in flight: {self._migrating_batches}"
             )
-        del self._on_its_way[batch]
+        del self._migrating_batches[batch]
         self.moved += len(accounts)
         for account, carried in accounts.items():
             self._owner[account] = (destination, carried.epoch)
@@ -201,30 +206,34 @@ class WholeBank:
         Raises:
             WholeBankError: replicas of a cluster report differently, or the total is wrong.
         """
-        if report.number <= self._counted:
+        if report.number <= self._last_cut:
             return
         reports = self._reports.setdefault(report.number, {})
         if reports.setdefault(report.cluster, report) != report:
             raise WholeBankError(f"cut {report.number}: two reports of cluster {report.cluster}")
         if reports.keys() == self.clusters:
-            found, _ = total(reports.values())
-            if found != self.money:
-                raise WholeBankError(f"cut {report.number} counts {found}, not {self.money}")
+            counted, _ = total(reports.values())
+            if counted != self.money:
+                raise WholeBankError(f"cut {report.number} counts {counted}, not {self.money}")
             self.cuts += 1
-            self._counted = report.number
-            self._reports = {number: held for number, held in self._reports.items() if number > report.number}
+            self._last_cut = report.number
+            self._reports = {
+                number: pending for number, pending in self._reports.items() if number > report.number
+            }
 
     def at_rest(self, balances: int) -> None:
-        """The bank is at rest. ``balances``: sum over all clusters.
+        """Run the final checks, once all activity has ceased.
+
+        ``balances`` is the sum over all clusters.
 
         Raises:
             WholeBankError: money or accounts are still in flight, the sum is wrong, or a client received an
                 abort for a committed transaction.
         """
         self._check_aborts()
-        if self._due:
-            raise WholeBankError(f"committed, but not in every cluster: {sorted(self._due)}")
-        if self._on_its_way:
-            raise WholeBankError(f"flipped, but not activated: {self._on_its_way}")
+        if self._unapplied:
+            raise WholeBankError(f"committed, but not in every cluster: {sorted(self._unapplied)}")
+        if self._migrating_batches:
+            raise WholeBankError(f"flipped, but not activated: {self._migrating_batches}")
         if balances != self.money:
             raise WholeBankError(f"the bank holds {balances}, not {self.money}")

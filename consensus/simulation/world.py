@@ -22,14 +22,14 @@ from consensus.simulation.schedule import Fault
 from consensus.simulation.seeded_random import SeededRandom
 
 LOOK_US: Final = 20_000
-"""Interval at which conditions are checked."""
+"""Interval, in virtual time, at which :meth:`World.run_until` polls its condition."""
 STEPS_MAX: Final = 1 << 60
 PLAN: Final = b"moves of the run"
 """The plan that all migrations of a run belong to."""
 
 
 class World(Hosts):
-    """The hosts with scheduled faults, audits and migrations."""
+    """A whole simulated bank: :class:`Hosts` plus scheduled faults, audits and migrations."""
 
     def __init__(self, config: Config) -> None:
         super().__init__(config)
@@ -37,10 +37,10 @@ class World(Hosts):
         self.events = 0
         """Number of queue events processed so far, including the current one."""
         self._faults = iter(config.schedule)
-        self._await_fault()
+        self._queue_next_fault()
         if config.audit_every_us:
             self.push(config.audit_every_us, self._audit, 1)
-        self._mover = SeededRandom(config.seed, "mover")
+        self._migration_rng = SeededRandom(config.seed, "mover")
         if config.move_every_us:
             self.push(config.move_every_us, self._move, 1)
 
@@ -61,7 +61,10 @@ class World(Hosts):
             act(argument)
 
     def run_until(self, condition: Callable[[], bool], within_us: int, look_us: int = LOOK_US) -> bool:
-        """Process events until ``condition`` holds, checked every ``look_us``; False after ``within_us``."""
+        """Process events until ``condition`` holds, polling it every ``look_us``.
+
+        Returns False if it does not hold within ``within_us``.
+        """
         end = self.now_us + within_us
         while not condition():
             if self.now_us >= end:
@@ -75,18 +78,21 @@ class World(Hosts):
         self.run(STEPS_MAX, end)
         self.now_us = end
 
-    def _await_fault(self) -> None:
+    def _queue_next_fault(self) -> None:
         """Queue the next fault of the schedule; one at a time keeps the queue short."""
         fault = next(self._faults, None)
         if fault is not None:
             self.push(fault.at_us, self._inject, fault)
 
     def _inject(self, fault: Fault) -> None:
-        self._await_fault()
+        self._queue_next_fault()
         self.injector.inject(fault)
 
     def _audit(self, number: int) -> None:
-        """Start audit cut ``number`` at one cluster, whose messages spread it, unless faults have ended."""
+        """Start audit ``number`` at one cluster, unless the faults have ended.
+
+        The other clusters join the audit when they receive that cluster's messages.
+        """
         if self.injector.ended:
             return
         clusters = self.config.topology.clusters
@@ -100,19 +106,22 @@ class World(Hosts):
     def _move(self, part: int) -> None:
         """Migrate a few accounts from one cluster to another.
 
-        If the faults prevented every migration, attempts continue after them until the clients finish.
+        Migrations normally stop when the faults end. If none has completed by then, they continue until one
+        completes or the clients stop starting transactions.
         """
-        if self.injector.ended and (self.whole.moved or all(each.draining for each in self.clients.values())):
+        if self.injector.ended and (
+            self.whole.moved or all(client.draining for client in self.clients.values())
+        ):
             return
-        draws, clusters = self._mover, self.config.topology.clusters
-        source, destination = draws.pick(clusters), draws.pick(clusters)
+        rng, clusters = self._migration_rng, self.config.topology.clusters
+        source, destination = rng.pick(clusters), rng.pick(clusters)
         for member in source.members if source is not destination else ():
             replica = self.nodes[member].replica
             if replica is None or not replica.leads or replica.frozen:
                 continue
             owned = sorted(replica.machine.state.accounts)
             if owned:
-                chosen = {draws.pick(owned) for _ in range(draws.between(1, 4))}
+                chosen = {rng.pick(owned) for _ in range(rng.between(1, 4))}
                 self.step(self.nodes[member], Move(PLAN, part, destination.id, tuple(sorted(chosen))))
                 break
         self.push(self.now_us + self.config.move_every_us, self._move, part + 1)

@@ -1,1 +1,1 @@
-"""A cluster that a visitor steps by hand, optionally with one safety rule of Paxos switched off."""
+"""A cluster that a visitor of the site steps by hand, optionally with one safety rule switched off."""

@@ -1,10 +1,11 @@
-"""One cluster in which the visitor decides which message arrives when.
+"""A cluster for the site's stepping page, on which a visitor decides which message arrives when.
 
-Three rules make a small set of moves reach everything that can go wrong, as in the exhaustive search:
+A *move* is one action of the visitor, such as delivering a message or restarting a node. As in the exhaustive
+search, three rules let a small set of moves reach everything that can go wrong:
 
-* A message that was sent may arrive now, later, twice or never. So delivery does not remove it.
-* Each node's clock advances only by the moves of that node: any timer may be early or late.
-* A disk has written everything before the next move, unless the node crashes in between.
+* A sent message may arrive now, later, twice or never. So delivery does not remove it.
+* A node's clock advances only by the moves of that node, so any timer may be early or late.
+* All writes are synced before the next move, unless the node crashes in between.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ NODES: Final = 3
 
 
 class MoveError(Exception):
-    """The move is not possible now; the text is a sentence without its full stop."""
+    """The move is not possible now. The message is a sentence to which the caller adds the full stop."""
 
 
 class BrokenError(Exception):
@@ -56,7 +57,7 @@ class SteppedCluster(ManualCluster):
     """Three nodes. n1 leads, and has proposed a payment that no other node has received yet.
 
     ``checked`` enables the invariant checks of simulated runs. They are off when a rule is switched off, so
-    that the cluster continues until the damage is visible.
+    that the cluster continues until the damage is visible. ``filmed`` records a trace of the moves.
     """
 
     TOPOLOGY = topology_of(NODES, ACCOUNTS, BALANCE)
@@ -68,16 +69,17 @@ class SteppedCluster(ManualCluster):
         self._leaving: list[Flight] = []
         """Events and messages of the current step."""
         self._clocks: dict[NodeId, int] = {}
+        """The time of each node. It is empty during the setup, when all nodes share one clock."""
         self.sent: list[Sent] = []
         """All distinct messages, oldest first."""
         self.effects: list[str] = []
-        """Effects of the current move."""
+        """Sentences that describe the effects of the current move."""
         self.chosen: dict[Slot, dict[bytes, NodeId]] = {}
         """By slot: the values that nodes have considered chosen, each with the first node to do so."""
         self.answered = False
         """Whether a client has received an outcome."""
         self._meanings: set[tuple[NodeId, NodeId, object]] = set()
-        """Links and meanings of the messages in ``sent``."""
+        """(source, target, :func:`meaning_of`) of each message in ``sent``, to detect duplicates."""
         self.acting = (1, False)
         """The node that makes the current move, and whether it restarts."""
         self.payments: list[Item] = []
@@ -110,13 +112,13 @@ class SteppedCluster(ManualCluster):
 
     def deliver(self, name: str, crash: bool = False) -> None:  # type: ignore[override]
         """Deliver the message ``name``. With ``crash``, the receiver crashes before it syncs its disk."""
-        found = next((sent for sent in self.sent if sent.name == name), None)
-        if found is None:
+        chosen = next((sent for sent in self.sent if sent.name == name), None)
+        if chosen is None:
             raise MoveError(f"No such message was sent: {name}")
         if self.film is not None:
-            self.film.received(found.source, found.target, found.message)
-        self._check_accept(found)
-        self.receive(Flight(found.source, found.target, found.message), crash)
+            self.film.received(chosen.source, chosen.target, chosen.message)
+        self._check_accept(chosen)
+        self.receive(Flight(chosen.source, chosen.target, chosen.message), crash)
 
     def receive(self, flight: Flight, crash: bool = False) -> None:
         """Deliver a message. With ``crash``, the receiver crashes before it syncs its disk."""
@@ -182,11 +184,11 @@ class SteppedCluster(ManualCluster):
         self.request(node, Submit(CLIENT, 0, self.payments[-1:]))
         self._rest(node)
 
-        def is_taken() -> bool:
+        def is_handled() -> bool:
             leader = self.replica(node).leader
             return leader is None or leader.next_slot > before or len(self.answers.get(1, ())) > answers
 
-        self._wake_until(node, is_taken)
+        self._wake_until(node, is_handled)
 
     # --- steps -------------------------------------------------------------------------
 
@@ -248,18 +250,18 @@ class SteppedCluster(ManualCluster):
         return [*([f"announce {node}"] if leader.commit_us else []), f"retry {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
-        """Compare the values that ``node`` considers chosen with those recorded so far for all nodes.
+        """Check that ``node`` agrees with all chosen values seen so far, and that no account has overpaid.
 
         Raises:
             BrokenError: two values are chosen for one slot, or an account has paid twice.
         """
         replica = self.replica(node)
-        for account, most in self._requested_sums().items():
+        for account, requested in self._requested_sums().items():
             balance = replica.machine.state.accounts[account].balance
-            if balance < BALANCE - most:
+            if balance < BALANCE - requested:
                 paid = BALANCE - balance
                 raise BrokenError(
-                    f"Account {account} has paid {paid} at n{node}. Its client asked for {most}."
+                    f"Account {account} has paid {paid} at n{node}. Its client asked for {requested}."
                 )
         log = replica.acceptor.log
         for slot in range(log.floor + 1, log.last + 1):
@@ -299,7 +301,7 @@ class SteppedCluster(ManualCluster):
         )
 
     def _requested_sums(self) -> dict[AccountId, int]:
-        """By account: the sum that its client asked it to pay."""
+        """For each account, the total that the client has asked it to pay."""
         owed: dict[AccountId, int] = {}
         for payment in self.payments:
             payer, amount = payment.legs[0], payment.legs[3]

@@ -1,9 +1,11 @@
 """Exhaustive search of a payment between two clusters, with the real replica code.
 
-Each cluster has one node, so that only two-phase commit is searched: :mod:`consensus.simulation.exhaustive`
-does the same for Paxos. Messages arrive in any order, late, twice or never; timeouts expire and processes
-crash at any time, within the bounds of :class:`Budget`. The search is breadth first, so it finds a shortest
-path to a violation: one cluster commits the payment, and the other cannot.
+Each cluster has one node, so that only two-phase commit is searched; :mod:`consensus.simulation.exhaustive`
+searches Paxos. Messages arrive in any order, late, twice or never. Timeouts expire and processes crash at any
+time, within the bounds of :class:`Budget`. The search is breadth first, so it finds a shortest path to a
+violation, in which one cluster commits the payment and the other cannot.
+
+A node's state depends only on its own events, so each event's effect on it is computed once.
 
 A node's state depends only on its own events, so each event's effect on it is computed once.
 """
@@ -27,7 +29,7 @@ NODES: Final = (1, 2)
 
 
 class Budget(NamedTuple):
-    """How often each node may wait for ten seconds and restart."""
+    """How often each node may restart, and may let ten seconds pass so that its timers expire."""
 
     waits: int = 1
     restarts: int = 1
@@ -37,7 +39,11 @@ BUDGET: Final = Budget()
 
 
 class Local(NamedTuple):
-    """A state of one node: the first events found that lead to it, and the state of the payment there."""
+    """A state of one node.
+
+    ``history`` is the first sequence of events found that leads to it. ``used`` counts its waits and
+    restarts. ``payment`` is "open", "prepared" or "committed".
+    """
 
     node: NodeId
     history: tuple[Event, ...]
@@ -46,7 +52,7 @@ class Local(NamedTuple):
 
 
 class Step(NamedTuple):
-    """A transition of one node: the index of its new state, and the bits of the messages it sends."""
+    """A transition of one node: the index of its new state, and a bit set of the messages that it sends."""
 
     local: int
     sent: int
@@ -65,7 +71,7 @@ class CommitSearch:
         self.found = Found(NAME)
         self.way: list[Event] = []
         """The shortest path to a violation."""
-        self._report = on_progress
+        self._on_progress = on_progress
         self._budget = budget
         self._locals: list[Local] = []
         self._local_ids: dict[object, int] = {}
@@ -76,29 +82,29 @@ class CommitSearch:
 
     def run(self) -> Found:
         found = self.found
-        one, two = (self._enter(node, (), Budget(0, 0)) for node in NODES)
+        one, two = (self._intern(node, (), Budget(0, 0)) for node in NODES)
         first: State = (one.local, two.local, one.sent | two.sent)
-        before: dict[State, tuple[State, Event] | None] = {first: None}
-        waiting = deque([first])
-        while waiting:
-            state = waiting.popleft()
+        predecessors: dict[State, tuple[State, Event] | None] = {first: None}
+        queue = deque([first])
+        while queue:
+            state = queue.popleft()
             found.states += 1
             for bit, event in self._events(state):
                 try:
                     after = self._after(state, bit, event)
                     found.transitions += after != state
-                    if after in before:
+                    if after in predecessors:
                         continue
                     check_payment(*(self._locals[number].payment for number in after[:2]))
                 except (BrokenError, AssertionError) as error:
                     found.violation = str(error) or "an assertion of the core"
-                    self.way = [*_way(before, state), event]
+                    self.way = [*_path_to(predecessors, state), event]
                     found.way = list(map(_line, self.way))
                     return self._summary()
-                before[after] = (state, event)
-                waiting.append(after)
+                predecessors[after] = (state, event)
+                queue.append(after)
             if found.states % PROGRESS_EVERY == 0:
-                self._report(self._summary())
+                self._on_progress(self._summary())
         return self._summary()
 
     def _summary(self) -> Found:
@@ -130,10 +136,10 @@ class CommitSearch:
             _, history, used, _ = self._locals[number]
             is_restart = event.crash or event.name == "restart"
             used = Budget(used.waits + (event.name == "wait"), used.restarts + is_restart)
-            step = self._steps[key] = self._enter(event.node, (*history, event), used)
+            step = self._steps[key] = self._intern(event.node, (*history, event), used)
         return (step.local, two, sent | step.sent) if event.node == 1 else (one, step.local, sent | step.sent)
 
-    def _enter(self, node: NodeId, history: tuple[Event, ...], used: Budget) -> Step:
+    def _intern(self, node: NodeId, history: tuple[Event, ...], used: Budget) -> Step:
         """Assign indexes to the state of ``node`` after ``history`` and to its last event's messages."""
         cluster = _OneNode(node)
         for event in history:
@@ -153,7 +159,7 @@ class CommitSearch:
 
 
 class _OneNode(TwoClusters):
-    """Two clusters of which only one node acts. ``leaving``: the messages that it has sent."""
+    """Two clusters of which only one node acts. ``leaving`` collects the messages that it sends."""
 
     def __init__(self, node: NodeId) -> None:
         self.leaving: list[Flight] = []
@@ -191,10 +197,10 @@ class _OneNode(TwoClusters):
         )
 
 
-def _way(before: dict[State, tuple[State, Event] | None], state: State) -> list[Event]:
+def _path_to(predecessors: dict[State, tuple[State, Event] | None], state: State) -> list[Event]:
     """The events that lead to ``state``."""
     events: list[Event] = []
-    while (step := before[state]) is not None:
+    while (step := predecessors[state]) is not None:
         state, event = step
         events.append(event)
     return events[::-1]

@@ -1,4 +1,8 @@
-"""Translates a path of the exhaustive search into moves, which a visitor can follow step by step."""
+"""Translates the path to a violation that an exhaustive search found into moves for the stepping page.
+
+A move is a short command such as ``deliver 1-2 Accept`` (see :mod:`consensus.simulation.stepping.play`). A
+visitor can follow the moves one by one.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +21,7 @@ from consensus.simulation.stepping.searched_cluster import SearchedCluster
 from consensus.simulation.stepping.two_clusters import TwoClusters
 
 ACTS = {"campaign": "stand", "commit": "announce", "restart": "restart", "wait": "wait"}
+"""Maps the names of the search's events to the names of moves."""
 
 
 def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> list[str]:
@@ -56,7 +61,10 @@ def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> lis
 
 
 def _content(message: Message, shift: int = 0) -> tuple[Any, ...]:
-    """The key for comparing messages. ``shift``: slots that the stepped cluster has used before."""
+    """A key for matching a message of the search with one of the stepped cluster.
+
+    ``shift`` is added to slot numbers, because the stepped cluster may have used a slot to open its session.
+    """
     if isinstance(message, Commit | Heartbeat | NewViewNotice):
         return (Heartbeat, message.ballot, message.watermark + shift)
     slot = getattr(message, "slot", None)
@@ -78,12 +86,12 @@ class StepBefore(NamedTuple):
 
 
 def search_of(scope: str, on_progress: Callable[[Found], None]) -> Search | CommitSearch:
-    """The exhaustive search of this name."""
+    """Create the exhaustive search named ``scope``."""
     return CommitSearch(on_progress) if scope == NAME else Search(SCOPES[scope], on_progress)
 
 
 def step_before(search: Search | CommitSearch, rule: str = "") -> StepBefore:
-    """The step before the violation that ``search`` has found with ``rule`` switched off."""
+    """Convert the violation that ``search`` found into moves. ``rule`` was switched off during the search."""
     commit = isinstance(search, CommitSearch)
     searched = 1 if commit else SCOPES[search.found.scope].asks
     with switched_off(rule):

@@ -1,8 +1,8 @@
 """Opens a failed simulated run one event before the violation, and lets a visitor choose the next events.
 
-The run is replayed from its seed and its faults. Then each move triggers one pending event: a message
-arrives, a timer expires, a disk write completes, a client ticks, or a fault begins. A skipped event happens
-later, or never. So the page shows only states that the simulation could reach.
+The run is replayed from its seed and its faults. Then each *move* of the visitor triggers one pending event:
+a message arrives, a timer expires, a disk write completes, a client acts, or a fault begins. A skipped event
+happens later, or never. So the site's stepping page shows only states that the simulation could reach.
 """
 
 from __future__ import annotations
@@ -42,10 +42,14 @@ _NODE_EVENTS: Final = {
     "_end_turn": "turn",
     "_disconnect": "disconnect",
 }
+"""Maps the names of the simulator's callbacks for one node to the names of their moves."""
 
 
 class FailedRun(msgspec.Struct, frozen=True):
-    """The data to replay a run. ``event`` breaks ``invariant``; ``rule`` is the disabled rule, if any."""
+    """The data to replay a run.
+
+    Event number ``event`` breaks ``invariant``. ``rule`` names the safety rule that was switched off, if any.
+    """
 
     seed: int
     steps: int
@@ -64,11 +68,11 @@ def failed_run(failure: Failure, rule: str = "") -> FailedRun:
 
 
 class PausedError(Exception):
-    """There are no further moves."""
+    """Raised to stop the run once all of the visitor's moves are made."""
 
 
 class _Effects:
-    """Takes the place of a tracer, and collects the effects of a move in words."""
+    """Takes the place of a tracer, and collects sentences that describe the effects of a move."""
 
     def __init__(self) -> None:
         self.found: list[str] = []
@@ -90,7 +94,10 @@ class _Effects:
 
 
 class SteppedWorld(World):
-    """Runs normally up to its ``event``-th event. From there ``choose`` picks each event, or raises."""
+    """Runs normally until just before event number ``event``.
+
+    From then on, ``choose`` returns the move to make next, or raises an exception to stop.
+    """
 
     def __init__(self, config: Config, event: int, choose: Callable[[SteppedWorld], str]) -> None:
         super().__init__(config)
@@ -111,17 +118,17 @@ class SteppedWorld(World):
     # --- moves -------------------------------------------------------------------------
 
     def waiting(self) -> dict[str, Pending]:
-        """The events that may happen next, by the names of their moves, in the order of the run."""
-        found: dict[str, Pending] = {}
+        """The events that may happen next, keyed by the names of their moves, in the order of the queue."""
+        by_name: dict[str, Pending] = {}
         for pending in sorted(self._queue, key=lambda pending: pending[:2]):
             name = self._name(pending)
-            if not name or (name in found and name.startswith("timer ")):
+            if not name or (name in by_name and name.startswith("timer ")):
                 continue
             number = 1
-            while (unique := name if number == 1 else f"{name} {number}") in found:
+            while (unique := name if number == 1 else f"{name} {number}") in by_name:
                 number += 1
-            found[unique] = pending
-        return found
+            by_name[unique] = pending
+        return by_name
 
     def _name(self, pending: Pending) -> str:
         """The move that triggers an event; empty if the event has no effect and is not next in the queue."""
@@ -173,9 +180,10 @@ class SteppedWorld(World):
 
 
 def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None = None) -> View:
-    """Repeat ``run`` up to the event before the violation, ask for the moves, and make them.
+    """Replay ``run`` up to the event before the violation, then call ``ask`` for the moves and make them.
 
-    ``ask`` is called once, unless the run ends earlier, as it may when the code has changed since.
+    ``ask`` is not called if the run ends earlier, which can happen when the code has changed since the
+    failure.
     """
     turns: list[Turn] = []
     moves: list[str] | None = None
@@ -220,7 +228,7 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
         if world is None:
             assert isinstance(final_world, SteppedWorld)
             world = final_world
-            reason = f"The run does not reach the event of this address any more. {reason}"
+            reason = f"The run no longer reaches the event that this link refers to. {reason}"
         return _view(run, world, turns, end, reason)
 
 
@@ -236,10 +244,10 @@ def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reas
             text = words.message(message)
             messages.append(MessageView(move, source, target, type(message).__name__, text, 0))
         elif name == "request":
-            target, connection, found = argument
-            text = " ".join(map(words.message, found))
+            target, connection, requests = argument
+            text = " ".join(map(words.message, requests))
             client = world.client_of(connection)
-            messages.append(MessageView(move, -client, target, type(found[0]).__name__, text, 0))
+            messages.append(MessageView(move, -client, target, type(requests[0]).__name__, text, 0))
         elif act.__name__ in _NODE_EVENTS:
             acts[int(rest.split(" ")[0])].append(move)
         else:
@@ -248,6 +256,6 @@ def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reas
         node_view(node, world.nodes[node].replica, [*moves, f"restart {node}"], SLOTS_SHOWN)
         for node, moves in acts.items()
     ]
-    following = next((name for name, pending in waiting.items() if pending is world._queue[0]), "")
-    about = RunView(run.seed, world.events, world.now_us / 1e3, following, others, run.invariant)
-    return identified(View(nodes, messages, turns, end, reason, run=about))
+    next_move = next((name for name, pending in waiting.items() if pending is world._queue[0]), "")
+    run_view = RunView(run.seed, world.events, world.now_us / 1e3, next_move, others, run.invariant)
+    return identified(View(nodes, messages, turns, end, reason, run=run_view))

@@ -1,4 +1,7 @@
-"""Records the moves of a stepped cluster in the trace schema, one second apart, for the viewer."""
+"""Records a visitor's moves on a stepped cluster as a trace, which the site's trace viewer can play.
+
+In the trace, the moves are one second apart.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ STEP_US: Final = 20_000
 
 
 class Film:
-    """The trace of a session. ``now_us`` and ``nodes`` are the attributes that a tracer uses."""
+    """The trace of one sequence of moves.
+
+    It has ``now_us`` and ``nodes`` so that it can stand in for the simulator when it calls the tracer.
+    """
 
     def __init__(self, topology: Topology, nodes: dict[NodeId, SimNode]) -> None:
         self.now_us = 0
@@ -50,5 +56,5 @@ class Film:
         self._tracer.replied(self, node, message)
 
     def end(self, reason: str) -> None:
-        """Record the safety violation that ends the session."""
+        """Record the safety violation that ends the moves."""
         self._tracer.violated(self, "safety", reason)

@@ -1,4 +1,4 @@
-"""Plays a list of moves and describes the cluster after them. The same list gives the same description.
+"""Plays a visitor's moves on a stepped cluster, deterministically, and describes the resulting state.
 
 Moves, as written in the page's URL:
 
@@ -38,12 +38,12 @@ def play(
     """Play ``moves`` from the start.
 
     Args:
-        rule: name of the rule that is off; "" for none.
+        rule: name of the safety rule to switch off; "" for none.
         filmed: also record a trace.
-        commit: use two clusters, as the two-phase commit rules always do.
-        searched: if nonzero, use the exhaustive search's start state and checks, with this many slots.
+        commit: use two clusters, which is implied if ``rule`` is a two-phase commit rule.
+        searched: if nonzero, start and check as the exhaustive search does, with this many proposed slots.
 
-    With every rule on, ``broken`` means a defect of the core.
+    With every rule on, a view whose ``end`` is ``broken`` shows a bug in the core.
     """
     with switched_off(rule):
         cluster = begin(rule, filmed, commit, searched)
@@ -83,15 +83,15 @@ def begin(rule: str, filmed: bool = False, commit: bool = False, searched: int =
 
 
 def play_kept(moves: list[str], rule: str) -> View:
-    """Play ``moves`` with every rule on, up to the first move whose result differs without ``rule``."""
+    """Play ``moves`` with every rule on, and stop at the first move on which ``rule`` makes a difference."""
     commit = RULES[rule].commit
-    without, kept = play(moves, rule), play(moves, commit=commit)
-    for number, (one, other) in enumerate(zip(without.turns, kept.turns, strict=False), start=1):
-        if one != other or (number == len(without.turns) and without.end != kept.end):
+    rule_off, rule_on = play(moves, rule), play(moves, commit=commit)
+    for number, (one, other) in enumerate(zip(rule_off.turns, rule_on.turns, strict=False), start=1):
+        if one != other or (number == len(rule_off.turns) and rule_off.end != rule_on.end):
             view = play(moves[:number], commit=commit)
             view.end, view.reason = "kept", ""
             return view
-    return kept
+    return rule_on
 
 
 def _make(cluster: SteppedCluster, move: str) -> None:
@@ -105,8 +105,8 @@ def _make(cluster: SteppedCluster, move: str) -> None:
     elif name in ("stand", "announce", "restart", "retry", "wait") and move in _acts(cluster, rest):
         getattr(cluster, name)(int(rest))
         return
-    elif name == "pay" and (found := re.fullmatch(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})", rest)):
-        node, payer, payee, amount = map(int, found.groups())
+    elif name == "pay" and (matched := re.fullmatch(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})", rest)):
+        node, payer, payee, amount = map(int, matched.groups())
         if node not in cluster.nodes:
             raise MoveError(f"There is no node n{node}")
         if not (payer != payee and 1 <= payer <= ACCOUNTS and 1 <= payee <= ACCOUNTS):

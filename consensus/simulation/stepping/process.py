@@ -1,11 +1,12 @@
-"""Plays moves for the site: ``python -m consensus.simulation.stepping.process``.
+"""The subprocess that plays moves for the site's stepping page.
 
-Reads a :class:`Request` and writes a :class:`~consensus.simulation.stepping.view.View`, each as a line of
-JSON. Rules are switched off for the whole process, which is why the site does not play moves itself. The
-process exits at the end of its input, or after :data:`IDLE_S` without a request.
+It runs as ``python -m consensus.simulation.stepping.process``. It reads a :class:`Request` and writes a
+:class:`~consensus.simulation.stepping.view.View`, each as a line of JSON. Switching off a safety rule patches
+the core for the whole process, which is why the site does not play moves itself. The process exits at the end
+of its input, or after :data:`IDLE_S` without a request.
 
-Repeating a simulated run up to its violation can take seconds. So the process keeps the run in that state,
-and answers each request about it from a fork, which makes the moves and exits.
+Replaying a simulated run up to its violation can take seconds. So the process keeps the run in that state,
+and forks for each request about it. The child makes the moves, answers, and exits.
 """
 
 from __future__ import annotations
@@ -30,8 +31,9 @@ IDLE_S: Final = 600.0
 class Request(msgspec.Struct):
     """The moves to play, with ``rule`` switched off.
 
-    ``kept`` leaves the rule on, to show what it prevents. With ``run``, the moves continue a simulated run.
-    For ``filmed``, ``commit`` and ``searched``, see :func:`~consensus.simulation.stepping.play.play`.
+    If ``kept`` is set, the rule stays on, to show what it prevents. With ``run``, the moves continue a
+    simulated run. For ``filmed``, ``commit`` and ``searched``, see
+    :func:`~consensus.simulation.stepping.play.play`.
     """
 
     moves: list[str]
@@ -66,7 +68,7 @@ def _play(request: Request) -> View:
 
 
 def _film(run: FailedRun, moves: list[str]) -> View:
-    """Play with a trace of the whole run."""
+    """Make the moves in ``run``, and attach a trace of the whole run to the view."""
     lines: list[bytes] = []
     config: Config = config_of(run.seed, run.schedule, run.scenario)
     view = play_run(run, lambda: moves, Tracer(config.topology, run.seed, lines.append))

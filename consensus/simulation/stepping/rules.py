@@ -1,7 +1,8 @@
-"""Safety rules of Paxos that can be switched off, to see what each prevents.
+"""Safety rules of Paxos and two-phase commit that a visitor can switch off, to see what each prevents.
 
-A rule is switched off by replacing functions of the core in the whole process, so a separate process runs
-them (:mod:`consensus.simulation.stepping.process`). Tests remove the same rules from simulated runs.
+Switching a rule off replaces functions of the core in the whole process. So the site plays moves in a
+separate process (:mod:`consensus.simulation.stepping.process`). Tests remove the same rules from simulated
+runs.
 """
 
 from __future__ import annotations
@@ -29,7 +30,11 @@ from consensus.simulation.stepping.unsafe_paxos import (
 
 
 class Rule(NamedTuple):
-    """A safety rule. ``switch_off`` removes it; ``par`` is the fewest moves that then break the bank."""
+    """A safety rule, with its texts for the page.
+
+    ``sentence`` states the rule, ``source`` cites it, and ``without`` describes the behaviour when it is off.
+    ``switch_off`` removes the rule. ``par`` is the smallest number of moves that then reaches ``goal``.
+    """
 
     title: str
     sentence: str
@@ -37,7 +42,7 @@ class Rule(NamedTuple):
     without: str
     par: int
     switch_off: Callable[[Patch], None]
-    goal: str = "Make two nodes take different values for chosen in the same slot."
+    goal: str = "Make two nodes treat different values as chosen in the same slot."
     commit: bool = False
     """Whether this is a two-phase commit rule, which is demonstrated on two clusters."""
 
@@ -77,13 +82,13 @@ RULES: Final[dict[str, Rule]] = {
         "Chosen means: accepted by a majority",
         "A value is chosen once a majority of the nodes has accepted it in one ballot, not earlier.",
         f"{SIMPLE}, 2.2",
-        "A node takes each value that it accepts for chosen.",
+        "A node treats each value that it accepts as chosen.",
         3,
         accepted_is_chosen,
     ),
     "promise": Rule(
         "A promise binds",
-        "After a node has promised a ballot, it accepts nothing of a lower one.",
+        "After a node has promised a ballot, it accepts no proposal with a lower ballot.",
         f"{SIMPLE}, 2.2, P1a",
         "A node accepts proposals of every leader, whatever it promised.",
         6,
@@ -91,7 +96,7 @@ RULES: Final[dict[str, Rule]] = {
     ),
     "earlier-values": Rule(
         "A new leader keeps what may be chosen",
-        "A new leader proposes again what a majority reports as accepted before it proposes anything new.",
+        "Before it proposes anything new, a new leader re-proposes the values that its majority reports.",
         f"{SIMPLE}, 2.2, P2c",
         "A new leader begins with an empty log.",
         6,
@@ -117,15 +122,15 @@ RULES: Final[dict[str, Rule]] = {
         "Only the chosen value becomes final",
         "A node that learns that a slot is chosen checks that it holds the chosen value, not an older one.",
         f"{SIMPLE}, 2.3",
-        "A node that learns that a slot is chosen takes whatever it accepted there.",
+        "A node that learns that a slot is chosen treats any value that it accepted there as chosen.",
         7,
         commit_by_slot_alone,
     ),
     "highest-ballot": Rule(
         "The highest ballot counts",
-        "Of several accepted values for a slot, a new leader proposes the one of the highest ballot again.",
+        "If a slot has several accepted values, a new leader re-proposes the one with the highest ballot.",
         f"{SIMPLE}, 2.2, P2c",
-        "Of several accepted values, a new leader takes the one of the lowest ballot.",
+        "If a slot has several accepted values, a new leader re-proposes the one with the lowest ballot.",
         9,
         lowest_ballot_wins,
     ),
@@ -149,10 +154,10 @@ RULES: Final[dict[str, Rule]] = {
         True,
     ),
     "decision-is-awaited": Rule(
-        "Who has voted yes waits",
+        "A yes vote waits for the decision",
         "A cluster that has voted yes keeps the lock until it learns the decision, however long that takes.",
         COMMIT,
-        "A cluster that has waited for long aborts by itself.",
+        "A cluster that has waited a long time aborts without the decision.",
         3,
         participant_ends_it_by_the_clock,
         HALF,

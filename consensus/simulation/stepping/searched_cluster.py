@@ -1,4 +1,7 @@
-"""The exhaustive search's cluster, stepped by hand: a path that the search finds has the same result here."""
+"""A stepped cluster that starts and is checked like the cluster of the exhaustive search.
+
+A visitor can therefore replay a path that the search found, and gets the same violation.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from consensus.simulation.stepping.unchecked import Unchecked
 
 
 class Seen(NamedTuple):
-    """A node's :class:`~consensus.simulation.small_invariants.Beliefs` after a move."""
+    """A node's promise and the values that it considers chosen, after a move."""
 
     node: NodeId
     promised: Ballot
@@ -27,7 +30,7 @@ class Seen(NamedTuple):
 
 
 class SearchChecker(Unchecked):
-    """Collects synced votes; :meth:`moved` checks them after each move."""
+    """Collects votes (synced accepted values). :meth:`moved` checks them after each move."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -75,7 +78,7 @@ class SearchedCluster(SteppedCluster):
 
     def __init__(self, asks: int, filmed: bool = False) -> None:
         self._asks = asks
-        self._beats: dict[NodeId, Flight] = {}
+        self._heartbeats: dict[NodeId, Flight] = {}
         """The last heartbeats before the first move, by target."""
         super().__init__(checked=False, filmed=filmed)
 
@@ -84,10 +87,10 @@ class SearchedCluster(SteppedCluster):
         return self._invariants
 
     def _open_session(self) -> None:
-        """The search has no payments: clients open sessions, each of which takes a slot."""
+        """Do nothing: the search makes no payments, so it needs no session for them."""
 
     def _begin_payment(self) -> None:
-        for flight in self._beats.values():
+        for flight in self._heartbeats.values():
             self._send(flight)
         for number in range(self._asks):
             leader = self.replica(1).leader
@@ -98,7 +101,7 @@ class SearchedCluster(SteppedCluster):
 
     def _send(self, flight: Flight) -> None:
         if not self._clocks and isinstance(flight.message, Heartbeat):
-            self._beats[flight.target] = flight
+            self._heartbeats[flight.target] = flight
         super()._send(flight)
 
     def moves(self, node: NodeId) -> list[str]:

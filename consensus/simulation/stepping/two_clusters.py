@@ -1,4 +1,4 @@
-"""Two clusters of one node each, and a payment between them: two-phase commit without Paxos around it."""
+"""Two clusters of one node each, and a payment between them, for stepping through two-phase commit alone."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from consensus.simulation.stepping.cluster import (
 )
 
 WAIT_US: Final = 10_000_000
-"""Longer than a coordinator waits for votes."""
+"""The time that a ``wait`` move lets pass. It is longer than a coordinator waits for votes."""
 PAYER: Final = 1
 PAYEE: Final = ACCOUNTS + 2
 AMOUNT: Final = 5
@@ -33,7 +33,7 @@ class TwoClusters(SteppedCluster):
         self.pay(1, PAYER, PAYEE, AMOUNT)
 
     def wait(self, node: NodeId) -> None:
-        """Ten seconds pass at ``node``, with all its timers."""
+        """Let ten seconds pass at ``node``, and run its timers that expire in that time."""
         end = self._clocks[node] + WAIT_US
         while (due := self.replica(node).wake_at_us) <= end:
             self._clocks[node] = max(self._clocks[node], due)
@@ -51,7 +51,7 @@ class TwoClusters(SteppedCluster):
         """Compare the state of the payment in both clusters.
 
         Raises:
-            BrokenError: one has committed it, the other has neither committed nor prepared it.
+            BrokenError: one cluster has committed it, and the other has neither committed nor prepared it.
         """
         if any(replica.replica is None or not replica.replica.leads for replica in self.nodes.values()):
             return
@@ -67,10 +67,10 @@ class TwoClusters(SteppedCluster):
 
 
 def check_payment(paid: str, got: str) -> None:
-    """Compare the states of the payment at payer and payee.
+    """Compare the payment's state in the payer's cluster (``paid``) and in the payee's cluster (``got``).
 
     Raises:
-        BrokenError: one has committed it, the other has neither committed nor prepared it.
+        BrokenError: one cluster has committed it, and the other has neither committed nor prepared it.
     """
     if paid == "committed" and got == "open":
         raise BrokenError(

@@ -1,4 +1,7 @@
-"""A checker that checks nothing, so that a cluster without a rule continues until the damage is visible."""
+"""A checker that checks nothing.
+
+With a safety rule switched off, it lets the cluster continue until the damage is visible.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Patches that each remove one two-phase commit rule from the core."""
+"""Patches that each remove one two-phase commit rule from the core, for the stepping page and for tests.
+
+The defect numbers are the ones that the tests use.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from consensus.simulation.stepping.unsafe_paxos import Patch
 
 
 def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
-    """19: the leader sends its decision as soon as it makes it, before it is chosen."""
+    """Defect 19: the coordinator's leader sends its decision as soon as it makes it, before it is chosen."""
     propose = Coordinator._propose
 
     def hasty(self: Coordinator, tx: TxId, row: DecideRow) -> None:
@@ -26,7 +29,7 @@ def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
 
 
 def yes_without_an_entry(patch: Patch) -> None:
-    """23: a participant's leader votes yes for a transaction that is not in its log."""
+    """Defect 23: a participant's leader votes yes for a transaction that is not in its log."""
 
     def trusting(self: Participant, coordinator: int, tx: TxId, row: PrepareRow) -> None:
         vote = VoteRow(
@@ -38,7 +41,7 @@ def yes_without_an_entry(patch: Patch) -> None:
 
 
 def participant_ends_it_by_the_clock(patch: Patch) -> None:
-    """A participant that was in doubt for long enough aborts."""
+    """A participant that has waited too long for the decision aborts the transaction on its own."""
     on_timer = Participant.on_timer
 
     def impatient(self: Participant) -> None:

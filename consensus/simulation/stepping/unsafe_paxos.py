@@ -1,4 +1,8 @@
-"""Patches that each remove one Paxos safety rule from the core."""
+"""Patches that each remove one Paxos safety rule from the core, for the stepping page and for tests.
+
+The defect numbers are the ones that the tests use. The *watermark* is the slot up to which a log is known to
+be chosen.
+"""
 
 from __future__ import annotations
 
@@ -22,29 +26,29 @@ class Patch(Protocol):
 def _unsynced(patch: Patch, kind: type) -> None:
     send = Context.send
 
-    def at_once(self: Context, to: Any, message: Any, after: int = 0, is_idle: bool = False) -> None:
+    def send_early(self: Context, to: Any, message: Any, after: int = 0, is_idle: bool = False) -> None:
         send(self, to, message, 0 if type(message) is kind else after, is_idle)
 
-    patch.setattr(Context, "send", at_once)
+    patch.setattr(Context, "send", send_early)
 
 
 def promise_only_in_memory(patch: Patch) -> None:
-    """1: the promise is sent before it is on disk."""
+    """Defect 1: the promise is sent before it is on disk."""
     _unsynced(patch, Promise)
 
 
 def accepted_only_in_memory(patch: Patch) -> None:
-    """1: the acceptance is sent before it is on disk."""
+    """Defect 1: the acceptance is sent before it is on disk."""
     _unsynced(patch, Accepted)
 
 
 def minority_decides(patch: Patch) -> None:
-    """4: half of the members are enough."""
+    """Defect 4: half of the members, rounded down, count as a majority."""
     patch.setattr(context, "majority", lambda members: max(1, members // 2))
 
 
 def values_of_the_quorum_ignored(patch: Patch) -> None:
-    """A new leader begins its view with an empty log above its watermark."""
+    """A new leader ignores the accepted values that the promises report."""
     progress = Election.on_progress
 
     def empty(self: Election) -> Elected | None:
@@ -73,7 +77,7 @@ def lowest_ballot_wins(patch: Patch) -> None:
 
 
 def commit_by_slot_alone(patch: Patch) -> None:
-    """6: any value accepted for a slot counts as chosen when the watermark passes the slot."""
+    """Defect 6: any value accepted for a slot counts as chosen when the watermark passes the slot."""
     original = Acceptor.on_watermark
 
     def by_slot(self: Acceptor, ballot: Ballot, watermark: int) -> bool:
@@ -88,10 +92,12 @@ def commit_by_slot_alone(patch: Patch) -> None:
 
 
 def accepted_is_chosen(patch: Patch) -> None:
-    """25: an accepted value counts as chosen at once."""
+    """Defect 25: a value counts as chosen as soon as one node accepts it."""
     accept = Acceptor.accept
 
-    def at_once(self: Acceptor, ballot: Ballot, slot: int, value: bytes, traced: bool = False) -> int:
+    def accept_as_chosen(
+        self: Acceptor, ballot: Ballot, slot: int, value: bytes, traced: bool = False
+    ) -> int:
         position = accept(self, ballot, slot, value, traced)
         entry = self.log.get(slot)
         assert entry is not None
@@ -99,11 +105,11 @@ def accepted_is_chosen(patch: Patch) -> None:
         self.log.advance()
         return position
 
-    patch.setattr(Acceptor, "accept", at_once)
+    patch.setattr(Acceptor, "accept", accept_as_chosen)
 
 
 def accepts_below_the_promise(patch: Patch) -> None:
-    """3: an acceptor accepts what any leader proposes."""
+    """Defect 3: an acceptor accepts proposals whose ballot is below its promise."""
     accept = Acceptor.on_accept
 
     def lenient(self: Acceptor, sender: int, message: Any) -> bool:
@@ -118,5 +124,5 @@ def accepts_below_the_promise(patch: Patch) -> None:
 
 
 def retries_run_again(patch: Patch) -> None:
-    """14: outcomes are not remembered."""
+    """Defect 14: outcomes are not stored, so a retried transaction runs again."""
     patch.setattr(Session, "outcomes", property(lambda self: {}, lambda self, value: None))

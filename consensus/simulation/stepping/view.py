@@ -1,4 +1,7 @@
-"""The data for the stepping page: nodes, messages and moves, as the player process sends them to the site."""
+"""The data that the stepping page shows: nodes, messages, and the visitor's moves with their effects.
+
+The subprocess :mod:`consensus.simulation.stepping.process` sends it to the site.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,11 @@ class Entry(msgspec.Struct):
 
 
 class NodeView(msgspec.Struct):
-    """A node after the last move. ``moves``: its available moves, other than message deliveries."""
+    """A node after the last move.
+
+    ``stands`` is whether it is a candidate. ``moves`` lists its available moves, other than message
+    deliveries.
+    """
 
     id: NodeId
     leads: bool
@@ -35,7 +42,7 @@ class NodeView(msgspec.Struct):
     moves: list[str]
     up: bool = True
     watermark: int = 0
-    """The node has every slot up to this one as chosen; ``last`` is its highest slot with a value."""
+    """The node knows that every slot up to this one is chosen. ``last`` is its highest slot with a value."""
     last: int = 0
 
 
@@ -59,7 +66,7 @@ class Turn(msgspec.Struct):
 
 
 class RunView(msgspec.Struct):
-    """The current position in a simulated run. ``next``: the move that it makes next; empty at its end."""
+    """The current position in a simulated run. ``next`` is the move that the run itself would make next."""
 
     seed: int
     event: int
@@ -71,12 +78,16 @@ class RunView(msgspec.Struct):
 
 
 class View(msgspec.Struct):
-    """The cluster after all moves, or after the one that ended the play.
+    """The cluster after all moves, or after the move that ended the play.
 
-    ``end``: ``broken``: two values are chosen, or the core noticed that it would choose a second one;
-    ``impossible``: the last move cannot be made; ``kept``: the last move has a different result with the rule
-    on; ``over``: the simulated run ends here without a violation. ``reason`` explains the ending. ``hash`` is
-    a hash of the rest of the view, without the trace.
+    ``end`` is empty if the play can continue. Otherwise ``reason`` explains the ending, which is one of:
+
+    * ``broken``: a safety property is violated, or an assertion of the core failed.
+    * ``impossible``: the last move cannot be made.
+    * ``kept``: the safety rule is on, and has changed the result of the last move.
+    * ``over``: the simulated run ends here without a violation.
+
+    ``hash`` is a hash of the rest of the view, without the trace.
     """
 
     nodes: list[NodeView]
@@ -107,8 +118,9 @@ def node_view(
 ) -> NodeView:
     """Describe a node.
 
-    A nonzero ``shown`` limits the log to that many slots around the last chosen slot. A positive ``balance``
-    lists the accounts whose balance differs from it. ``sessions`` includes slots that open a session.
+    If ``shown`` is nonzero, the log is limited to that many slots around the last chosen slot. If ``balance``
+    is nonzero, the accounts whose balance differs from it are listed. Slots that only open a session are
+    omitted unless ``sessions`` is set.
     """
     if replica is None:
         return NodeView(node, False, False, "", [], {}, moves, up=False)

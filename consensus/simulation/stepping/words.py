@@ -1,4 +1,4 @@
-"""Values, messages and effects of a step in plain sentences."""
+"""Describes slot values, messages, moves and their effects in plain English, for the stepping page."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ SESSION: Final = "a client begins"
 
 
 def value(batch: bytes) -> str:
-    """The content of a slot: ``5 from account 1 to 2``."""
+    """Describe the content of a slot, for example ``5 from account 1 to 2``."""
     return ", ".join(filter(None, map(_entry, decode_batch(batch).entries))) or NOTHING
 
 
@@ -76,15 +76,15 @@ def _legs(legs: tuple[int, ...]) -> str:
 
 
 def _values(entries: list[SlotValue]) -> str:
-    found = [
+    parts = [
         f"slot {entry.slot}: {value(entry.value)}" + (" (chosen)" if entry.chosen else f" in {entry.ballot}")
         for entry in entries
     ]
-    return "; ".join(found) or NOTHING
+    return "; ".join(parts) or NOTHING
 
 
 def message(found: Message) -> str:
-    """The content of a message, as a sentence to its receiver."""
+    """Describe a message as a sentence that its sender says to its receiver."""
     match found:
         case Prepare():
             return f"Promise me ballot {found.ballot}."
@@ -155,13 +155,13 @@ def _event_in_words(name: str, rest: str) -> str:
     source, _, target = who.partition("-")
     sentences = {
         "timer": f"A timer of n{who} expires",
-        "written": f"The disk of n{who} has written",
-        "checkpoint": f"n{who} goes on with its checkpoint",
+        "written": f"The disk of n{who} finishes a write",
+        "checkpoint": f"n{who} continues its checkpoint",
         "turn": f"n{who} processes what has arrived",
         "disconnect": f"n{who} loses a client's connection",
         "request": f"{what} from client {source} arrives at n{target}",
         "reply": f"{what} from n{source} arrives at client {target}",
-        "client": f"Client {who} goes on",
+        "client": f"Client {who} sends its due requests",
         "fault": f"Fault: {who.replace('-', ' ')}",
         "heal": "A fault ends",
         "audit": "An audit begins",
@@ -171,7 +171,7 @@ def _event_in_words(name: str, rest: str) -> str:
 
 
 def record(found: Record) -> str:
-    """The effect that a journal record shows; empty for bookkeeping records."""
+    """Describe the effect of a journal record; empty for bookkeeping records."""
     if isinstance(found, Promised):
         return f"promises {found.ballot}"
     if isinstance(found, AcceptedValue):
@@ -180,7 +180,7 @@ def record(found: Record) -> str:
 
 
 def event(node: int, found: Event) -> str:
-    """The effect that a trace event shows; empty for events that repeat a record or a message."""
+    """Describe a trace event; empty for events that only repeat a record or a message."""
     fields = dict(found.fields)
     if found.kind == "paxos.chosen":
         return f"takes everything up to slot {fields['s']} for chosen"
@@ -190,7 +190,7 @@ def event(node: int, found: Event) -> str:
 
 
 def reply(found: Message) -> str:
-    """A reply to a client's payments."""
+    """Describe a reply that carries outcomes of payments; empty for any other message."""
     if not isinstance(found, Replies):
         return ""
     words = [Status(outcome.status).name.lower().replace("_", " ") for outcome in found.outcomes]
