@@ -39,8 +39,8 @@ class Link:
 
     __slots__ = ("cut", "delay_us", "draw", "loss")
 
-    def __init__(self, next_random: Callable[[], float]) -> None:
-        self.draw = next_random
+    def __init__(self, draw: Callable[[], float]) -> None:
+        self.draw = draw
         """The link's random number generator. Every message consumes two numbers, even if it is lost."""
         self.cut = False
         self.delay_us = 0
