@@ -1,4 +1,7 @@
-"""Explains each replica's balance of an account from the account's changes and which nodes missed them."""
+"""Explains in one sentence why each replica has its balance of an account.
+
+The explanation is derived from the transfers that changed the account, and from which nodes missed them.
+"""
 
 from __future__ import annotations
 
@@ -48,19 +51,25 @@ def why_balance(
     """
     missed: dict[NodeId, tuple[str, Sequence[Change]]] = {}
     for absence in absences:
-        lost = [change for change in changes if change.at >= absence.since]
-        if lost and absence.node in held:
-            missed[absence.node] = (absence.cause, lost)
-    full = first + _sum(changes)
-    expected = {node: full - _sum(missed[node][1]) if node in missed else full for node in held}
+        missed_changes = [change for change in changes if change.at >= absence.since]
+        if missed_changes and absence.node in held:
+            missed[absence.node] = (absence.cause, missed_changes)
+    final_balance = first + _sum(changes)
+    expected = {
+        node: final_balance - _sum(missed[node][1]) if node in missed else final_balance for node in held
+    }
     if expected != held:
         wrong = [f"n{n} has {held[n]}, not {expected[n]}" for n in held if held[n] != expected[n]]
         return f"no transfer explains this: {', '.join(wrong)}"
     if not missed:
         nodes = "all nodes have" if len(held) > 1 else f"n{next(iter(held))} has"
-        return f"{nodes} {full}: {history(first, changes)}"
-    level = [node for node in held if node not in missed]
-    others = f", {'the others' if len(level) > 1 else names(level)} {full}" if level else ""
+        return f"{nodes} {final_balance}: {history(first, changes)}"
+    up_to_date = [node for node in held if node not in missed]
+    others = (
+        f", {'the others' if len(up_to_date) > 1 else names(up_to_date)} {final_balance}"
+        if up_to_date
+        else ""
+    )
     return f"{_has({node: held[node] for node in missed})}{others}: {_because(missed)}"
 
 
@@ -71,28 +80,28 @@ def _sum(changes: Iterable[Change]) -> int:
 def _because(missed: Mapping[NodeId, tuple[str, Sequence[Change]]]) -> str:
     """One clause per group of nodes that lack the same changes for the same cause."""
     clauses: dict[tuple[str, str], list[NodeId]] = {}
-    for node, (cause, lost) in missed.items():
-        named = " and ".join(change.text for change in lost[:CHANGES_SHOWN])
-        if len(lost) > CHANGES_SHOWN:
-            named = f"{lost[0].text} and {len(lost) - 1} more transfers"
-        if not _sum(lost):
-            named += ", which add up to nothing"
-        clauses.setdefault((cause, named), []).append(node)
-    return "; ".join(f"{names(nodes)} {cause} {named}" for (cause, named), nodes in clauses.items())
+    for node, (cause, missed_changes) in missed.items():
+        transfers = " and ".join(change.text for change in missed_changes[:CHANGES_SHOWN])
+        if len(missed_changes) > CHANGES_SHOWN:
+            transfers = f"{missed_changes[0].text} and {len(missed_changes) - 1} more transfers"
+        if not _sum(missed_changes):
+            transfers += ", which add up to nothing"
+        clauses.setdefault((cause, transfers), []).append(node)
+    return "; ".join(f"{names(nodes)} {cause} {transfers}" for (cause, transfers), nodes in clauses.items())
 
 
 def history(first: int, changes: Sequence[Change]) -> str:
-    """The history of a balance: ``10 at first, -1 by (3, 4, 1)``."""
+    """Describe the history of a balance, for example ``10 at first, -1 by (3, 4, 1)``."""
     if not changes:
         return "no transfer changed it"
-    before, shown = changes[:-CHANGES_SHOWN], changes[-CHANGES_SHOWN:]
-    count = f"{len(before)} transfer{'s' * (len(before) > 1)}"
-    start = f"{first + _sum(before)} after {count}" if before else f"{first} at first"
-    return ", ".join((start, *(f"{change.amount:+d} by {change.text}" for change in shown)))
+    earlier, latest = changes[:-CHANGES_SHOWN], changes[-CHANGES_SHOWN:]
+    count = f"{len(earlier)} transfer{'s' * (len(earlier) > 1)}"
+    start = f"{first + _sum(earlier)} after {count}" if earlier else f"{first} at first"
+    return ", ".join((start, *(f"{change.amount:+d} by {change.text}" for change in latest)))
 
 
 def _has(held: Mapping[NodeId, int]) -> str:
-    """``n2 and n3 have 8, n1 has 9``."""
+    """Describe the nodes' balances, for example ``n2 and n3 have 8, n1 has 9``."""
     nodes: dict[int, list[NodeId]] = {}
     for node, balance in held.items():
         nodes.setdefault(balance, []).append(node)
@@ -102,6 +111,6 @@ def _has(held: Mapping[NodeId, int]) -> str:
 
 
 def names(nodes: Sequence[NodeId]) -> str:
-    """``n1, n2 and n3``."""
+    """List nodes for a sentence, for example ``n1, n2 and n3``."""
     *most, last = [f"n{node}" for node in nodes]
     return f"{', '.join(most)} and {last}" if most else last

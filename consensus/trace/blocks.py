@@ -1,10 +1,15 @@
-"""The index of a recording: blocks of lines that can be read independently.
+"""The index of a trace recording, which divides it into blocks of lines that can be read independently.
 
-Each segment of a ring is a block. A single file, which may have a gibibyte of uncompressed data, is divided
-into blocks at the first seek. If :func:`members` has packed the file, blocks start at gzip members; otherwise
-each block has a copy of the decompressor's state at its start. The indexes of the last recordings stay in
-memory. An index is also stored in a file next to the recording, unless it contains decompressor states, which
-cannot be stored.
+A recording has one JSON value per line: a header, events, and *keyframes* (snapshots of the state that the
+events produce). It is either a *ring*, a folder of segment files whose oldest ones are dropped, or a single
+file. :mod:`consensus.trace.reader` uses the blocks to seek.
+
+Each segment of a ring is one block. A single file, which may hold a gibibyte of uncompressed data, is divided
+into blocks at the first seek. If :func:`members` wrote the file, blocks start at gzip members. Otherwise each
+block keeps a copy of the decompressor's state at its start.
+
+The most recently used indexes stay in memory. An index is also stored in a file next to the recording, unless
+it contains decompressor states, which cannot be serialized.
 """
 
 from __future__ import annotations
@@ -29,26 +34,39 @@ BLOCK_BYTES: Final = 8 << 20
 MEMBER_BYTES: Final = 6 << 20
 """Uncompressed size of a gzip member. It is smaller than a block, so that blocks end where members do."""
 PIECE_BYTES: Final = 1 << 18
+"""Bytes that are read at a time from an uncompressed file."""
 PACKED_BYTES: Final = 1 << 14
+"""Bytes that are read at a time from a compressed file."""
 LINE_BYTES_MAX: Final = 16 << 20
 """A longer line counts as damage; a keyframe of a full state is far smaller."""
 RARE_MAX: Final = 64
-"""Maximum number of lines per kind that a block's digest contains; a more frequent kind is only named."""
+"""A block's :class:`Digest` holds the events of a kind only if there are at most this many."""
 DIGEST_BYTES_MAX: Final = 1 << 15
 SEGMENTS_MAX: Final = 700
-"""Slightly more than the site keeps on disk: five full rings."""
+"""Maximum number of segments whose digests are cached.
+
+The site keeps slightly fewer on disk (five full rings).
+"""
 FILES_MAX: Final = 4
-"""Maximum number of indexes in memory. Each has up to 128 blocks with a decompressor state of 40 KB, a digest
-and a packed state, 15 MB together."""
+"""Maximum number of single files whose index is cached.
+
+One index takes up to 15 MB: 128 blocks, each with a 40 KB decompressor state, a digest and a compressed
+state.
+"""
 TAIL_BUNCHES: Final = 40
-"""Chunks kept from the end of a file; a few MB, more than the distance between two keyframes."""
+"""Number of chunks that :func:`ending` keeps from the end of a file.
+
+They hold a few MB, which is more than the distance between two keyframes.
+"""
 GZIP: Final = 16 + zlib.MAX_WBITS
 
 
 class Line(msgspec.Struct, gc=False):
-    """The fields that are decoded from every line. Only headers have a version, only events a kind.
+    """The fields that are decoded from every line.
 
-    ``ts`` is the highest time up to this line, because the clocks of nodes differ slightly.
+    ``v``, the schema version, is set only in headers, and ``k``, the kind, only in events. A keyframe has
+    neither. ``q`` is the order number. ``ts`` is the highest time up to this line, because the clocks of
+    nodes differ slightly.
     """
 
     ts: int = 0
@@ -65,7 +83,7 @@ class Point(NamedTuple):
 
 
 class Place(NamedTuple):
-    """A position for reading: an offset in the file, the decompressor's state, and bytes to skip then."""
+    """Where to start reading: a file offset, the decompressor's state, and the output bytes to skip."""
 
     offset: int = 0
     inflate: Any = None
@@ -94,7 +112,7 @@ class Block(NamedTuple):
         keyframe: the position of the first keyframe in the block; None if there is none.
         lines: the number of lines; None for all up to the end of the file.
         digest: the block's digest; None until it is needed.
-        folded: the packed state at the start of a block without a keyframe, after the first fold up to there.
+        folded: caches the compressed state at the block's start once a reader has computed it.
     """
 
     path: Path
@@ -123,12 +141,12 @@ def malformed(error: msgspec.DecodeError) -> TraceError:
     return TraceError(f"a line is not a JSON object of the schema: {error}")
 
 
-class _Unpacked:
+class _Decompressor:
     """Reads the uncompressed data of a file in pieces, up to the end or to damaged gzip data."""
 
     def __init__(self, file: IO[bytes], place: Place, *, is_packed: bool) -> None:
         self._file = file
-        self._is_packed = is_packed
+        self._is_gzip = is_packed
         self._inflate = zlib.decompressobj(GZIP) if place.inflate is None else place.inflate.copy()
         self.member: int | None = None
         """The offset of the gzip member that starts with the last piece; None if none does."""
@@ -140,7 +158,7 @@ class _Unpacked:
 
     def next(self) -> bytes:
         """The next piece; empty at the end."""
-        if not self._is_packed:
+        if not self._is_gzip:
             return self._file.read(PIECE_BYTES)
         piece = b""
         self.member = None
@@ -162,7 +180,7 @@ class _Unpacked:
 
 def raw(block: Block) -> Iterator[bytes]:
     """The complete lines of a block, without line ends; none if the ring has dropped the segment."""
-    return islice((raw for bunch in _bunches(block) for raw in _split(bunch)), block.lines)
+    return islice((raw for bunch in _chunks(block) for raw in _split(bunch)), block.lines)
 
 
 def read(block: Block) -> Iterator[tuple[Line, bytes]]:
@@ -172,13 +190,14 @@ def read(block: Block) -> Iterator[tuple[Line, bytes]]:
         TraceError: a line is not JSON of the schema.
     """
     now = 0 if block.start is None else block.start.ts
-    return islice(_timed(_bunches(block), now), block.lines)
+    return islice(_timed(_chunks(block), now), block.lines)
 
 
-def _timed(bunches: Iterable[bytes], now: int) -> Iterator[tuple[Line, bytes]]:
-    for bunch in bunches:
+def _timed(chunks: Iterable[bytes], now: int) -> Iterator[tuple[Line, bytes]]:
+    """Decode lines, raising each line's time to the highest time so far, starting from ``now``."""
+    for chunk in chunks:
         try:
-            lines = _skim(bunch)
+            lines = _skim(chunk)
         except msgspec.DecodeError as error:
             raise malformed(error) from error
         for line in lines:
@@ -186,28 +205,28 @@ def _timed(bunches: Iterable[bytes], now: int) -> Iterator[tuple[Line, bytes]]:
                 line.ts = now
             else:
                 now = line.ts
-        yield from zip(lines, _split(bunch), strict=True)
+        yield from zip(lines, _split(chunk), strict=True)
 
 
-def _split(bunch: bytes) -> list[bytes]:
-    return [raw for raw in bunch.split(b"\n") if raw and not raw.isspace()]
+def _split(chunk: bytes) -> list[bytes]:
+    return [raw for raw in chunk.split(b"\n") if raw and not raw.isspace()]
 
 
-def _bunches(block: Block) -> Iterator[bytes]:
+def _chunks(block: Block) -> Iterator[bytes]:
     """The data of a file from the start of a block on, in pieces of complete lines."""
     try:
         file = block.path.open("rb", buffering=0)
     except FileNotFoundError:
         return
     with file:
-        unpacked = _Unpacked(file, block.place, is_packed=block.path.suffix == ".gz")
+        source = _Decompressor(file, block.place, is_packed=block.path.suffix == ".gz")
         skip = block.place.skip
         rest = b""
-        while piece := unpacked.next():
-            bunch, newline, rest = (rest + piece[skip:]).rpartition(b"\n")
+        while piece := source.next():
+            chunk, newline, rest = (rest + piece[skip:]).rpartition(b"\n")
             skip = max(0, skip - len(piece))
             if newline:
-                yield bunch
+                yield chunk
             elif len(rest) > LINE_BYTES_MAX:
                 return
 
@@ -221,30 +240,32 @@ def _digest(lines: Iterable[tuple[Line, bytes]]) -> Digest:
         kind = line.k
         if not kind or kind in common:
             continue
-        held = rare.setdefault(kind, [])
-        held.append((line, raw))
-        if len(held) > RARE_MAX:
+        kind_events = rare.setdefault(kind, [])
+        kind_events.append((line, raw))
+        if len(kind_events) > RARE_MAX:
             common.add(kind)
             del rare[kind]
-    room = DIGEST_BYTES_MAX
-    for kind, held in sorted(rare.items(), key=lambda item: _size(item[1])):
-        room -= _size(held)
-        if room < 0:
+    bytes_left = DIGEST_BYTES_MAX
+    for kind, kind_events in sorted(rare.items(), key=lambda item: _size(item[1])):
+        bytes_left -= _size(kind_events)
+        if bytes_left < 0:
             common.add(kind)
             del rare[kind]
-    events = sorted((event for held in rare.values() for event in held), key=lambda event: event[0].q)
+    events = sorted(
+        (event for kind_events in rare.values() for event in kind_events), key=lambda event: event[0].q
+    )
     return Digest(end, frozenset(common), tuple(events))
 
 
-def _size(held: list[tuple[Line, bytes]]) -> int:
-    return sum(len(raw) for _, raw in held)
+def _size(events: list[tuple[Line, bytes]]) -> int:
+    return sum(len(raw) for _, raw in events)
 
 
 # --- segments of a ring -----------------------------------------------------------------
 
 
 def opened(block: Block) -> Block:
-    """Fill in the start of a segment's block, if the keyframe after its header has been written."""
+    """Return a segment's block with its start filled in, if the segment's first keyframe is written."""
     if block.start is not None:
         return block
     point = _opening(block.path, *_stamp(block.path))
@@ -253,32 +274,33 @@ def opened(block: Block) -> Block:
 
 def _stamp(path: Path) -> tuple[int, int]:
     try:
-        found = os.stat(path)
+        stat = os.stat(path)
     except FileNotFoundError:
         return 0, 0
-    return found.st_size, found.st_mtime_ns
+    return stat.st_size, stat.st_mtime_ns
 
 
 @lru_cache(SEGMENTS_MAX)
 def _opening(path: Path, size: int, mtime_ns: int) -> Point | None:
+    """The position of the keyframe after a segment's header. ``size`` and ``mtime_ns`` only key the cache."""
     lines = (line for line, _ in read(Block(path)))
     key = next(islice(lines, 1, 2), None)
     return None if key is None or key.k or key.v else Point(key.ts, key.q)
 
 
 def digested(block: Block) -> Digest:
-    """The digest of a block. The first call reads the segment; a growing segment is read in every call."""
+    """The digest of a block. For a segment it is computed once, and again whenever the segment has grown."""
     return _segment_digest(block.path, *_stamp(block.path)) if block.digest is None else block.digest
 
 
 @lru_cache(SEGMENTS_MAX)
 def _segment_digest(path: Path, size: int, mtime_ns: int) -> Digest:
     stamp = (size, mtime_ns)
-    found = index_file.load(path, stamp, Digest)
-    if found is None:
-        found = _digest(read(Block(path)))
-        index_file.save(path, stamp, found)
-    return found
+    digest = index_file.load(path, stamp, Digest)
+    if digest is None:
+        digest = _digest(read(Block(path)))
+        index_file.save(path, stamp, digest)
+    return digest
 
 
 def ending(path: Path) -> Point:
@@ -290,7 +312,7 @@ def ending(path: Path) -> Point:
     stored = index_file.load(path, _stamp(path), list[_StoredBlock])
     if stored:
         return stored[-1].digest.end
-    tail = deque(_bunches(Block(path)), TAIL_BUNCHES)
+    tail = deque(_chunks(Block(path)), TAIL_BUNCHES)
     lines = [line for line, _ in _timed(tail, 0)]
     if any(not line.k and not line.v for line in lines):
         return Point(lines[-1].ts, lines[-1].q)
@@ -311,53 +333,56 @@ def _divided(path: Path, size: int, mtime_ns: int) -> tuple[Block, ...]:
     stored = index_file.load(path, stamp, list[_StoredBlock])
     if stored is not None:
         return tuple(
-            Block(path, Place(one.offset), one.start, one.keyframe, one.lines, one.digest, [])
-            for one in stored
+            Block(path, Place(entry.offset), entry.start, entry.keyframe, entry.lines, entry.digest, [])
+            for entry in stored
         )
-    found = _read_blocks(path)
-    if all(block.place.inflate is None for block in found):
+    blocks = _read_blocks(path)
+    if all(block.place.inflate is None for block in blocks):
         index_file.save(
             path,
             stamp,
-            [(one.place.offset, one.start, one.keyframe, one.lines, one.digest) for one in found],
+            [
+                (entry.place.offset, entry.start, entry.keyframe, entry.lines, entry.digest)
+                for entry in blocks
+            ],
         )
-    return tuple(found)
+    return tuple(blocks)
 
 
 def _read_blocks(path: Path) -> list[Block]:
-    found: list[Block] = []
+    blocks: list[Block] = []
     start, place = Point(0, 0), Place()
-    for bunches, following in _stretches(path):
-        lines = list(_timed(bunches, start.ts))
+    for chunks, next_place in _block_chunks(path):
+        lines = list(_timed(chunks, start.ts))
         keyframes = (Point(line.ts, line.q) for line, _ in lines if not line.k and not line.v)
         digest = _digest(lines)
-        found.append(Block(path, place, start, next(keyframes, None), len(lines), digest, []))
-        start, place = digest.end, following
-    return found
+        blocks.append(Block(path, place, start, next(keyframes, None), len(lines), digest, []))
+        start, place = digest.end, next_place
+    return blocks
 
 
-def _stretches(path: Path) -> Iterator[tuple[list[bytes], Place]]:
-    """The lines of a file, about :data:`BLOCK_BYTES` at a time, each with the position of the next ones."""
+def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
+    """Yield a file's lines, about :data:`BLOCK_BYTES` at a time, each with the place of the next block."""
     with path.open("rb", buffering=0) as file:
-        unpacked = _Unpacked(file, Place(), is_packed=path.suffix == ".gz")
-        bunches: list[bytes] = []
+        source = _Decompressor(file, Place(), is_packed=path.suffix == ".gz")
+        chunks: list[bytes] = []
         rest = b""
         size = 0
         while len(rest) <= LINE_BYTES_MAX:
-            place = unpacked.place() if size >= BLOCK_BYTES else None
-            piece = unpacked.next()
+            place = source.place() if size >= BLOCK_BYTES else None
+            piece = source.next()
             if not piece:
                 break
-            if unpacked.member is not None and not rest and size >= MEMBER_BYTES:
-                yield bunches, Place(unpacked.member)
-                bunches, size = [], 0
+            if source.member is not None and not rest and size >= MEMBER_BYTES:
+                yield chunks, Place(source.member)
+                chunks, size = [], 0
             elif place is not None and (end := piece.find(b"\n") + 1):
-                yield [*bunches, rest + piece[: end - 1]], place._replace(skip=end)
-                bunches, rest, piece, size = [], b"", piece[end:], 0
+                yield [*chunks, rest + piece[: end - 1]], place._replace(skip=end)
+                chunks, rest, piece, size = [], b"", piece[end:], 0
             size += len(piece)
-            bunch, _, rest = (rest + piece).rpartition(b"\n")
-            bunches.append(bunch)
-        yield bunches, Place()
+            chunk, _, rest = (rest + piece).rpartition(b"\n")
+            chunks.append(chunk)
+        yield chunks, Place()
 
 
 def members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:

@@ -1,7 +1,8 @@
-"""Sets ``cause`` of events: the order number of the event that led to them.
+"""Sets the ``cause`` field of trace events to the order number (``q``) of the event that led to them.
 
-A node refers to the cause of an event by the ``ns`` of one of its own earlier events (field ``by``). The
-cause of a received message is its send event, if that was reported earlier.
+A node does not know order numbers, because they are assigned when the events of all nodes are merged. So it
+numbers its own events in ``ns``, and puts the ``ns`` of the cause in ``by``. The cause of a received message
+is its send event, if that was reported earlier.
 """
 
 from __future__ import annotations
@@ -9,12 +10,14 @@ from __future__ import annotations
 from typing import Any, Final
 
 REMEMBERED_MIN: Final = 4_000
-"""Minimum number of events that can be causes of later ones; up to twice as many are kept. A cause is
-milliseconds old, and nodes report within a second."""
+"""At least this many recent events are remembered as possible causes, and at most twice as many.
+
+That is enough because a cause precedes its effect by milliseconds, and nodes report within a second.
+"""
 
 
 class Causes:
-    """Maps the last events to their order numbers. It accepts events that were not validated yet."""
+    """Remembers the order numbers of recent events. It tolerates events that are not validated yet."""
 
     def __init__(self) -> None:
         self._numbers: dict[tuple[Any, ...], int] = {}
@@ -24,16 +27,16 @@ class Causes:
     def link(self, event: dict[str, Any]) -> None:
         """Replace ``by`` of a numbered event by ``cause``, if the cause is known."""
         kind = event.get("k")
-        by, mid, own = event.pop("by", None), event.get("mid"), event.get("ns")
+        by, mid, node_number = event.pop("by", None), event.get("mid"), event.get("ns")
         cause = None
         if type(by) is int:
-            cause = self._number_of(_name(event, by))
+            cause = self._number_of(_event_key(event, by))
         elif kind == "msg.recv" and type(mid) is str:
             cause = self._number_of((mid,))
         if cause is not None:
             event["cause"] = cause
-        if type(own) is int and kind != "agg":
-            self._remember(_name(event, own), event["q"])
+        if type(node_number) is int and kind != "agg":
+            self._remember(_event_key(event, node_number), event["q"])
         if kind == "msg.send" and type(mid) is str:
             self._remember((mid,), event["q"])
 
@@ -47,7 +50,7 @@ class Causes:
         self._numbers[name] = number
 
 
-def _name(event: dict[str, Any], number: int) -> tuple[Any, ...]:
-    """The key of an event: the node that reports it, the incarnation and the node's own number."""
+def _event_key(event: dict[str, Any], number: int) -> tuple[Any, ...]:
+    """A key for an event: the reporting node, the bank's incarnation, and the node's number for the event."""
     reporter = event.get("to") if event.get("k") == "msg.recv" else event.get("n")
     return str(reporter), str(event.get("inc")), number

@@ -20,7 +20,7 @@ from consensus.trace.schema import Header, inexact, mismatch
 from consensus.trace.schema_state import Keyframe
 
 PLAIN_BYTES_MAX: Final = 1 << 30
-"""Maximum uncompressed size of a recording: larger than a full ring."""
+"""Maximum uncompressed size of a recording. It exceeds the largest recording that the site writes."""
 LINE_BYTES_MAX: Final = 1 << 20
 NODES_MAX: Final = 180
 
@@ -67,14 +67,15 @@ def _readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[int],
             stream.read(len(codecs.BOM_UTF8))
         return stream.readline
     text = io.TextIOWrapper(cast("IO[bytes]", stream), encoding, errors="replace")
-    return lambda most: text.readline(most).encode()
+    return lambda limit: text.readline(limit).encode()
 
 
 def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
     """Yield the header and the events of a recording, compressed or not, as they are validated.
 
-    The file's keyframes are replaced by new ones that are folded from its events, so that a seek cannot show
-    a false state. Only the first keyframe of a truncated recording is kept, because its events are missing.
+    A keyframe is a snapshot of the state that the events produce. The file's keyframes are replaced by new
+    ones computed from its events, so that a seek cannot show a false state. A recording whose beginning was
+    dropped keeps its first keyframe, because the events before it are missing.
 
     Raises:
         TraceError: a line does not conform to schema v1; the text names the line and the field.
@@ -83,24 +84,24 @@ def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
     head = _header(lines)
     yield head
     state: State = folding.begin(head)
-    wants_key = head["truncated"]
+    needs_keyframe = head["truncated"]
     last = since_keyframe = 0
     for number, value in _objects(lines):
         if "v" in value:
             continue
         if "state" in value:
-            if wants_key:
+            if needs_keyframe:
                 _check_keyframe(number, value)
-                state, wants_key = value["state"], False
+                state, needs_keyframe = value["state"], False
                 yield value
             continue
-        wants_key = False
-        wrong = problems(value) or inexact(value)
+        needs_keyframe = False
+        errors = problems(value) or inexact(value)
         q: Any = value.get("q")
         if type(q) is not int or q <= last:
-            wrong.append(f"q: must be an integer above {last}")
-        if wrong:
-            raise TraceError(f"line {number}: {'; '.join(wrong)}")
+            errors.append(f"q: must be an integer above {last}")
+        if errors:
+            raise TraceError(f"line {number}: {'; '.join(errors)}")
         try:
             state = folding.fold(state, value)
         except (KeyError, TypeError, ValueError, AttributeError, IndexError) as error:
@@ -116,11 +117,11 @@ def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
 
 
 def _check_keyframe(number: int, value: dict[str, Any]) -> None:
-    wrong = mismatch(value, Keyframe)
-    for event in () if wrong else value["state"]["feed"]:
-        wrong += problems(event) or inexact(event)
-    if wrong:
-        raise TraceError(f"line {number}: {'; '.join(wrong)}")
+    errors = mismatch(value, Keyframe)
+    for event in () if errors else value["state"]["feed"]:
+        errors += problems(event) or inexact(event)
+    if errors:
+        raise TraceError(f"line {number}: {'; '.join(errors)}")
 
 
 def _objects(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, dict[str, Any]]]:
@@ -144,9 +145,9 @@ def _header(lines: Iterator[tuple[int, bytes]]) -> dict[str, Any]:
     head = first[1]
     if head.get("v") != SCHEMA_VERSION:
         raise TraceError(f"line 1: v: must be {SCHEMA_VERSION}")
-    wrong = mismatch(head, Header)
-    if wrong:
-        raise TraceError(f"line 1: {wrong[0]}")
+    errors = mismatch(head, Header)
+    if errors:
+        raise TraceError(f"line 1: {errors[0]}")
     if head["src"] not in SOURCES:
         raise TraceError(f"line 1: src: must be one of {', '.join(SOURCES)}")
     if sum(len(cluster["nodes"]) for cluster in head["topology"]["clusters"]) > NODES_MAX:

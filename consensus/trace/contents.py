@@ -14,10 +14,10 @@ from consensus.trace.reader import Recording
 
 FAULTS: Final = frozenset(("node.down", "node.fail", "node.pause", "link.cut"))
 NOTABLE: Final = FAULTS | {"paxos.leader", "experiment", "bench.phase", "mig.done"}
-"""Rare kinds, which the index finds without reading every event."""
+"""The kinds that the summary examines. They are rare, so the index finds them without a full scan."""
 NOTABLE_MAX: Final = 20_000
 FIRST_EVENTS: Final = 5_000
-"""The number of events that are searched for the first report of every node."""
+"""This many events from the start are searched for the first report of every node."""
 BEFORE_US: Final = 1_000_000
 """A recording opens this long before the first notable event, to show the bank before it."""
 TITLES_MAX: Final = 2
@@ -30,8 +30,8 @@ class Contents(msgspec.Struct, frozen=True):
     Attributes:
         opens: the time at which the page should open the recording, in UTC microseconds: every node is known
             by then, and the first notable event follows. It may be before the start of a truncated recording.
-            A judged set opens at its first lost mark.
-        titles: the titles of the first :data:`TITLES_MAX` experiments, or that of a judged set.
+            The recording of a graded test set opens where the program first lost a point.
+        titles: the titles of the first :data:`TITLES_MAX` experiments, or that of a graded test set.
         faults, elections: the numbers of faults and elections.
         seed: the seed of a simulated run; None for others.
     """
@@ -48,13 +48,13 @@ class Contents(msgspec.Struct, frozen=True):
         parts = [*self.titles]
         if self.seed is not None:
             parts.append(f"Simulated run, seed {self.seed}")
-        parts += [_counted(self.faults, "fault")] if self.faults else []
-        parts += [_counted(self.elections, "election")] if self.elections and not self.titles else []
+        parts += [_count_text(self.faults, "fault")] if self.faults else []
+        parts += [_count_text(self.elections, "election")] if self.elections and not self.titles else []
         words = ", ".join(parts) or "Transfers without a fault"
         return words[0].upper() + words[1:]
 
 
-def _counted(count: int, word: str) -> str:
+def _count_text(count: int, word: str) -> str:
     return f"{count:,} {word}{'' if count == 1 else 's'}"
 
 
@@ -65,30 +65,30 @@ def contents_of(recording: Recording) -> Contents:
         TraceError: the recording cannot be read.
     """
     start = recording.header["t0"]
-    known = _all_reported_at(recording, start)
+    all_known_ts = _all_reported_at(recording, start)
     titles: dict[str, None] = {}
     counts: Counter[str] = Counter()
     first = None
     for event in islice(recording.between(start, LATEST_US, NOTABLE), NOTABLE_MAX):
-        word = _word(event)
-        if not word:
+        category = _category(event)
+        if not category:
             continue
-        counts[word] += event["ts"] > known
+        counts[category] += event["ts"] > all_known_ts
         if event["k"] == "experiment":
             titles[event["title"]] = None
-        if first is None and event["ts"] > known:
+        if first is None and event["ts"] > all_known_ts:
             first = event["ts"]
-    opens = known if first is None else max(known, first - BEFORE_US)
+    opens = all_known_ts if first is None else max(all_known_ts, first - BEFORE_US)
     if recording.header["src"] == JUDGED:
         titles = {recording.header["run"]: None}
-        lost = next(recording.between(start, LATEST_US, frozenset(("mark",))), None)
-        opens = opens if lost is None else lost["ts"]
+        first_mark = next(recording.between(start, LATEST_US, frozenset(("mark",))), None)
+        opens = opens if first_mark is None else first_mark["ts"]
     is_simulated = recording.header["src"] == "sim"
     seed = recording.header["seed"] if is_simulated else None
     return Contents(opens, list(titles)[:TITLES_MAX], counts["fault"], counts["election"], seed)
 
 
-def _word(event: Mapping[str, Any]) -> str:
+def _category(event: Mapping[str, Any]) -> str:
     """The category in which an event is counted; "" for a repeated event."""
     kind = event["k"]
     if kind in FAULTS:
@@ -101,7 +101,7 @@ def _word(event: Mapping[str, Any]) -> str:
 
 
 def _all_reported_at(recording: Recording, start: int) -> int:
-    """The first time at which every node is known; the start if some node never reports."""
+    """The time by which every node has reported its state; ``start`` if some node never reports."""
     missing = {node for cluster in recording.header["topology"]["clusters"] for node in cluster["nodes"]}
     if recording.header["truncated"]:
         return start  # a truncated recording starts with a keyframe

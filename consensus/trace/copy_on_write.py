@@ -1,4 +1,8 @@
-"""Copy-on-write access to a state, so that an existing state is never modified."""
+"""Copy-on-write access to the state that :mod:`consensus.trace.fold` computes from trace events.
+
+An existing state is never modified. Methods that return a *writable* value return a copy that belongs to the
+new state.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,8 @@ class CopyOnWrite:
 
     def __init__(self, state: State) -> None:
         self.state = dict(state)
-        # References to the copied values: if one were freed, another object could get its id.
+        # The copies made so far, by id. The references keep them alive, so that no other object gets one of
+        # these ids.
         self._own: dict[int, Any] = {}
 
     def part(self, name: str) -> Any:

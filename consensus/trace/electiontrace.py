@@ -1,4 +1,8 @@
-"""Traces the messages and events of elections, with their causes. Elections are rare, so all are traced."""
+"""Traces the messages and events of elections at one node, and links each to its cause.
+
+Elections are rare, so all of them are traced. The cause is given in the field ``by``, as the node's number
+for an earlier event.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,10 @@ KINDS: Final = frozenset(("paxos.ballot", "paxos.leader", "timer.fire"))
 
 
 class ElectionTrace:
-    """Records the messages and events of elections. Arguments as for :class:`SlotTrace`."""
+    """Records one node's part in elections.
+
+    ``me`` is the node. ``tell`` records an event. ``drop`` counts an event that exceeds the rate limit.
+    """
 
     def __init__(self, me: NodeId, tell: Tell, drop: Callable[[int], None], clock: Clock = SYSTEM) -> None:
         self._clock = clock
@@ -26,12 +33,12 @@ class ElectionTrace:
         self._record_event = tell
         self._drop = drop
         self._numbers: dict[tuple[str, tuple[int, ...]], int] = {}
-        """The numbers of the last events, by name and ballot."""
+        """The numbers of recent events, by (name, ballot), for use as causes. "got X" names a received X."""
         self._second = 0
         self._events = 0
 
     def sent(self, peer: NodeId, mid: str, message: bytes) -> None:
-        """A message of an election was sent to ``peer``."""
+        """Record an election message that was sent to ``peer``. ``mid`` is its id in the trace."""
         head = head_of(message)
         causes = {
             "prevote": ("got prevote", "timer"),
@@ -43,13 +50,13 @@ class ElectionTrace:
         self._record("msg.send", {**fields, "by": self._last(head, *causes.get(head.name, ()))})
 
     def received(self, peer: NodeId, mid: str, message: Message) -> None:
-        """A message of an election has arrived from ``peer``. It is not processed yet."""
+        """Record an election message from ``peer``, before the node processes it."""
         head = head_of(message)
         fields = self._fields(mid, peer, self._me, head, len(codec.encode(message)))
         self._remember(f"got {head.name}", tuple(head.ballot), self._record("msg.recv", fields))
 
     def lost(self, peer: NodeId, message: bytes, why: str) -> None:
-        """A fault dropped a message of an election."""
+        """Record an election message that an injected fault dropped."""
         head = head_of(message)
         self._record("msg.drop", {**self._fields("", self._me, peer, head, len(message)), "why": why})
 
@@ -79,7 +86,7 @@ class ElectionTrace:
         return self._find(names, tuple(head.ballot))
 
     def _find(self, names: tuple[str, ...], ballot: tuple[int, ...]) -> int | None:
-        """The number of the last event with the first of ``names`` that has one."""
+        """The number of the latest event for ``ballot`` with one of ``names``, which are tried in order."""
         for name in names:
             number = self._numbers.get((name, () if name == "timer" else ballot))
             if number:

@@ -3,10 +3,14 @@
 An event is a JSON object. Live pages, recordings and simulations use the same events, and every kind is
 defined here. Times (``ts``) are in UTC microseconds; ``window`` is in milliseconds.
 
-Common fields: ``k`` kind, ``ts`` time, ``q`` order number in the run (from :class:`Numbering`), ``n`` node
-(0 or absent: the site), ``inc`` incarnation, ``ns`` order number of the node, ``err`` clock error in
-microseconds, ``lc`` Lamport clock, ``cl`` cluster, ``b`` ballot ``[round, node]``, ``s`` slot, ``tx``
-transaction, ``cause`` the ``q`` of the event that led to this one, ``by`` the ``ns`` of that event.
+These fields are common to all kinds:
+
+* ``k``: the kind; ``ts``: the time; ``err``: the clock's error in microseconds; ``lc``: the Lamport clock
+* ``q``: the event's order number in the whole run, assigned by :class:`Numbering`
+* ``n``: the node (0 or absent for the site); ``ns``: the event's order number at that node
+* ``inc``: the incarnation, which changes when the bank is reset
+* ``cl``: the cluster; ``b``: the ballot as ``[round, node]``; ``s``: the slot; ``tx``: the transaction
+* ``cause``: the ``q`` of the event that led to this one; ``by``: the ``ns`` of that event
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ from typing import Any, Final, NamedTuple
 
 SCHEMA_VERSION: Final = 1
 JUDGED: Final = "judged"
-"""The source of a judged set: an external program took the role of the bank."""
+"""The source of a recording in which a third-party program, run by the course's judge, acted as the bank."""
 SOURCES: Final = ("live", "replay", "sim", JUDGED)
 
 TraceEvent = dict[str, Any]
@@ -91,8 +95,8 @@ class Kind(NamedTuple):
 
     Attributes:
         required, optional: the fields besides ``k`` and ``ts``, with their type names of this module.
-        notable: whether the event feed shows such events; they have a sentence (``narrate``).
-        step: whether only the page of a transaction shows such events; they have a sentence, too.
+        notable: whether the event feed shows such events; ``narrate`` has a sentence for them.
+        step: whether only the page of a transaction shows such events; these need a sentence, too.
     """
 
     required: Mapping[str, str]
@@ -124,11 +128,11 @@ _EPOCHS: Final = {"epochs": "list"}
 _SEARCH: Final = {"trial": "flag", "method": "text"}
 
 KINDS: Final[dict[str, Kind]] = {
-    # Messages. In all three kinds, `n` is the sender and `to` the receiver. A message about kept transactions
-    # has one event for each, with `tx`. Messages within a cluster also have `b` (ballot), `s` (slot; for a
-    # commit, the last one), `w` (chosen up to here), `again` (slots of the accepted values in a promise), and
-    # `first` and `last` (slots that a NEW-VIEW proposes again). `body`: the text of a message between nodes
-    # of an external program.
+    # Messages. In all three kinds, `n` is the sender and `to` the receiver. A message that carries fully
+    # traced transactions has one event for each of them, with `tx`. Messages within a cluster also have `b`
+    # (ballot), `s` (slot; for a commit, the last one), `w` (the log is chosen up to this slot), `again`
+    # (slots of the accepted values in a promise), and `first` and `last` (slots that a NEW-VIEW proposes
+    # again). `body` is the text of a message between nodes of a third-party program.
     "msg.send": Kind(_MESSAGE, _HEAD, step=True),
     "msg.recv": Kind(_MESSAGE, _HEAD, step=True),
     "msg.drop": Kind(_MESSAGE, {"why": "text"} | _HEAD, step=True),
@@ -188,15 +192,16 @@ KINDS: Final[dict[str, Kind]] = {
     "map.epoch": Kind({"epoch": "int"}, {"accounts": "list"} | _EPOCHS, step=True),
     "map.moved": Kind({"rows": "list"}, step=True),
     "mig.plan": Kind({"plan": "text"}, {"moves": "int"}, notable=True),
-    # With `batch`, the event is about one batch and comes from the leader of the source cluster; without, it
-    # is about the whole plan.
+    # An event with `batch` is about one batch, and comes from the leader of the source cluster. An event
+    # without it is about the whole plan. `mig.flip`: the source has handed the batch over.
     "mig.start": Kind({"plan": "text", "batch": "int"}, _BATCH, step=True),
     "mig.chunk": Kind({"plan": "text", "batch": "int"}, _BATCH, step=True),
     "mig.flip": Kind({"plan": "text", "batch": "int"}, _BATCH | _EPOCHS, step=True),
     "mig.done": Kind({"plan": "text"}, {"batch": "int", "moved": "int"} | _BATCH, notable=True),
     "mig.abort": Kind({"plan": "text"}, {"batch": "int", "why": "text"} | _BATCH, notable=True),
-    # `trial`: the event is about a trial plan, which is computed from a part of the window and evaluated on
-    # the rest; `count`: the number of all moves, if `moves` lists only some.
+    # The hypergraph partitioner. `trial` marks a plan that is computed from part of the recent traffic and
+    # evaluated on the rest. `count` is the total number of moves, if `moves` lists only some. `km1` is the
+    # cost of the partition: a transaction that spans k clusters adds k - 1.
     "hg.snapshot": Kind({"plan": "text"}, {"vertices": "int", "nets": "int"}, step=True),
     "hg.level": Kind(
         {"plan": "text", "level": "int"}, _SEARCH | {"vertices": "int", "nets": "int"}, step=True
@@ -207,7 +212,7 @@ KINDS: Final[dict[str, Kind]] = {
     "hg.quality": Kind(
         {"plan": "text", "km1": "int", "imbalance": "number"}, _SEARCH | {"final": "flag"}, step=True
     ),
-    # Exact counts of one window; see AGG_FIELDS.
+    # Exact counts for one time window; see AGG_FIELDS.
     "agg": Kind(
         {"window": "int"},
         {
@@ -220,7 +225,8 @@ KINDS: Final[dict[str, Kind]] = {
         },
         step=True,
     ),
-    # An experiment that has exclusive use of the live bank, from `begin` to `end`; `path` is its page.
+    # An experiment that has exclusive use of the site's running bank, from phase `begin` to `end`. `path` is
+    # the URL path of its page.
     "experiment": Kind({"phase": "text", "what": "text", "title": "text", "path": "text"}, notable=True),
     # The background transfers of the site: `mode` is `off`, `on`, `silent`, `yielding` or `waiting`.
     "ambient": Kind({"mode": "text", "rate": "number"}, {"why": "text"}, step=True),
@@ -303,17 +309,17 @@ def problems(event: Any) -> list[str]:
     kind = KINDS.get(event.get("k", ""))
     if kind is None:
         return [f"k: unknown kind {event.get('k')!r}"]
-    found = [] if _is_int(event.get("ts")) else ["ts: missing or not an integer"]
+    errors = [] if _is_int(event.get("ts")) else ["ts: missing or not an integer"]
     for name, type_name in kind.required.items():
         if name not in event:
-            found.append(f"{name}: missing in {event['k']}")
+            errors.append(f"{name}: missing in {event['k']}")
         elif not _TYPES[type_name](event[name]):
-            found.append(f"{name}: not of type {type_name}")
+            errors.append(f"{name}: not of type {type_name}")
     others = {**COMMON, **kind.optional}
     for name, type_name in others.items():
         if name in event and name not in kind.required and not _TYPES[type_name](event[name]):
-            found.append(f"{name}: not of type {type_name}")
-    return found
+            errors.append(f"{name}: not of type {type_name}")
+    return errors
 
 
 def validate(event: Any) -> TraceEvent:
@@ -322,9 +328,9 @@ def validate(event: Any) -> TraceEvent:
     Raises:
         TraceError: ``event`` is not valid.
     """
-    found = problems(event)
-    if found:
-        raise TraceError("; ".join(found))
+    errors = problems(event)
+    if errors:
+        raise TraceError("; ".join(errors))
     return event  # type: ignore[no-any-return]
 
 
@@ -396,6 +402,6 @@ class Numbering:
 
 
 def node_names(header: dict[str, Any]) -> dict[int, str]:
-    """The names that a recording of an external program gives its nodes; empty for a bank."""
+    """The node names in a recording of a third-party program; empty for a recording of this bank."""
     clusters = header["topology"]["clusters"]
     return {int(node): name for cluster in clusters for node, name in cluster.get("names", {}).items()}

@@ -17,7 +17,7 @@ Export = Callable[[dict[str, Any], State, Iterable[TraceEvent]], Iterator[str]]
 
 
 class Form(NamedTuple):
-    """An export format: its function, its content type, its file suffix, and its use."""
+    """An export format: its function, content type, file suffix, and a description for users."""
 
     export: Export
     media_type: str

@@ -1,9 +1,9 @@
 """Exports to Chrome trace JSON (the Trace Event Format), for Perfetto and chrome://tracing.
 
-Each cluster is a process, as is the site; each node is a thread, on which a slice shows its time as leader. A
-node has further threads for overlapping activities: slots from accepted to applied, locks, transactions
-from arrival to reply, and downtimes. Messages are short slices connected by arrows; counts are counters.
-Times are in microseconds since the start of the recording.
+Each cluster is shown as a process, and so is the site. Each node is a thread, on which a slice shows its time
+as leader. A node has further threads, called *lanes* here, for activities that overlap: slots from accepted
+to applied, locks, transactions from arrival to reply, and downtimes. Messages are short slices connected by
+arrows. Aggregated counts become counters. Times are in microseconds since the start of the recording.
 """
 
 from __future__ import annotations
@@ -20,14 +20,15 @@ from consensus.trace.narrate import narrate
 LANES: Final = 40
 """Maximum number of threads per node for overlapping activities; the last one takes the overflow."""
 MESSAGE_US: Final = 1
-_WORDS: Final = {"node.down": "down", "node.fail": "failed", "node.pause": "paused"}
+_DOWN_LABELS: Final = {"node.down": "down", "node.fail": "failed", "node.pause": "paused"}
 _INSTANT: Final = frozenset(
     (
-        *("paxos.ballot", "paxos.leader", "node.up", "node.recover", *_WORDS, "link.cut", "link.heal"),
+        *("paxos.ballot", "paxos.leader", "node.up", "node.recover", *_DOWN_LABELS, "link.cut", "link.heal"),
         *("map.epoch", "bench.phase", "experiment", "check", "ctl", "mark", "gap"),
     )
 )
 Row = dict[str, Any]
+"""One entry of ``traceEvents`` in the exported file."""
 
 
 def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
@@ -65,19 +66,19 @@ class _Writer:
 
     def __init__(self, header: dict[str, Any], state: State) -> None:
         self.about = {name: header[name] for name in ("run", "src", "sha", "seed")}
-        self._zero = int(header["t0"])
+        self._start_us = int(header["t0"])
         self._topology = header["topology"]
         self._cluster = {node: c["id"] for c in self._topology["clusters"] for node in c["nodes"]}
         self._names = node_names(header)
-        self._now = max(self._zero, int(state["ts"]))
+        self._now = max(self._start_us, int(state["ts"]))
         self._lanes: dict[int, _Lanes] = {}
-        self._named: set[tuple[int, int]] = set()
-        self._leads: dict[int, tuple[int, list[int], int]] = {
+        self._named_threads: set[tuple[int, int]] = set()
+        self._leader_terms: dict[int, tuple[int, list[int], int]] = {
             int(key): (cluster["leader"], cluster["ballot"], self._now)
             for key, cluster in state["clusters"].items()
             if cluster["leader"]
         }
-        self._off: dict[int, tuple[str, int]] = {
+        self._downtimes: dict[int, tuple[str, int]] = {
             int(key): (node["up"], self._now)
             for key, node in state["nodes"].items()
             if node["up"] not in ("up", "unknown")
@@ -85,18 +86,18 @@ class _Writer:
         self._slots: dict[tuple[int, int], TraceEvent] = {}
         self._submitted: dict[str, TraceEvent] = {}
         self._locked: dict[tuple[int, str], TraceEvent] = {}
-        self._cases: dict[str, Callable[[TraceEvent], Iterator[Row]]] = {
+        self._handlers: dict[str, Callable[[TraceEvent], Iterator[Row]]] = {
             "agg": self._counts,
             "msg.send": self._message,
             "msg.recv": self._message,
             "paxos.leader": self._leader,
             "paxos.accepted": self._accepted,
             "paxos.applied": self._applied,
-            "tx.submit": self._begins,
-            "tx.lock": self._begins,
+            "tx.submit": self._submit_or_lock,
+            "tx.lock": self._submit_or_lock,
             "tx.apply": self._unlocked,
             "tx.reply": self._answered,
-            **dict.fromkeys(("node.up", "node.recover", *_WORDS), self._process),
+            **dict.fromkeys(("node.up", "node.recover", *_DOWN_LABELS), self._process),
         }
 
     def rows(self, events: Iterable[TraceEvent]) -> Iterator[Row]:
@@ -108,16 +109,16 @@ class _Writer:
                 yield from self._thread(node, 0, self._name(node))
         for event in events:
             self._now = max(self._now, event["ts"])
-            case = self._cases.get(event["k"])
-            if case is not None:
-                yield from case(event)
+            handler = self._handlers.get(event["k"])
+            if handler is not None:
+                yield from handler(event)
             if event["k"] in _INSTANT:
-                words = narrate(event) or event["k"]
-                yield self._row("i", event.get("n", 0), 0, event["ts"], words, s="t", cat=event["k"])
-        for cluster_id in list(self._leads):
-            yield from self._led(cluster_id, self._now)
-        for node in list(self._off):
-            yield from self._back(node, self._now)
+                sentence = narrate(event) or event["k"]
+                yield self._row("i", event.get("n", 0), 0, event["ts"], sentence, s="t", cat=event["k"])
+        for cluster_id in list(self._leader_terms):
+            yield from self._end_leader_term(cluster_id, self._now)
+        for node in list(self._downtimes):
+            yield from self._end_downtime(node, self._now)
 
     # --- rows ----------------------------------------------------------------------
 
@@ -126,7 +127,7 @@ class _Writer:
 
     def _row(self, phase: str, node: int, lane: int, ts: int, name: str, **more: Any) -> Row:
         place = {"pid": self._cluster.get(node, 0), "tid": _thread_id(node, lane)}
-        return {"ph": phase, "ts": ts - self._zero, **place, "name": name, **more}
+        return {"ph": phase, "ts": ts - self._start_us, **place, "name": name, **more}
 
     @staticmethod
     def _meta(pid: int, tid: int, what: str, **args: Any) -> Row:
@@ -134,8 +135,8 @@ class _Writer:
 
     def _thread(self, node: int, lane: int, name: str) -> Iterator[Row]:
         pid, tid = self._cluster.get(node, 0), _thread_id(node, lane)
-        if (pid, tid) not in self._named:
-            self._named.add((pid, tid))
+        if (pid, tid) not in self._named_threads:
+            self._named_threads.add((pid, tid))
             yield self._meta(pid, tid, "thread_name", name=name)
             yield self._meta(pid, tid, "thread_sort_index", sort_index=tid)
 
@@ -151,27 +152,27 @@ class _Writer:
         if event["leader"] != event["n"]:
             return
         cluster = self._cluster.get(event["n"], 0)
-        yield from self._led(cluster, event["ts"])
-        self._leads[cluster] = (event["leader"], list(event["b"]), event["ts"])
+        yield from self._end_leader_term(cluster, event["ts"])
+        self._leader_terms[cluster] = (event["leader"], list(event["b"]), event["ts"])
 
-    def _led(self, cluster: int, until: int) -> Iterator[Row]:
+    def _end_leader_term(self, cluster: int, until: int) -> Iterator[Row]:
         """A slice for the term of the previous leader."""
-        if cluster not in self._leads:
+        if cluster not in self._leader_terms:
             return
-        node, ballot, since = self._leads.pop(cluster)
+        node, ballot, since = self._leader_terms.pop(cluster)
         name = f"leads, ballot ({ballot[0]},{ballot[1]})"
         yield self._row("X", node, 0, since, name, dur=max(1, until - since), cat="leader")
 
     def _process(self, event: TraceEvent) -> Iterator[Row]:
         node = event["n"]
-        yield from self._back(node, event["ts"])
-        if event["k"] in _WORDS:
-            self._off[node] = (_WORDS[event["k"]], event["ts"])
+        yield from self._end_downtime(node, event["ts"])
+        if event["k"] in _DOWN_LABELS:
+            self._downtimes[node] = (_DOWN_LABELS[event["k"]], event["ts"])
 
-    def _back(self, node: int, until: int) -> Iterator[Row]:
-        if node not in self._off:
+    def _end_downtime(self, node: int, until: int) -> Iterator[Row]:
+        if node not in self._downtimes:
             return
-        word, since = self._off.pop(node)
+        word, since = self._downtimes.pop(node)
         yield from self._slice(node, since, until, word, cat="fault")
 
     def _accepted(self, event: TraceEvent) -> Iterator[Row]:
@@ -186,7 +187,7 @@ class _Writer:
         name = f"slot {event['s']}"
         yield from self._slice(event["n"], begun["ts"], event["ts"], name, cat="slot", args=args)
 
-    def _begins(self, event: TraceEvent) -> Iterator[Row]:
+    def _submit_or_lock(self, event: TraceEvent) -> Iterator[Row]:
         if event["k"] == "tx.submit":
             self._submitted.setdefault(event["tx"], event)
         else:

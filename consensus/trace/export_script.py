@@ -1,8 +1,9 @@
 """Exports users' transfers and commands as a script for the shell, as REST requests, or as a test set.
 
-The export contains the kept transfers (from forms, single requests and the shell) and the successful commands
-to nodes, links and the bank. It has no reads, which are not traced, and no transfers of benchmarks,
-experiments and background traffic.
+The export contains the transfers that people made through forms, single requests and the shell. Their session
+ids start with ``KEPT_PREFIX``, so they are always traced. It also contains the successful commands to nodes,
+links and the bank. It omits reads, which are not traced, and the transfers of benchmarks, experiments and
+background traffic.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ from consensus.trace.events import TraceError, TraceEvent
 from consensus.trace.schema import Arguments, mismatch
 
 _KEPT_HEX: Final = KEPT_PREFIX.hex()
-_TO_NODES: Final = ("fail", "recover", "kill", "restart", "pause", "resume")
-_TAKEN: Final = (*_TO_NODES, "link", "heal", "reset")
+_NODE_COMMANDS: Final = ("fail", "recover", "kill", "restart", "pause", "resume")
+_EXPORTED_COMMANDS: Final = (*_NODE_COMMANDS, "link", "heal", "reset")
 _DOWN: Final = frozenset(("fail", "kill", "pause"))
-"""Commands that become F in a test set; other node commands become R."""
+"""Commands that become F (fail) in a test set. The other node commands become R (recover)."""
 
 
 class Act(NamedTuple):
-    """A transfer or command. ``name``: ``transfer`` or one of :data:`_TAKEN`; ``args``: as in the event."""
+    """A transfer or a command. ``name`` is "transfer" or the command; ``args`` are copied from the event."""
 
     ts: int
     name: str
@@ -40,29 +41,31 @@ def acts(events: Iterable[TraceEvent]) -> Iterator[Act]:
         if event["k"] == "tx.submit" and event["tx"].startswith(_KEPT_HEX) and event["tx"] not in seen:
             seen.add(event["tx"])
             yield Act(event["ts"], "transfer", {name: event[name] for name in ("from", "to", "amt")})
-        elif event["k"] == "ctl" and event["cmd"] in _TAKEN and event.get("result") == "ok":
+        elif event["k"] == "ctl" and event["cmd"] in _EXPORTED_COMMANDS and event.get("result") == "ok":
             yield Act(event["ts"], event["cmd"], _arguments(event))
 
 
 def _arguments(event: TraceEvent) -> dict[str, Any]:
-    """The validated arguments of a command. A recording uploaded to an earlier version may have any values.
+    """Validate and return a command's arguments.
+
+    Earlier versions did not validate them on upload.
 
     Raises:
         TraceError: the arguments are invalid.
     """
     args: dict[str, Any] = event.get("args", {})
-    needed = "node" if event["cmd"] in _TO_NODES else "links" if event["cmd"] == "link" else None
+    needed = "node" if event["cmd"] in _NODE_COMMANDS else "links" if event["cmd"] == "link" else None
     wrong = mismatch(args, Arguments) or ([f"{needed}: missing"] if needed and needed not in args else [])
     if wrong:
         raise TraceError(f"event {event['q']}: {event['cmd']} cannot be copied: {wrong[0]}")
     return args
 
 
-def _nothing() -> TraceError:
+def _nothing_to_export() -> TraceError:
     return TraceError("this section has no transfer or command of a person, so there is nothing to copy")
 
 
-def _when(ts: int) -> str:
+def _time_text(ts: int) -> str:
     return f"{datetime.fromtimestamp(ts / 1e6, UTC):%H:%M:%S.%f}"[:-3]
 
 
@@ -73,7 +76,9 @@ def _title(header: dict[str, Any]) -> str:
 
 
 def shell(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
-    """Lines for bankshell, with comments for commands that it does not have.
+    """Yield a script for ``bankshell``.
+
+    Commands that the shell lacks become comments.
 
     Raises:
         TraceError: there is nothing to export.
@@ -92,9 +97,9 @@ def shell(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) ->
             line = "flush"
         else:
             line = f"# over REST only: {_request(act)[0]}"
-        yield f"{line}  # {_when(act.ts)}\n"
+        yield f"{line}  # {_time_text(act.ts)}\n"
     if empty:
-        raise _nothing()
+        raise _nothing_to_export()
 
 
 def _request(act: Act) -> tuple[str, dict[str, Any] | None]:
@@ -102,30 +107,30 @@ def _request(act: Act) -> tuple[str, dict[str, Any] | None]:
     if act.name == "transfer":
         sender, receiver, amount = (act.args[name] for name in ("from", "to", "amt"))
         return "transactions/", {"sender": sender, "receiver": receiver, "amount": amount}
-    if act.name in _TO_NODES:
+    if act.name in _NODE_COMMANDS:
         return f"nodes/{act.args['node']}/{act.name}/", None
     return {"heal": "faults/heal/", "reset": "reset/", "link": "links/"}[act.name], None
 
 
 def rest(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
-    """A script of requests, with the pauses between them; ``PACE=0`` leaves those out.
+    """Yield a shell script of REST requests, with the original pauses between them unless ``PACE=0``.
 
     Raises:
         TraceError: there is nothing to export.
     """
-    before: int | None = None
+    previous_ts: int | None = None
     for act in acts(events):
-        if before is None:
+        if previous_ts is None:
             yield "#!/bin/sh\n" + _title(header) + _REST_HEAD
-            before = act.ts
-        if act.ts > before:
-            yield f"wait_for {(act.ts - before) / 1e6:.3f}\n"
-        before = act.ts
+            previous_ts = act.ts
+        if act.ts > previous_ts:
+            yield f"wait_for {(act.ts - previous_ts) / 1e6:.3f}\n"
+        previous_ts = act.ts
         for path, body in _requests(act):
-            words = [path] if body is None else [path, json.dumps(body)]
-            yield f"post {shlex.join(words)}  # {_when(act.ts)}\n"
-    if before is None:
-        raise _nothing()
+            arguments = [path] if body is None else [path, json.dumps(body)]
+            yield f"post {shlex.join(arguments)}  # {_time_text(act.ts)}\n"
+    if previous_ts is None:
+        raise _nothing_to_export()
 
 
 def _requests(act: Act) -> list[tuple[str, dict[str, Any] | None]]:
@@ -157,10 +162,10 @@ wait_for() { [ "${PACE:-1}" = 0 ] || sleep "$1"; }
 
 
 def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
-    """A course test set with one set per incarnation, each with the nodes that were up at its start.
+    """Yield a CSV file in the course's test set format, starting a new set at each reset of the bank.
 
-    Kill and pause become F, restart and resume become R, and heal becomes an R for each node that is down.
-    Test sets have no link faults.
+    Each set lists the nodes that were up at its start. Kill and pause become F (fail), restart and resume
+    become R (recover), and heal becomes an R for each node that is down. Test sets have no link faults.
 
     Raises:
         TraceError: there is nothing to export.
@@ -182,14 +187,14 @@ def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) 
         elif act.name == "heal":
             rows += [f"R(n{node})" for node in sorted(down)]
             down.clear()
-        elif act.name in _TO_NODES:
+        elif act.name in _NODE_COMMANDS:
             node = act.args["node"]
             rows.append(f"{'F' if act.name in _DOWN else 'R'}(n{node})")
             (down.add if act.name in _DOWN else down.discard)(node)
     if rows:
         yield from _set(number, live, rows, header_row=not wrote)
     elif not wrote:
-        raise _nothing()
+        raise _nothing_to_export()
 
 
 testset.__test__ = False  # type: ignore[attr-defined]  # for pytest: this is not a test

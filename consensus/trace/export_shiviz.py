@@ -18,35 +18,35 @@ from consensus.trace.narrate import narrate
 
 EVENTS_MAX: Final = 50_000
 """Maximum number of events: ShiViz draws each of them, and this module holds all of them in memory."""
-_COUNTED: Final = frozenset(("agg", "gap", "ambient", "check"))
-"""Kinds that are not events of a host."""
+_OMITTED_KINDS: Final = frozenset(("agg", "gap", "ambient", "check"))
+"""Kinds that are left out, because they do not happen at one host."""
 
 
 def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
-    """The log.
+    """Yield the entries of the log.
 
     Raises:
         TraceError: there are no events, or too many for ShiViz.
     """
-    taken = [event for event in events if event["k"] not in _COUNTED]
-    if not taken:
+    exported = [event for event in events if event["k"] not in _OMITTED_KINDS]
+    if not exported:
         raise TraceError("this section has no event of a node")
-    if len(taken) > EVENTS_MAX:
-        raise TraceError(f"{len(taken)} events are too many for ShiViz; narrow it down to {EVENTS_MAX}")
+    if len(exported) > EVENTS_MAX:
+        raise TraceError(f"{len(exported)} events are too many for ShiViz; narrow it down to {EVENTS_MAX}")
     clocks: dict[str, dict[str, int]] = defaultdict(dict)
     sent: dict[str, dict[str, int]] = {}
     names = node_names(header)
-    for event in causally(taken):
+    for event in causally(exported):
         host = host_of(event, names)
         clock = clocks[host]
         if event["k"] == "msg.recv":
-            for other, count in sent.get(_message(event), {}).items():
+            for other, count in sent.get(_message_key(event), {}).items():
                 clock[other] = max(clock.get(other, 0), count)
         clock[host] = clock.get(host, 0) + 1
         if event["k"] == "msg.send":
-            sent[_message(event)] = dict(clock)
-        words = " ".join((narrate(event) or _plain(event)).split())
-        yield f"{words}\n{host} {json.dumps(clock)}\n"
+            sent[_message_key(event)] = dict(clock)
+        sentence = " ".join((narrate(event) or _plain(event)).split())
+        yield f"{sentence}\n{host} {json.dumps(clock)}\n"
 
 
 def host_of(event: TraceEvent, names: dict[int, str] | None = None) -> str:
@@ -60,25 +60,25 @@ def causally(events: list[TraceEvent]) -> Iterator[TraceEvent]:
     queues: dict[str, deque[TraceEvent]] = defaultdict(deque)
     for event in events:
         queues[host_of(event)].append(event)
-    unsent = {_message(event) for event in events if event["k"] == "msg.send"}
+    unsent = {_message_key(event) for event in events if event["k"] == "msg.send"}
     while queues:
         ready = [name for name, queue in queues.items() if not _waits(queue[0], unsent)]
         # If all hosts wait for each other, events were recorded out of order; the earliest one goes first.
         name = min(ready or queues, key=lambda name: (queues[name][0]["ts"], queues[name][0]["q"]))
         event = queues[name].popleft()
         if event["k"] == "msg.send":
-            unsent.discard(_message(event))
+            unsent.discard(_message_key(event))
         yield event
         if not queues[name]:
             del queues[name]
 
 
 def _waits(event: TraceEvent, unsent: set[str]) -> bool:
-    return event["k"] == "msg.recv" and _message(event) in unsent
+    return event["k"] == "msg.recv" and _message_key(event) in unsent
 
 
-def _message(event: TraceEvent) -> str:
-    """The key of a message. A message about several kept transactions has one event for each."""
+def _message_key(event: TraceEvent) -> str:
+    """A key that matches a send with its receive. A message has one event per traced transaction in it."""
     return f"{event['mid']} {event.get('tx', '')}"
 
 

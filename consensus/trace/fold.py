@@ -1,12 +1,12 @@
-"""Computes the state that a page shows, as a pure function of trace events.
+"""Computes the state that a page shows by folding (reducing) trace events, as a pure function.
 
-``static/js/reducer.js`` is the same function for the browser, which folds live events. This one writes the
-keyframes of recordings and computes states for seeks and REST. Both must return the same JSON value, even
-when starting from a keyframe; the fixtures in tests/data/traces test that. So the functions use no clock and
-no rounding, iterate in a defined order, and bound every list.
+``static/js/reducer.js`` is the same function for the browser, which folds live events. The Python version
+computes keyframes (snapshots of the state inside a recording), and states for seeks and for the REST API.
+Both must return the same JSON value, even when they start from a keyframe; the fixtures in tests/data/traces
+test that. So the functions use no clock and no rounding, iterate in a defined order, and bound every list.
 
-A state is never modified: :class:`consensus.trace.copy_on_write.CopyOnWrite` copies each part once per call,
-before its first change.
+A state is never modified. Handlers change a ``draft`` (:class:`~consensus.trace.copy_on_write.CopyOnWrite`),
+which copies each part before its first change. :mod:`consensus.trace.events` explains the fields of events.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SERIES_MAX: Final = 180
 SERIES_US: Final = 1_000_000
 """Width of a bucket in ``series``."""
 SERIES_BACK: Final = 5
-"""Number of buckets to which a late window can still be added."""
+"""Counts that arrive late are still added if their bucket is among this many latest ones."""
 
 _NO_BALLOT: Final = [0, 0]
 _COUNTS: Final = ("committed", "aborted", "reads", "refused")
@@ -131,14 +131,14 @@ def _step(draft: CopyOnWrite, event: TraceEvent) -> None:
         if incarnation < state["inc"]:
             return
         if incarnation > state["inc"]:
-            _enter(draft, incarnation)
-    case = _CASES.get(event["k"])
-    if case is not None:
-        case(draft, event)
+            _start_incarnation(draft, incarnation)
+    handler = _HANDLERS.get(event["k"])
+    if handler is not None:
+        handler(draft, event)
 
 
-def _enter(draft: CopyOnWrite, incarnation: int) -> None:
-    """Start a new incarnation: discard the information about the last one."""
+def _start_incarnation(draft: CopyOnWrite, incarnation: int) -> None:
+    """Start a new incarnation: the bank was reset, so discard the state from before the reset."""
     state = draft.state
     if state["inc"] > 0:
         state["clusters"] = {key: _cluster(value) for key, value in state["clusters"].items()}
@@ -152,12 +152,12 @@ def _enter(draft: CopyOnWrite, incarnation: int) -> None:
     state["inc"] = incarnation
 
 
-def _note(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _add_to_feed(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Add an event to the feed."""
     draft.push("feed", event, FEED_MAX)
 
 
-# --- cases, one per kind; a kind without one changes nothing but q and ts --------------------------
+# --- handlers, one per kind; other kinds change only q and ts -----------------------------------
 
 
 def _ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -173,7 +173,7 @@ def _ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     # The feed shows a candidacy even if a follower of the new leader has reported the election before.
     if ballot > cluster["ballot"]:
         cluster["election"] = {"n": event["n"], "b": ballot, "ts": event["ts"]}
-    _note(draft, event)
+    _add_to_feed(draft, event)
 
 
 def _leader(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -186,13 +186,13 @@ def _leader(draft: CopyOnWrite, event: TraceEvent) -> None:
     if ballot >= node["ballot"]:
         node["ballot"] = ballot
         node["role"] = "leader" if event["leader"] == event["n"] else "follower"
-    if _lead(draft, node["cluster"], event["leader"], ballot):
-        _note(draft, event)
+    if _set_leader(draft, node["cluster"], event["leader"], ballot):
+        _add_to_feed(draft, event)
     elif event["n"] == event["leader"]:
-        _note_leaders_own(draft, event)
+        _prefer_leaders_report(draft, event)
 
 
-def _note_leaders_own(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _prefer_leaders_report(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Replace a follower's report of a new leader in the feed by the leader's own, which has more details."""
     feed = draft.part("feed")
     for index in range(len(feed) - 1, -1, -1):
@@ -202,10 +202,10 @@ def _note_leaders_own(draft: CopyOnWrite, event: TraceEvent) -> None:
             return
     cluster = draft.state["clusters"].get(str(draft.state["nodes"][str(event["n"])]["cluster"]))
     if cluster is not None and cluster["ballot"] == list(event["b"]):
-        _note(draft, event)
+        _add_to_feed(draft, event)
 
 
-def _lead(draft: CopyOnWrite, number: int, leader: int, ballot: list[int]) -> bool:
+def _set_leader(draft: CopyOnWrite, number: int, leader: int, ballot: list[int]) -> bool:
     """Set the leader of a cluster, unless a higher ballot is known. Returns whether the leader is new."""
     cluster = draft.entry("clusters", str(number))
     if cluster is None or leader == 0 or ballot <= cluster["ballot"]:
@@ -237,12 +237,12 @@ def _chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
 def _raise_watermark(draft: CopyOnWrite, number: int, slot: int) -> None:
     cluster = draft.state["clusters"].get(str(number))
     if cluster is not None and slot > cluster["watermark"]:
-        owned = draft.entry("clusters", str(number))
-        assert owned is not None
-        owned["watermark"] = slot
+        writable = draft.entry("clusters", str(number))
+        assert writable is not None
+        writable["watermark"] = slot
 
 
-_UP_AFTER: Final = {
+_STATE_AFTER: Final = {
     "node.up": "up",
     "node.recover": "up",
     "node.fail": "failed",
@@ -257,13 +257,13 @@ def _process(draft: CopyOnWrite, event: TraceEvent) -> None:
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
         return
-    up = _UP_AFTER[event["k"]]
+    up = _STATE_AFTER[event["k"]]
     changed = node["up"] != up
     node["up"] = up
     if up in _GONE:
         node["role"], node["queue"], node["in_flight"] = "", 0, 0
     if changed:
-        _note(draft, event)
+        _add_to_feed(draft, event)
 
 
 def _agg(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -293,7 +293,7 @@ def _status(draft: CopyOnWrite, key: str, status: dict[str, Any], ts: int) -> No
     fold_paxos.status(draft, node, ts)
     _raise_watermark(draft, node["cluster"], node["watermark"])
     if node["role"] == "leader" and node["up"] == "up":
-        _lead(draft, node["cluster"], node["id"], node["ballot"])
+        _set_leader(draft, node["cluster"], node["id"], node["ballot"])
 
 
 def _count(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -319,14 +319,14 @@ def _cut(draft: CopyOnWrite, event: TraceEvent) -> None:
     if draft.state["cuts"].get(key) == cut:
         return
     draft.part("cuts")[key] = cut
-    _note(draft, event)
+    _add_to_feed(draft, event)
 
 
 def _heal(draft: CopyOnWrite, event: TraceEvent) -> None:
     key = f"{event['a']}>{event['b']}"
     if key in draft.state["cuts"]:
         del draft.part("cuts")[key]
-        _note(draft, event)
+        _add_to_feed(draft, event)
 
 
 def _check(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -337,35 +337,35 @@ def _check(draft: CopyOnWrite, event: TraceEvent) -> None:
         "ts": event["ts"],
     }
     if before is None or before["ok"] != event["ok"]:
-        _note(draft, event)
+        _add_to_feed(draft, event)
 
 
 def _migration(draft: CopyOnWrite, event: TraceEvent) -> None:
     fold_moves.migration(draft, event)
     if KINDS[event["k"]].notable and fold_moves.whole(event):
-        _note(draft, event)
+        _add_to_feed(draft, event)
 
 
 def _gap(draft: CopyOnWrite, event: TraceEvent) -> None:
     draft.state["lost"] += max(0, event["to"] - event["from"] + 1)
-    _note(draft, event)
+    _add_to_feed(draft, event)
 
 
 def _experiment(draft: CopyOnWrite, event: TraceEvent) -> None:
     before = draft.state.get("experiments", [])  # a state of an earlier version lacks the field
-    running = [one for one in before if one["path"] != event["path"]]
+    running = [experiment for experiment in before if experiment["path"] != event["path"]]
     if event["phase"] == "begin":
         started = {name: event[name] for name in ("what", "title", "path", "ts")}
         running = [*running, started][-EXPERIMENTS_MAX:]
     draft.state["experiments"] = running
-    _note(draft, event)
+    _add_to_feed(draft, event)
 
 
 def _ambient(draft: CopyOnWrite, event: TraceEvent) -> None:
     draft.state["ambient"] = {"mode": event["mode"], "rate": event["rate"], "why": event.get("why", "")}
 
 
-_CASES: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
+_HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "paxos.ballot": _ballot,
     "paxos.leader": _leader,
     "paxos.accepted": fold_paxos.accepted,
@@ -396,7 +396,7 @@ _CASES: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "check": _check,
     "experiment": _experiment,
     "ambient": _ambient,
-    "ctl": _note,
-    "mark": _note,
+    "ctl": _add_to_feed,
+    "mark": _add_to_feed,
     "gap": _gap,
 }

@@ -1,4 +1,7 @@
-"""The part of the fold that counts account accesses over time, as in ``static/js/fold/heat.js``."""
+"""Folds account accesses into the heat map of the displayed state (see :mod:`consensus.trace.fold`).
+
+``static/js/fold/heat.js`` does the same in the browser.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +13,13 @@ from consensus.trace.events import HEAT_WINDOW_US, TraceEvent
 ROWS_MAX: Final = 30
 """Enough rows for the last minute."""
 ROWS_BACK: Final = 3
-"""Number of rows to which a late window can still be added."""
+"""Counts that arrive late are still added if their row is among this many latest ones."""
 TOP_MAX: Final = 60
 """Maximum number of accounts in a row, from all nodes together."""
 
 
 def used(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Add a node's account accesses: ``heat`` by range, ``topk`` for the most used accounts."""
+    """Add the accesses in an ``agg`` event: ``heat`` per account range, ``topk`` for the busiest accounts."""
     start = event["ts"] - event["ts"] % HEAT_WINDOW_US
     row = draft.row("heat", {"ts": start, "uses": {}, "top": {}}, ROWS_MAX, ROWS_BACK)
     if row is None:
@@ -28,5 +31,5 @@ def used(draft: CopyOnWrite, event: TraceEvent) -> None:
     for account, count in event.get("topk", ()):
         top[str(account)] = top.get(str(account), 0) + count
     if len(top) > TOP_MAX:
-        kept = sorted(top.items(), key=lambda entry: (-entry[1], int(entry[0])))
-        row["top"] = dict(kept[:TOP_MAX])
+        ranked = sorted(top.items(), key=lambda entry: (-entry[1], int(entry[0])))
+        row["top"] = dict(ranked[:TOP_MAX])

@@ -1,4 +1,8 @@
-"""The part of :mod:`fold` for timers, moved and moving accounts, and the partitioner."""
+"""Folds the events about timers, account migrations and the partitioner into the displayed state.
+
+:mod:`consensus.trace.fold` calls these handlers. An account's *epoch* counts its moves between clusters, so
+of two reports about its owner, the one with the higher epoch is newer.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,9 @@ BATCH: Final = {
     "mig.done": "moved",
     "mig.abort": "back",
 }
+"""The displayed state of a migrating batch after each kind of event."""
 WHAT: Final = {"timer.set": "set", "timer.fire": "fired", "timer.cancel": "cancelled"}
+"""The displayed state of a timer after each kind of event."""
 STATES: Final = {
     "mig.plan": "planned",
     "mig.start": "running",
@@ -31,10 +37,11 @@ STATES: Final = {
     "mig.done": "done",
     "mig.abort": "aborted",
 }
+"""The displayed state of a migration plan after each kind of event."""
 
 
 def timer(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``timer.*``: the last change of a node's timer."""
+    """Handle ``timer.*``: record the latest change of a node's timer."""
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
         return
@@ -45,30 +52,30 @@ def timer(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def epoch(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``map.epoch``."""
+    """Handle ``map.epoch``: the reporting node's cluster now owns the listed accounts."""
     draft.state["epoch"] = max(draft.state["epoch"], event["epoch"])
     if "accounts" in event:
-        _claim(draft, event, event.get("cl", 0))
+        _set_owners(draft, event, event.get("cl", 0))
 
 
 def moved(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``map.moved``: owners that the site has learned without an event."""
+    """Handle ``map.moved``: the site reports owners for which it saw no migration event."""
     rows = event["rows"]
     for account, cluster, epoch in zip(rows[::3], rows[1::3], rows[2::3], strict=False):
-        _own(draft, account, cluster, epoch)
+        _set_owner(draft, account, cluster, epoch)
 
 
-def _claim(draft: CopyOnWrite, event: TraceEvent, cluster: int) -> None:
+def _set_owners(draft: CopyOnWrite, event: TraceEvent, cluster: int) -> None:
     """Set the owner of an event's accounts to ``cluster``."""
     epochs = event.get("epochs", ())
     for index, account in enumerate(event["accounts"]):
-        _own(draft, account, cluster, epochs[index] if index < len(epochs) else 0)
+        _set_owner(draft, account, cluster, epochs[index] if index < len(epochs) else 0)
 
 
-def _own(draft: CopyOnWrite, account: int, cluster: int, epoch: int) -> None:
-    """Set the owner of an account, unless a claim with a higher epoch is known.
+def _set_owner(draft: CopyOnWrite, account: int, cluster: int, epoch: int) -> None:
+    """Set the owner of an account, unless a report with a higher epoch is known.
 
-    Claims without an epoch, from recordings of an earlier version, apply in the order of their events. An
+    Recordings of an earlier version have no epochs; their reports apply in the order of their events. An
     account that has returned to its first cluster stays in the map, because an event of its first move may
     arrive late.
     """
@@ -88,11 +95,11 @@ def whole(event: TraceEvent) -> bool:
 
 
 def migration(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``mig.*``: the progress of a plan. A plan that has ended does not change its state any more."""
+    """Handle ``mig.*``: record a plan's progress. Once a plan is done or aborted, it keeps that state."""
     if "accounts" in event and not whole(event):
         _batch(draft, event)
         if event["k"] == "mig.flip":
-            _claim(draft, event, event.get("to", 0))
+            _set_owners(draft, event, event.get("to", 0))
     plans = draft.part("plans")
     index = next((i for i, plan in enumerate(plans) if plan["plan"] == event["plan"]), -1)
     if index < 0:
@@ -128,7 +135,7 @@ def _batch(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def partitioner(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``hg.*``: the partitioner's progress with its current plan."""
+    """Handle ``hg.*``: record the partitioner's progress with its current plan."""
     known: dict[str, Any] = draft.state["hg"]
     if known.get("plan") != event["plan"] or event["k"] == "hg.snapshot":
         known = {"plan": event["plan"], "level": 0, "moved": 0, "km1": 0, "imbalance": 0, "ts": 0}

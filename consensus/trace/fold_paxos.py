@@ -1,4 +1,4 @@
-"""The part of :mod:`fold` for the consensus of each cluster: slots, ballots, messages and progress.
+"""Folds Paxos events into the displayed state; :mod:`consensus.trace.fold` calls these handlers.
 
 ``state["paxos"][cluster]`` has five bounded, ordered lists:
 
@@ -29,8 +29,8 @@ PACE_MAX: Final = 48
 PACE_US: Final = 250_000
 
 _ELECTION: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
-_OF_SLOTS: Final = frozenset(("accept", "accepted", "commit", "heartbeat"))
-_MORE: Final = ("w", "again", "first", "last", "granted", "body")
+_SLOT_MESSAGES: Final = frozenset(("accept", "accepted", "commit", "heartbeat"))
+_OPTIONAL_FIELDS: Final = ("w", "again", "first", "last", "granted", "body")
 
 
 def fresh() -> dict[str, Any]:
@@ -38,8 +38,8 @@ def fresh() -> dict[str, Any]:
     return {"slots": [], "views": [], "messages": [], "elections": [], "pace": []}
 
 
-def _group(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
-    """The entry of the cluster of ``node``, writable; None for an unknown node."""
+def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
+    """The writable Paxos state of the cluster of ``node``; None for an unknown node."""
     known = draft.state["nodes"].get(str(node))
     if known is None:
         return None
@@ -71,7 +71,7 @@ def _slot(draft: CopyOnWrite, group: dict[str, Any], event: TraceEvent) -> dict[
     return draft.own(slots, index)  # type: ignore[no-any-return]
 
 
-def _cell(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[str, Any]:
+def _slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[str, Any]:
     """The state of a slot at ``node``, writable."""
     at = draft.own(entry, "at")
     key = str(node)
@@ -81,12 +81,12 @@ def _cell(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[str, Any
 
 
 def accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``paxos.accepted``."""
-    group = _group(draft, event["n"])
+    """Handle ``paxos.accepted``: record that a node accepted a slot, and in which ballot."""
+    group = _cluster_state(draft, event["n"])
     entry = _slot(draft, group, event) if group is not None else None
     if entry is None:
         return
-    cell = _cell(draft, entry, event["n"])
+    cell = _slot_at_node(draft, entry, event["n"])
     ballot = list(event["b"])
     if cell["accepted"] == 0 or ballot > cell["b"]:
         cell["b"], cell["accepted"] = ballot, event["ts"]
@@ -94,8 +94,8 @@ def accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def reached(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> None:
-    """Every slot up to ``slot`` is ``field`` (chosen or applied) at ``node``."""
-    group = _group(draft, node)
+    """Mark every slot up to ``slot`` as chosen or applied (``field``) at ``node``."""
+    group = _cluster_state(draft, node)
     if group is None:
         return
     key = str(node)
@@ -108,14 +108,14 @@ def reached(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> No
         if known is not None and known[field]:
             return
         slots = draft.own(group, "slots")
-        cell = _cell(draft, draft.own(slots, index), node)
+        cell = _slot_at_node(draft, draft.own(slots, index), node)
         cell[field] = ts
         cell["chosen"] = cell["chosen"] or ts
 
 
 def applied(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``paxos.applied``."""
-    group = _group(draft, event["n"])
+    """Handle ``paxos.applied``: record the slot's contents, and mark slots up to it as applied."""
+    group = _cluster_state(draft, event["n"])
     entry = _slot(draft, group, event) if group is not None else None
     if entry is not None and "has" in event:
         entry["has"], entry["count"] = list(event["has"]), event.get("count", 0)
@@ -123,8 +123,8 @@ def applied(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def holds(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``tx.apply``, ``tx.lock``: add a transaction to its slot."""
-    group = _group(draft, event.get("n", 0)) if "s" in event else None
+    """Handle ``tx.apply`` and ``tx.lock``: add the transaction to its slot."""
+    group = _cluster_state(draft, event.get("n", 0)) if "s" in event else None
     entry = _slot(draft, group, event) if group is not None else None
     if entry is not None and event["tx"] not in entry["tx"] and len(entry["tx"]) < SLOT_TX_MAX:
         entry["tx"] = [*entry["tx"], event["tx"]]
@@ -135,7 +135,7 @@ def holds(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def _view(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
     """The entry of the event's ballot, writable, created if necessary; None if the ballot is too old."""
-    group = _group(draft, event["n"])
+    group = _cluster_state(draft, event["n"])
     if group is None:
         return None
     ballot = list(event["b"])
@@ -159,7 +159,7 @@ def _view(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
 
 
 def ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``paxos.ballot``: a node starts a candidacy, or promises."""
+    """Handle ``paxos.ballot``: a node has become a candidate, or has promised a candidate's ballot."""
     view = _view(draft, event)
     if view is None:
         return
@@ -172,7 +172,7 @@ def ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``paxos.leader``: the candidate of a ballot leads."""
+    """Handle ``paxos.leader``: the candidate of a ballot has become leader."""
     if event["leader"] != event["b"][1]:
         return
     view = _view(draft, event)
@@ -188,28 +188,29 @@ def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def message(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``msg.send``, ``msg.recv``, ``msg.drop`` between nodes of a cluster.
+    """Handle ``msg.send``, ``msg.recv`` and ``msg.drop`` between the nodes of a cluster.
 
-    For the bank's own nodes, only messages about slots and elections are kept.
+    All messages of a third-party program are stored. Of this bank's messages, only those about slots and
+    elections are.
     """
     if event["m"] in _ELECTION:
         name = "elections"
-    elif (event["m"] in _OF_SLOTS and "s" in event) or _is_named(draft, event["n"]):
+    elif (event["m"] in _SLOT_MESSAGES and "s" in event) or _is_third_party(draft, event["n"]):
         name = "messages"
     else:
         return
-    group = _group(draft, event["n"])
+    group = _cluster_state(draft, event["n"])
     if group is None:
         return
     messages = draft.own(group, name)
     index = _find(messages, event["mid"])
     if index < 0:
-        fresh_one = {
+        new_entry = {
             "mid": event["mid"], "m": event["m"], "n": event["n"], "to": event["to"], "s": event.get("s", 0),
             "b": list(event.get("b", (0, 0))), "sent": 0, "got": 0, "lost": "",
         }  # fmt: skip
-        fresh_one |= {more: event[more] for more in _MORE if more in event}
-        messages.append(fresh_one)
+        new_entry |= {field: event[field] for field in _OPTIONAL_FIELDS if field in event}
+        messages.append(new_entry)
         if len(messages) > MESSAGES_MAX:
             del messages[0]
         index = len(messages) - 1
@@ -222,8 +223,8 @@ def message(draft: CopyOnWrite, event: TraceEvent) -> None:
         entry["lost"] = event.get("why", "lost")
 
 
-def _is_named(draft: CopyOnWrite, node: int) -> bool:
-    """Whether a node is an external program; only those nodes have names."""
+def _is_third_party(draft: CopyOnWrite, node: int) -> bool:
+    """Whether a node belongs to a third-party program. Only such nodes have names in the topology."""
     known = draft.state["nodes"].get(str(node))
     return known is not None and "names" in draft.state["clusters"][str(known["cluster"])]
 
@@ -243,7 +244,7 @@ def _find(messages: list[dict[str, Any]], mid: str) -> int:
 
 def status(draft: CopyOnWrite, node: dict[str, Any], ts: int) -> None:
     """Record the progress that a node has reported in its status."""
-    group = _group(draft, node["id"])
+    group = _cluster_state(draft, node["id"])
     if group is None:
         return
     reached(draft, node["id"], node["applied"], "applied", ts)

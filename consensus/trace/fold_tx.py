@@ -1,4 +1,8 @@
-"""The part of :mod:`fold` for the last transactions."""
+"""Folds transaction events into the displayed list of recent transactions.
+
+:mod:`consensus.trace.fold` calls these handlers. *Ambient* transactions are the site's own background
+transfers, which keep an idle bank busy.
+"""
 
 from __future__ import annotations
 
@@ -53,13 +57,14 @@ def _transaction(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any]:
 
 
 def _make_room(draft: CopyOnWrite) -> None:
-    places = [i for i, entry in enumerate(draft.state["tx"]) if entry["id"].startswith(_AMBIENT_HEX)]
-    if len(places) >= AMBIENT_MAX:
-        del draft.part("tx")[places[0]]
+    """Drop the oldest ambient transaction if the list already holds the maximum."""
+    indexes = [i for i, entry in enumerate(draft.state["tx"]) if entry["id"].startswith(_AMBIENT_HEX)]
+    if len(indexes) >= AMBIENT_MAX:
+        del draft.part("tx")[indexes[0]]
 
 
 def _parties(entry: dict[str, Any], event: TraceEvent) -> None:
-    """Copy the payer, the payee and the amount from an event that has them."""
+    """Copy the payer, the payee, the amount and the ballot, if the event has them."""
     if "from" in event:
         entry["from"], entry["to"], entry["amt"] = event["from"], event["to"], event["amt"]
     if "b" in event:

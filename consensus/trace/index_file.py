@@ -1,7 +1,7 @@
 """Stores the index of a recording's file next to it, for later processes.
 
-The index file is a cache. If it is missing, damaged or out of date, the index is built again; if it cannot be
-written, the only cost is building it again.
+The index lets :mod:`consensus.trace.blocks` seek in a recording. The file is only a cache: if it is missing,
+damaged, out of date or cannot be written, the index is built again.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ VERSION: Final = 1
 """Version of the format. An index of another version is ignored."""
 
 
-def _sum(body: bytes) -> bytes:
+def _checksum(body: bytes) -> bytes:
     return zlib.crc32(body).to_bytes(SUM_BYTES)
 
 
@@ -34,11 +34,11 @@ def path_of(file: Path) -> Path:
 
 
 def load(file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
-    """The value stored for ``file`` with the same ``stamp`` (size, time), or None."""
+    """The value stored for ``file``; None unless it was stored with this ``stamp`` (size, mtime in ns)."""
     try:
         data = path_of(file).read_bytes()
         head, body = data[:SUM_BYTES], data[SUM_BYTES:]
-        if head != _sum(body):
+        if head != _checksum(body):
             return None
         version, size, mtime_ns, value = msgspec.msgpack.decode(body, type=tuple[int, int, int, msgspec.Raw])
         if (version, size, mtime_ns) != (VERSION, *stamp):
@@ -54,8 +54,8 @@ def save(file: Path, stamp: tuple[int, int], value: Any) -> None:
     try:
         try:
             body = msgspec.msgpack.encode((VERSION, *stamp, value))
-            part.write_bytes(_sum(body) + body)
-            if file.exists():  # the ring may have dropped it meanwhile
+            part.write_bytes(_checksum(body) + body)
+            if file.exists():  # the recorder may have deleted this segment by now
                 part.replace(path_of(file))
         finally:
             part.unlink(missing_ok=True)

@@ -1,7 +1,7 @@
-"""The trace fields of a message between nodes of a cluster: ballot, slot, watermark.
+"""Extracts the fields that a trace shows of a Paxos message: ballot, slot and watermark.
 
-They are read from an encoded message when it is sent, without copying its values, and from the decoded
-message when it is received.
+A watermark is the slot up to which the log is known to be chosen. The fields are read from the encoded
+message when it is sent, without copying its values, and from the decoded message when it is received.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import Ballot, Slot
 
 AGAIN_MAX: Final = 32
-"""Maximum number of slots in the event of a promise."""
+"""Maximum number of slots that a promise's event lists in ``again`` (accepted, but not known as chosen)."""
 
 
 class Head(NamedTuple):
     """The trace fields of a message.
 
-    ``slot``: 0 for a message that is not about a single slot. ``watermark``: all slots up to it are chosen
-    according to the message; 0 if it says nothing about that.
+    ``slot`` is 0 if the message is not about a single slot. ``watermark`` is 0 if the message reports no
+    chosen slots. ``more`` holds the fields that only this type of message has.
     """
 
     name: str
@@ -98,6 +98,6 @@ ELECTION_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in ELECTION
 
 
 def head_of(message: Message | bytes) -> Head:
-    """The head of a message of ``SLOT_KINDS`` or ``ELECTION_KINDS``, decoded or encoded."""
-    found = _decode(message) if isinstance(message, bytes) else message
-    return _HEADS[type(found)](found)
+    """Summarize a message of ``SLOT_KINDS`` or ``ELECTION_KINDS``, given decoded or as bytes."""
+    decoded = _decode(message) if isinstance(message, bytes) else message
+    return _HEADS[type(decoded)](decoded)

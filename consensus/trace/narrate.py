@@ -1,9 +1,11 @@
 """Describes events in sentences, from templates, at three levels of detail.
 
-``static/js/narrate.js`` uses the same templates (``sentences.json``). A kind has several variants per level;
-the first match is used. A variant matches if the event has the values in its ``if``, and the fields in its
-``has`` are present and not empty. ``plain`` describes the event, ``course`` adds its meaning, and ``paper``
-adds a reference. Without a variant of their own, the latter two use the plain sentence.
+``static/js/narrate.js`` uses the same templates (``sentences.json``). The level ``plain`` describes the
+event, ``course`` adds its meaning, and ``paper`` adds a reference. If the last two have no template for an
+event, they use the plain sentence.
+
+A kind may have several variants per level, and the first one that matches is used. A variant matches if the
+event has the values in its ``if``, and the fields in its ``has`` are present and not empty.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ SENTENCES: Final[dict[str, Any]] = json.loads(
 )
 _FIELD: Final = re.compile(r"\{(\w+)\}")
 _LISTS: Final = {"accounts": "", "again": "", "has": "", "quorum": "n"}
-"""List fields with the prefix of their elements; any other list is a ballot."""
+"""The fields that hold lists, each with the prefix for its elements. Any other list is a ballot."""
 PLAN_CHARS: Final = 8
 LIST_MAX: Final = 8
 PLAIN: Final = "plain"
@@ -55,12 +57,13 @@ def _text_of(variants: Iterable[Mapping[str, Any]], fields: Mapping[str, Any]) -
 
 
 def _derived(event: Mapping[str, Any]) -> dict[str, Any]:
+    """The event's fields, plus the computed ones that templates use."""
     fields = dict(event)
     if event["k"] == "paxos.ballot":
         fields["own"] = event["b"][1] == event["n"]
     if event["k"] == "ctl":
-        asked = event.get("args", {})
-        fields |= {"target": asked.get("node"), "scenario": asked.get("scenario")}
+        args = event.get("args", {})
+        fields |= {"target": args.get("node"), "scenario": args.get("scenario")}
     return fields
 
 

@@ -1,7 +1,11 @@
 """Reads recordings: a folder of segments, or one ``.ndjson`` or ``.ndjson.gz`` file.
 
-It also reads a recording in progress, or one that a crash has interrupted: an incomplete last line or gzip
-member marks the end of the segment and is not an error.
+A recording holds events and *keyframes*, which are snapshots of the state that the events produce. The state
+at any point is computed by folding the events after the last keyframe (:mod:`consensus.trace.fold`). ``q`` is
+an event's order number.
+
+A recording may still be in progress, or interrupted by a crash. So an incomplete last line or gzip member
+marks the end of the segment and is not an error.
 """
 
 from __future__ import annotations
@@ -23,8 +27,10 @@ from consensus.trace.recorder import KEYFRAME_EVENTS, SEGMENT_SUFFIX
 BUFFER_BYTES: Final = blocks.PIECE_BYTES
 LINE_BYTES_MAX: Final = blocks.LINE_BYTES_MAX
 FOLDED_MAX: Final = 2 * KEYFRAME_EVENTS
-"""Maximum number of events that are folded at once, since other programs' recordings may have no
-keyframes."""
+"""Maximum number of events to buffer before folding them.
+
+Other programs' recordings may have no keyframes, so the buffer could otherwise grow without limit.
+"""
 
 
 class Recording:
@@ -59,7 +65,7 @@ class Recording:
     def events(
         self, first: int = 0, last: int | None = None, kinds: Collection[str] | None = None
     ) -> Iterator[TraceEvent]:
-        """The events of ``kinds`` (None: all) with ``first <= q <= last``."""
+        """The events with ``first <= q <= last``, limited to ``kinds`` if that is given."""
         for line in self.lines():
             if "state" in line or line["q"] < first:
                 continue
@@ -71,24 +77,24 @@ class Recording:
     def _blocks(self) -> Sequence[Block]:
         return [Block(path) for path in self._paths] if self._is_ring else blocks.divided(self._paths[0])
 
-    def _from(self, ts: int, q: int = -1) -> Sequence[Block]:
+    def _blocks_from(self, ts: int, q: int = -1) -> Sequence[Block]:
         """The last block that starts at or before time ``ts`` or number ``q``, and all later blocks."""
-        found = self._blocks()
-        first, beyond = 0, len(found)
+        all_blocks = self._blocks()
+        first, beyond = 0, len(all_blocks)
         while beyond - first > 1:
             middle = (first + beyond) // 2
-            start = blocks.opened(found[middle]).start
+            start = blocks.opened(all_blocks[middle]).start
             if start is not None and (start.ts <= ts or start.q <= q):
                 first = middle
             else:
                 beyond = middle
-        return found[first:]
+        return all_blocks[first:]
 
     def between(self, first: int, last: int, kinds: Collection[str] | None = None) -> Iterator[TraceEvent]:
-        """The events of ``kinds`` (None: all) with ``first <= time <= last`` in UTC microseconds.
+        """The events from time ``first`` to ``last`` (UTC microseconds), limited to ``kinds`` if given.
 
-        The time of an event is the highest ``ts`` up to it, as for a state: the clocks of nodes differ
-        slightly, and a seek must not depend on that.
+        An event's time here is the highest ``ts`` up to that event. The clocks of nodes differ slightly, and
+        a seek needs times that never decrease.
         """
         for _, raw in self.raw_between(first, last, kinds):
             yield _decoded(raw)
@@ -96,39 +102,43 @@ class Recording:
     def raw_between(
         self, first: int, last: int, kinds: Collection[str] | None = None, after: int = 0
     ) -> Iterator[tuple[int, bytes]]:
-        """As :meth:`between`, but only numbers above ``after``; yields order number and JSON line."""
-        for line, raw in self._chosen(self._from(first - 1, after), kinds):
+        """Like :meth:`between`, but yield (order number, JSON line), for order numbers above ``after``."""
+        for line, raw in self._lines_for_kinds(self._blocks_from(first - 1, after), kinds):
             if line.ts > last:
                 return
             if line.ts >= first and line.q > after and line.k and (kinds is None or line.k in kinds):
                 yield line.q, raw
 
-    def _chosen(self, found: Sequence[Block], kinds: Collection[str] | None) -> Iterator[tuple[Line, bytes]]:
-        """The lines of the given blocks, from a block's digest if that has all events of ``kinds``."""
-        for block in found:
+    def _lines_for_kinds(
+        self, selected: Sequence[Block], kinds: Collection[str] | None
+    ) -> Iterator[tuple[Line, bytes]]:
+        """The lines of the given blocks. A block is not read if its cached digest holds all wanted events."""
+        for block in selected:
             # The newest segment may still grow, so it has no digest.
-            if kinds is None or (self._is_ring and block is found[-1]):
+            if kinds is None or (self._is_ring and block is selected[-1]):
                 yield from blocks.read(block)
                 continue
             digest = blocks.digested(block)
             yield from digest.rare if digest.common.isdisjoint(kinds) else blocks.read(block)
 
     def having(self, part: bytes, after: int = 0, quiet: int | None = None) -> Iterator[TraceEvent]:
-        """The events above ``after`` whose line contains ``part``, in order. Other lines are not decoded.
+        """The events with ``q > after`` whose line contains ``part``, in order.
 
-        ``quiet``: stop after this number of lines without another match.
+        Other lines are not decoded.
+
+        If ``quiet`` is given, the search stops when that many lines follow a match without another match.
         """
-        passed = 0
-        found = False
-        for block in self._from(-1, after):
+        lines_since_match = 0
+        has_matched = False
+        for block in self._blocks_from(-1, after):
             for raw in blocks.raw(block):
-                passed += 1
+                lines_since_match += 1
                 if part in raw:
                     line = _decoded(raw)
                     if "k" in line and line["q"] > after:
-                        found, passed = True, 0
+                        has_matched, lines_since_match = True, 0
                         yield line
-                elif found and quiet is not None and passed > quiet:
+                elif has_matched and quiet is not None and lines_since_match > quiet:
                     return
 
     def state_at_time(self, at: int) -> State:
@@ -151,7 +161,7 @@ class Recording:
         """The state after the last line whose field ``name`` is not above ``value``."""
         state = folding.begin(self.header) if from_start and not self.header["truncated"] else None
         pending: list[bytes] = []
-        for block in self._from_state(name, value):
+        for block in self._blocks_for_state(name, value):
             if block.folded:
                 state, pending = _decode(zlib.decompress(block.folded[0])), []
             elif block.folded is not None and state is not None:
@@ -168,16 +178,22 @@ class Recording:
                     state, pending = _folded(state, pending), []
         return _folded(state, pending)
 
-    def _from_state(self, name: str, value: int) -> Sequence[Block]:
-        """The last block with a state whose ``name`` is at most ``value``, and all later ones; else all."""
-        found = self._blocks()
-        first = len(found) - len(self._from(value) if name == "ts" else self._from(-1, value))
-        while first and not found[first].folded:
-            keyframe = blocks.opened(found[first]).keyframe
+    def _blocks_for_state(self, name: str, value: int) -> Sequence[Block]:
+        """The blocks to read for the state at which the field ``name`` reaches ``value``.
+
+        They start at the last block that has a keyframe or a cached state by then, or else at the first
+        block.
+        """
+        all_blocks = self._blocks()
+        first = len(all_blocks) - len(
+            self._blocks_from(value) if name == "ts" else self._blocks_from(-1, value)
+        )
+        while first and not all_blocks[first].folded:
+            keyframe = blocks.opened(all_blocks[first]).keyframe
             if keyframe is not None and getattr(keyframe, name) <= value:
                 break
             first -= 1
-        return found[first:]
+        return all_blocks[first:]
 
     def raw(self) -> Iterator[bytes]:
         """The lines of all events and keyframes in order, without headers."""

@@ -1,7 +1,8 @@
 """Records a run in a folder: gzipped newline-delimited JSON in a bounded ring of segments.
 
-Every segment starts with the header and a keyframe, so that the rest stays readable when the oldest segments
-are dropped. Calls block on the disk; the site makes them from a thread, one at a time.
+Every segment starts with the header and a *keyframe*, a snapshot of the state that the events so far have
+produced. So the rest stays readable when the oldest segments are dropped. Calls block on the disk; the site
+makes them from a thread, one at a time.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ SEGMENT_SUFFIX: Final = ".ndjson.gz"
 SEGMENT_BYTES: Final = 4 << 20
 RING_BYTES: Final = 64 << 20
 KEYFRAME_EVENTS: Final = 5_000
-"""Events between two keyframes: the maximum that a reader folds after a seek."""
+"""Number of events between two keyframes, and so the most that a reader must replay after a seek."""
 
 _encode: Final = msgspec.json.Encoder().encode
 _encode_lines: Final = msgspec.json.Encoder().encode_lines
@@ -71,7 +72,7 @@ class Recorder:
         self._segment_bytes = segment_bytes
         self._ring_bytes = ring_bytes
         self._keyframe_events = keyframe_events
-        self._count = 0
+        self._segment_number = 0
         self._since_keyframe = 0
         self._written = 0
         self._files = ExitStack()
@@ -85,41 +86,40 @@ class Recorder:
             self._line(event)
             self._since_keyframe += 1
             self._unfolded.append(event)
-            self._divide()
+            self._roll_or_keyframe()
         self._flush()
 
     def write_lines(self, lines: bytes, count: int, state: State) -> None:
-        """As :meth:`write`, for ``count`` events that are encoded (:func:`lines_of`) and folded already.
-
-        ``state`` is the state after all of them. If a new segment or a keyframe is due, it follows the last
-        event.
-        """
+        """Append ``count`` events that the caller has already encoded with :func:`lines_of`."""
         self._append(lines)
         self._since_keyframe += count
         self._state, self._unfolded = state, []
-        self._divide()
+        self._roll_or_keyframe()
         self._flush()
 
-    def _divide(self) -> None:
+    def _roll_or_keyframe(self) -> None:
         """Start another segment or write a keyframe if it is due."""
         if self._written >= self._segment_bytes:
             self._close_segment()
-            # With the digest, a page finds rare events for its time bar without reading the segment.
-            blocks.digested(blocks.Block(self.folder / f"{self._count:06d}{SEGMENT_SUFFIX}"))
+            # Index the finished segment now, so that a page can find its rare events without reading it.
+            blocks.digested(blocks.Block(self.folder / f"{self._segment_number:06d}{SEGMENT_SUFFIX}"))
             self._open_segment()
         elif self._since_keyframe >= self._keyframe_events:
             self._keyframe()
 
     @property
     def state(self) -> State:
-        """The state after all written events. They are folded in batches, which saves copies."""
+        """The state after all written events. It is computed lazily, because folding in bulk copies less."""
         if self._unfolded:
             self._state = folding.fold_all(self._state, self._unfolded)
             self._unfolded = []
         return self._state
 
     def resync(self, state: State) -> None:
-        """Write ``state`` as a keyframe, after some events were not recorded."""
+        """Write ``state`` as a keyframe.
+
+        Call this when events were skipped, to correct the recorded state.
+        """
         self._unfolded = []
         self._state = state
         self._keyframe()
@@ -146,8 +146,8 @@ class Recorder:
         self._since_keyframe = 0
 
     def _open_segment(self) -> None:
-        self._count += 1
-        path = self.folder / f"{self._count:06d}{SEGMENT_SUFFIX}"
+        self._segment_number += 1
+        path = self.folder / f"{self._segment_number:06d}{SEGMENT_SUFFIX}"
         raw = self._files.enter_context(path.open("xb"))
         self._file = self._files.enter_context(
             gzip.GzipFile(fileobj=raw, mode="wb", compresslevel=3, mtime=0)
@@ -162,7 +162,7 @@ class Recorder:
         self._file = None
 
     def _trim(self) -> bool:
-        """Drop the oldest segments above the limit. Returns whether the first segment is gone."""
+        """Drop the oldest segments until the rest fit the limit. Returns whether segment 1 is deleted."""
         segments = sorted(self.folder.glob(f"*{SEGMENT_SUFFIX}"))
         sizes = [os.path.getsize(path) for path in segments]
         total = sum(sizes)

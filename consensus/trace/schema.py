@@ -1,8 +1,9 @@
 """Schema v1 with exact types and limits, for uploaded recordings.
 
-:data:`~consensus.trace.events.KINDS` has the fields of each kind with rough types, which is enough for events
-of this program. Pages and exports rely on more, for example that list elements are numbers or that a name is
-one line. Uploaded files may violate that, so they are checked against this schema.
+:data:`~consensus.trace.events.KINDS` gives the fields of each kind with rough types such as "list", which is
+enough for the events that this program writes. Pages and exports rely on more, for example that list elements
+are numbers or that a name is one line. Uploaded files may violate that, so they are checked against this
+schema.
 """
 
 from __future__ import annotations
@@ -96,7 +97,10 @@ class Link(Struct):
 
 
 class Arguments(Struct):
-    """The arguments of a command (``ctl``). Others are allowed, because no code reads them."""
+    """The arguments of a command (a ``ctl`` event).
+
+    Unlisted arguments are allowed, because no code reads them.
+    """
 
     node: Int | UnsetType = UNSET
     links: list[Link] | UnsetType = UNSET
@@ -111,9 +115,22 @@ _ROUGH: Final[dict[str, Any]] = {
     "list": list[Int],
     "map": Counts,
 }
-_WORDS: Final = ("k", "tx", "m", "mid", "name", "plan", "cmd", "actor", "outcome", "phase", "method", "mode")
+_ONE_LINE_FIELDS: Final = (
+    "k",
+    "tx",
+    "m",
+    "mid",
+    "name",
+    "plan",
+    "cmd",
+    "actor",
+    "outcome",
+    "phase",
+    "method",
+    "mode",
+)
 _EXACT: Final[dict[tuple[str, str], Any]] = {
-    **{("text", name): Word for name in _WORDS},
+    **{("text", name): Word for name in _ONE_LINE_FIELDS},
     ("text", "path"): Path,
     ("int", "ts"): Time,
     ("list", "has"): list[Word],

@@ -1,7 +1,8 @@
-"""The state in a keyframe with exact types, for uploaded recordings.
+"""The exact types of the state in a keyframe, for validating uploaded recordings.
 
-A truncated recording starts with a keyframe, which pages show and into which events are folded. Its fields
-are those of :mod:`consensus.trace.fold`.
+A keyframe is a snapshot of the state that :mod:`consensus.trace.fold` computes from events. A recording whose
+beginning was dropped starts with one. It cannot be recomputed, so it must be validated before pages show it.
+:mod:`consensus.trace.events` explains the short field names.
 """
 
 from __future__ import annotations
@@ -67,6 +68,8 @@ class Messages(Struct):
 
 
 class Cut(Struct):
+    """A faulty link from node ``a`` to node ``b``."""
+
     a: Int
     b: Int
     delay: Number
@@ -75,6 +78,8 @@ class Cut(Struct):
 
 
 class Second(Struct):
+    """The counts and the latency histogram of one second."""
+
     ts: Time
     committed: Int
     aborted: Int
@@ -114,6 +119,8 @@ class Experiment(Struct):
 
 
 class Ambient(Struct):
+    """The status of the site's background transfers."""
+
     mode: Word
     rate: Number
     why: Text
@@ -139,6 +146,8 @@ class Slot(Struct):
 
 
 class View(Struct):
+    """The election for one ballot."""
+
     b: Ballot
     n: Int
     ts: Time
@@ -172,6 +181,8 @@ class Message(Struct):
 
 
 class Pace(Struct):
+    """The last chosen and the last applied slot of each node at one time."""
+
     ts: Time
     at: dict[Digits, tuple[Int, Int]]
 
@@ -211,7 +222,7 @@ class Heat(Struct):
 
 
 class Partitioner(Struct):
-    """The partitioner's progress; without values before its first run."""
+    """The partitioner's progress. All fields are absent before its first run."""
 
     plan: Word = ""
     level: Int = 0

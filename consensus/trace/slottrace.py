@@ -1,8 +1,12 @@
-"""Traces slots with their messages, and links the events by their causes.
+"""Traces selected log slots at one node, with their messages, and links each event to its cause.
 
 A slot is *open* while its events and messages are recorded. It opens when it is accepted, if its Accept is
-marked as traced (it contains a kept or a sampled transaction) or if traffic is light. The mark makes all
-nodes of a cluster record the same slots. Other slots cost nothing.
+flagged as traced, or if traffic is light and every transaction is recorded. The leader flags a slot that
+contains a user's transaction or a sampled one, so all nodes of a cluster record the same slots. Other slots
+cost nothing.
+
+A *watcher* is a subscriber to the node's trace, and has a level of detail. An event's ``least`` is the lowest
+level that receives it. A *watermark* is the slot up to which the log is chosen. ``mid`` is a message's id.
 """
 
 from __future__ import annotations
@@ -20,21 +24,31 @@ OPEN_MAX: Final = 64
 OPEN_S: Final = 5.0
 """Maximum time that a slot stays open before it is applied."""
 AFTER_S: Final = 0.5
-"""Maximum time that it stays open afterwards, while messages about it are outstanding."""
+"""Maximum time that a slot stays open after it is applied, while messages about it are outstanding."""
 SLOTS_PER_S: Final = 50
-"""Up to this rate, the events of every slot are recorded, without its messages; above it, only open slots."""
+"""Traffic is light up to this many slots per second.
+
+In light traffic, every slot's events are recorded, but messages only for open slots. In heavier traffic, only
+open slots are recorded.
+"""
 EVENTS_PER_S: Final = 1_500
 MIDS_MAX: Final = 1_024
 
 
 class Tell(Protocol):
-    """Records one event for watchers of level ``least`` or above; returns its number, 0 without a watcher."""
+    """Records one event for watchers of level ``least`` or above.
+
+    Returns its number, or 0 if none watches.
+    """
 
     def __call__(self, kind: str, least: int, fields: Mapping[str, Any], ts: int) -> int: ...
 
 
 class Frame(NamedTuple):
-    """Messages that were sent to ``peer`` (``sent``) or received from it. ``first``: index of the first."""
+    """Messages that were sent to ``peer`` (if ``sent``) or received from it.
+
+    ``first`` is the number of the first message on the connection.
+    """
 
     ts: int
     sent: bool
@@ -61,14 +75,14 @@ class Open:
         self.least = least
         self.until_s = until_s
         self.got = 0
-        """The event of the received Accept."""
+        """The number of the event in which the Accept was received."""
         self.chosen_by = 0
-        """The event of the last received message that contributed to the slot being chosen."""
+        """The number of the last receive event that contributed to the slot being chosen."""
         self.accepted = 0
         self.chosen = 0
         self.applied = False
         self.owed: set[tuple[str, NodeId]] = set()
-        """At a leader: the outstanding messages, as (``accepted`` from or ``commit`` to, node)."""
+        """The messages that a leader still expects: ("accepted", sender) and ("commit", receiver)."""
 
     @property
     def heard(self) -> int:
@@ -77,7 +91,7 @@ class Open:
 
 
 class SlotTrace:
-    """Records the events and messages of slots; see the module's description.
+    """Records the events and messages of one node's open slots.
 
     Args:
         me, others: this node and the other members of its cluster.
@@ -102,10 +116,10 @@ class SlotTrace:
         self._others = frozenset(others)
         self._report_event = tell
         self._drop = drop
-        self._last: tuple[Any, ...] | None = None
+        self._last_frame: tuple[Any, ...] | None = None
         """The last received frame: sender, connection, messages, index of the first one."""
         self._mids: dict[str, int] = {}
-        """The messages recorded last, with the numbers of their events."""
+        """The ids of recently recorded messages, with the numbers of their events."""
         self._peer_watermark: dict[NodeId, Slot] = dict.fromkeys(others, 0)
         """By peer: the highest watermark in a message from or to it."""
         self._last_open: Slot = 0
@@ -116,18 +130,18 @@ class SlotTrace:
         self._events = 0
         self.light_traffic = True
         """Whether traffic is light, so that every slot is recorded."""
-        self._tidied_s = 0.0
+        self._last_expiry_s = 0.0
 
     def watched(self, level: int) -> None:
-        """The highest level of a watcher has changed."""
+        """Set the highest level among the watchers; -1 means that there is no watcher."""
         self.level = level
         if level < 0:
             self.forget()
 
     def forget(self) -> None:
-        """Close all slots, because of a new incarnation or because the last watcher has gone."""
+        """Close all slots. Call this when the bank is reset or the last watcher has left."""
         self.open.clear()
-        self._last = None
+        self._last_frame = None
         self._mids.clear()
         self._peer_watermark = dict.fromkeys(self._others, 0)
         self._last_open = self._chosen = 0
@@ -135,23 +149,23 @@ class SlotTrace:
     # --- messages ------------------------------------------------------------------------
 
     def sent(self, to: NodeId, connection: str, messages: list[bytes], first: int) -> None:
-        """A frame was sent to ``to``."""
+        """Record the relevant messages of a frame that was sent to ``to``."""
         if self.open and to in self._others:
             self._record_frame(Frame(self._wall_us(), True, to, connection, messages, first))
 
     def received(self, sender: NodeId, connection: str, messages: list[Message], first: int) -> None:
-        """A frame has arrived from ``sender``. It is not processed yet."""
-        self._last = (sender, connection, messages, first)
+        """Record the relevant messages of a frame from ``sender``, before the node processes it."""
+        self._last_frame = (sender, connection, messages, first)
         if self.open and sender in self._others:
             self._record_frame(Frame(self._wall_us(), False, sender, connection, messages, first))
 
     def _record_frame(self, frame: Frame) -> None:
-        self._tidy()
+        self._close_expired()
         for index, head in frame.heads():
-            if self._concerns(head, frame.peer):
+            if self._is_relevant(head, frame.peer):
                 self._record_message(frame, index, head)
 
-    def _concerns(self, head: Head, peer: NodeId) -> bool:
+    def _is_relevant(self, head: Head, peer: NodeId) -> bool:
         """Whether a message is about an open slot, or the first on this link to report one as chosen."""
         before = self._peer_watermark[peer]
         is_first = False
@@ -161,7 +175,7 @@ class SlotTrace:
         return is_first or head.slot in self.open
 
     def lost(self, to: NodeId, message: bytes, why: str) -> bool:
-        """A fault dropped a message. Returns False if it is not about an open slot."""
+        """Record a message that a fault dropped. Returns False if it is not about an open slot."""
         if not self.open or message[1] not in SLOT_TAGS:
             return False
         head = head_of(message)
@@ -169,7 +183,7 @@ class SlotTrace:
         if entry is None:
             return False
         fields = {"mid": "", "to": to, "m": head.name, "bytes": len(message), "why": why, **head.fields()}
-        self._limited("msg.drop", entry.least, fields, self._clock.wall_us())
+        self._record_limited("msg.drop", entry.least, fields, self._clock.wall_us())
         return True
 
     def was_traced(self, mid: str) -> bool:
@@ -182,94 +196,97 @@ class SlotTrace:
         sent = frame.sent
         ends = (self._me, frame.peer) if sent else (frame.peer, self._me)
         mid = f"{frame.connection}.{ends[0]}.{ends[1]}.{frame.first + index}"
-        about = [entry for slot, entry in self.open.items() if slot <= head.watermark]
+        chosen_slots = [entry for slot, entry in self.open.items() if slot <= head.watermark]
         number = self._mids.get(mid)
         if number is None:
             message = frame.messages[index]
             size = len(message) if isinstance(message, bytes) else len(codec.encode(message))
             fields = {"mid": mid, "n": ends[0], "to": ends[1], "m": head.name, "bytes": size, **head.fields()}
             if sent:
-                fields["by"] = self._cause_of_sending(head, about)
-            own = self.open.get(head.slot)
-            least = min((entry.least for entry in [own, *about] if entry is not None), default=1)
-            number = self._limited("msg.send" if sent else "msg.recv", least, fields, frame.ts)
+                fields["by"] = self._cause_of_sending(head, chosen_slots)
+            own_slot = self.open.get(head.slot)
+            least = min((entry.least for entry in [own_slot, *chosen_slots] if entry is not None), default=1)
+            number = self._record_limited("msg.send" if sent else "msg.recv", least, fields, frame.ts)
             self._mids[mid] = number
             if len(self._mids) > MIDS_MAX:
                 del self._mids[next(iter(self._mids))]
         if not sent:
-            self._note_causes(frame.peer, head, about, number)
+            self._note_causes(frame.peer, head, chosen_slots, number)
         elif head.name == "accept" and head.slot in self.open:
             self.open[head.slot].owed |= {("accepted", frame.peer), ("commit", frame.peer)}
-        if sent and about:
+        if sent and chosen_slots:
             for slot in [slot for slot in self.open if slot <= head.watermark]:
-                self._settle(slot, ("commit", frame.peer))
+                self._close_if_done(slot, ("commit", frame.peer))
 
-    def _note_causes(self, peer: NodeId, head: Head, about: list[Open], number: int) -> None:
+    def _note_causes(self, peer: NodeId, head: Head, chosen_slots: list[Open], number: int) -> None:
         """Remember a received message as the cause of later events."""
-        for entry in about:
+        for entry in chosen_slots:
             entry.chosen_by = number
-        own = self.open.get(head.slot)
-        if own is not None and head.name == "accept":
-            own.got = number
-        elif own is not None:
-            own.chosen_by = number
+        own_slot = self.open.get(head.slot)
+        if own_slot is not None and head.name == "accept":
+            own_slot.got = number
+        elif own_slot is not None:
+            own_slot.chosen_by = number
             if head.name == "accepted":
-                self._settle(head.slot, ("accepted", peer))
+                self._close_if_done(head.slot, ("accepted", peer))
 
-    def _settle(self, slot: Slot, paid: tuple[str, NodeId] | None = None) -> None:
+    def _close_if_done(self, slot: Slot, completed: tuple[str, NodeId] | None = None) -> None:
         """Remove an outstanding message, and close the slot if it is applied and has none left."""
         entry = self.open[slot]
-        if paid is not None:
-            entry.owed.discard(paid)
+        if completed is not None:
+            entry.owed.discard(completed)
         if entry.applied and not entry.owed:
             del self.open[slot]
 
-    def _cause_of_sending(self, head: Head, about: list[Open]) -> int | None:
+    def _cause_of_sending(self, head: Head, chosen_slots: list[Open]) -> int | None:
         if head.slot in self.open:
             return self.open[head.slot].accepted or None
-        return max((entry.chosen for entry in about), default=0) or None
+        return max((entry.chosen for entry in chosen_slots), default=0) or None
 
     # --- events ------------------------------------------------------------------------------
 
     def passed(self, slots: int) -> None:
-        """``slots`` slots were accepted or applied since the last call."""
+        """Count ``slots`` accepted or applied slots towards the traffic rate."""
         self._slots += slots
-        self._roll()
+        self._advance_second()
 
     def on_event(self, kind: str, fields: Mapping[str, Any], everything: bool) -> None:
-        """This node has accepted, chosen or applied a slot. ``everything``: every transaction is recorded."""
-        self._roll()
+        """Handle an event in which this node accepted, chose or applied a slot.
+
+        ``everything`` is true if the watchers want every transaction recorded.
+        """
+        self._advance_second()
         slot: Slot = fields["s"]
         if kind == "paxos.accepted":
             if fields.get("keep"):
-                self._begin(slot, 0)
+                self._open_slot(slot, 0)
             elif self.level > 0 and (fields.get("traced") or (everything and self.light_traffic)):
-                self._begin(slot, 1)
+                self._open_slot(slot, 1)
         if self.light_traffic or self.open:
             self._record_event(kind, fields)
 
     happened = on_event  # its name in the first release
 
     def touched(self, slot: Slot, least: int) -> None:
-        """``slot``, which is being applied, contains a recorded transaction."""
+        """Note that ``slot``, which is being applied, contains a transaction traced at level ``least``."""
         entry = self.open.get(slot)
         if entry is not None:
             entry.least = min(entry.least, least)
             entry.until_s = self._clock.steady_s() + AFTER_S
 
-    def _begin(self, slot: Slot, least: int) -> None:
+    def _open_slot(self, slot: Slot, least: int) -> None:
         """Open ``slot``, and record its messages in the last received frame, such as its Accept."""
         entry = self.open.get(slot)
         if entry is not None:
             entry.least = min(entry.least, least)
             return
-        self._tidy()
+        self._close_expired()
         if len(self.open) >= OPEN_MAX:
             del self.open[next(iter(self.open))]
         self.open[slot] = Open(least, self._clock.steady_s() + OPEN_S)
         self._last_open = max(self._last_open, slot)
-        if self._last is not None and self._last[0] in self._others:
-            frame = Frame(self._wall_us(), False, *self._last)
+        if self._last_frame is not None and self._last_frame[0] in self._others:
+            frame = Frame(self._wall_us(), False, *self._last_frame)
             for index, head in frame.heads():
                 if head.slot == slot or head.watermark >= slot:
                     self._record_message(frame, index, head)
@@ -287,49 +304,50 @@ class SlotTrace:
         if entry is not None:
             by = (entry.got if kind == "paxos.accepted" else entry.chosen) or None
         event = {**fields, "by": by, "traced": None}
-        number = self._limited(kind, entry.least if entry else 1, event, self._wall_us())
+        number = self._record_limited(kind, entry.least if entry else 1, event, self._wall_us())
         if entry is not None and kind == "paxos.accepted":
             entry.accepted = number
         elif entry is not None:
             entry.until_s = min(entry.until_s, self._clock.steady_s() + AFTER_S)
             entry.applied = True
-            self._settle(slot)
+            self._close_if_done(slot)
 
     def _record_chosen(self, slot: Slot, fields: Mapping[str, Any]) -> None:
         if slot <= self._chosen:
             return
-        about = [entry for number, entry in self.open.items() if self._chosen < number <= slot]
-        if not about and not self.light_traffic:
+        chosen_slots = [entry for number, entry in self.open.items() if self._chosen < number <= slot]
+        if not chosen_slots and not self.light_traffic:
             return
         self._chosen = slot
-        by = max((entry.chosen_by for entry in about), default=0) or None
-        least = min((entry.least for entry in about), default=1)
-        number = self._limited("paxos.chosen", least, {**fields, "by": by}, self._wall_us())
-        for entry in about:
+        by = max((entry.chosen_by for entry in chosen_slots), default=0) or None
+        least = min((entry.least for entry in chosen_slots), default=1)
+        number = self._record_limited("paxos.chosen", least, {**fields, "by": by}, self._wall_us())
+        for entry in chosen_slots:
             entry.chosen = number
 
     # --- limits ------------------------------------------------------------------------------
 
-    def _limited(self, kind: str, least: int, fields: Mapping[str, Any], ts: int) -> int:
-        self._roll()
+    def _record_limited(self, kind: str, least: int, fields: Mapping[str, Any], ts: int) -> int:
+        self._advance_second()
         self._events += 1
         if self._events > EVENTS_PER_S:
             self._drop(least)
             return 0
         return self._report_event(kind, least, fields, ts)
 
-    def _roll(self) -> None:
+    def _advance_second(self) -> None:
+        """When a new second has begun, reassess whether traffic is light, and reset the counters."""
         second = int(self._clock.steady_s())
         if second != self._second:
             self.light_traffic = self._slots <= SLOTS_PER_S * max(1, second - self._second)
             self._slots = self._events = 0
             self._second = second
 
-    def _tidy(self) -> None:
+    def _close_expired(self) -> None:
         """Close expired slots, a few times a second."""
         now_s = self._clock.steady_s()
-        if now_s - self._tidied_s < AFTER_S / 2:
+        if now_s - self._last_expiry_s < AFTER_S / 2:
             return
-        self._tidied_s = now_s
+        self._last_expiry_s = now_s
         for slot in [slot for slot, entry in self.open.items() if entry.until_s <= now_s]:
             del self.open[slot]

@@ -13,7 +13,7 @@ KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.ap
 ROWS_MAX: Final = 20_000
 """Maximum number of rows; the oldest ones are dropped first."""
 OUTCOMES: Final = ("committed", "aborted", "unknown")
-"""``unknown``: no event has the outcome."""
+"""The outcomes of a row. It is ``unknown`` if no event reports the outcome."""
 _AMBIENT_HEX: Final = AMBIENT_PREFIX.hex()
 _KEPT_HEX: Final = KEPT_PREFIX.hex()
 
@@ -26,8 +26,8 @@ class Row:
         clusters: the cluster of each node.
 
     Attributes:
-        about: the row's fields; ``ts`` and ``q`` are those of the event with the earliest time, which may not
-            be the first reported one; ``ms`` is the latency that the leader measured, or None.
+        about: the row's JSON fields. ``ts`` and ``q`` come from the event with the earliest time, which may
+            not be the first one reported. ``ms`` is the latency that the leader measured, or None.
         accounts: the accounts of the transaction that its events mention.
         first_event: the order number of the first reported event.
     """
@@ -85,8 +85,8 @@ class Row:
         """
         if not self._processed_by:
             return self._received_by[-1:]
-        asked = [cluster for cluster in self._received_by if cluster in self._processed_by]
-        first = self._coordinator or (asked[-1] if asked else min(self._processed_by))
+        receivers = [cluster for cluster in self._received_by if cluster in self._processed_by]
+        first = self._coordinator or (receivers[-1] if receivers else min(self._processed_by))
         return [first, *sorted(self._processed_by - {first})]
 
     def to_json(self) -> dict[str, Any]:
@@ -111,29 +111,29 @@ class Rows:
         self.last = 0
         self.left_out = 0
         self._clusters = clusters
-        self._found: dict[str, Row] = {}
+        self._rows: dict[str, Row] = {}
 
     def take(self, events: Iterable[TraceEvent]) -> None:
         """Add events of :data:`KINDS`, in order."""
-        found = self._found
+        rows = self._rows
         for event in events:
-            row = found.get(event["tx"])
+            row = rows.get(event["tx"])
             if row is None:
-                if len(found) >= ROWS_MAX:
-                    del found[next(iter(found))]
+                if len(rows) >= ROWS_MAX:
+                    del rows[next(iter(rows))]
                     self.left_out += 1
-                row = found[event["tx"]] = Row(event, self._clusters)
+                row = rows[event["tx"]] = Row(event, self._clusters)
             row.add(event)
             self.last = event["q"]
 
     def get(self, tx: str) -> Row | None:
         """The row of a transaction, or None."""
-        return self._found.get(tx)
+        return self._rows.get(tx)
 
     def since(self, q: int) -> list[Row]:
         """The rows whose order number is at least ``q``, sorted by it."""
         return sorted(
-            [row for row in self._found.values() if row.about["q"] >= q], key=lambda row: row.about["q"]
+            [row for row in self._rows.values() if row.about["q"] >= q], key=lambda row: row.about["q"]
         )
 
 

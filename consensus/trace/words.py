@@ -1,6 +1,7 @@
 """Descriptions of the codes in outcomes, refusals and events.
 
-They are ``words`` and ``explained`` of ``sentences.json``, which ``static/js/words.js`` uses, too.
+The texts are under the keys ``words`` and ``explained`` in ``sentences.json``. ``static/js/words.js`` uses
+the same texts in the browser.
 """
 
 from __future__ import annotations
@@ -9,10 +10,10 @@ from consensus.trace.narrate import SENTENCES
 
 
 def in_words(code: str) -> str:
-    """The description of ``code``, for use after a colon ("aborted: …"); other texts stay unchanged."""
+    """Describe ``code`` for use after a colon ("aborted: …"). An unknown code is returned unchanged."""
     return str(SENTENCES["words"].get(code, code))
 
 
 def explained(code: str) -> str:
-    """Why a transaction ends with ``code``, as a sentence without its full stop; "" for other texts."""
+    """Explain the outcome ``code`` in a sentence without a full stop; "" for an unknown code."""
     return str(SENTENCES["explained"].get(code, ""))
