@@ -1,1 +1,1 @@
-"""Tests a bank under faults: the nemesis causes faults, the checker checks the history of the clients."""
+"""Jepsen-style tests of a real bank: ``nemesis`` injects faults, ``checker`` checks the clients' history."""

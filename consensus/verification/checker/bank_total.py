@@ -9,35 +9,35 @@ INSUFFICIENT = "insufficient_funds"
 
 
 def check(history: History) -> list[Anomaly]:
-    """Find audits with a wrong total, contradicting answers, shared log positions and unfounded aborts."""
-    found: list[Anomaly] = []
+    """Find wrong audit totals, contradictory answers, log positions used twice, and unjustified aborts."""
+    anomalies: list[Anomaly] = []
     total = sum(seen.balance for seen in history.genesis.values())
-    places: dict[tuple[int, int, int], Operation] = {}
+    by_position: dict[tuple[int, int, int], Operation] = {}
     for operation in history.operations:
         for again in operation.contradictions:
             second = f"the second answer, at {again.t_ns} ns: {again.type}, {again.accounts}"
             text = f"{operation.id} was answered twice, differently"
-            found.append(Anomaly("doubled_acknowledgement", text, (operation.words(), second)))
+            anomalies.append(Anomaly("doubled_acknowledgement", text, (operation.words(), second)))
         if operation.answer is None:
             continue
         if operation.invoke.op == AUDIT:
-            found += _audit(operation, history, total)
+            anomalies += _audit(operation, history, total)
         elif operation.invoke.op == TRANSFER and operation.outcome == "ok":
             if sum(operation.deltas.values()):
                 text = f"the legs of committed {operation.id} do not sum to zero"
-                found.append(Anomaly("money_created", text, (operation.words(),)))
-            for place in operation.answer.positions:
-                key = (place.cluster, place.slot, place.index)
-                other = places.setdefault(key, operation)
+                anomalies.append(Anomaly("money_created", text, (operation.words(),)))
+            for position in operation.answer.positions:
+                key = (position.cluster, position.slot, position.index)
+                other = by_position.setdefault(key, operation)
                 if other is not operation:
                     text = f"cluster {key[0]}, slot {key[1]}, index {key[2]} holds two transfers"
-                    found.append(Anomaly("shared_position", text, (other.words(), operation.words())))
+                    anomalies.append(Anomaly("shared_position", text, (other.words(), operation.words())))
         elif operation.invoke.op == TRANSFER and operation.answer.reason == INSUFFICIENT and operation.seen:
             deltas = operation.deltas
             if all(seen.balance + deltas.get(a, 0) >= 0 for a, seen in operation.seen.items()):
                 text = f"{operation.id} was aborted for insufficient funds, but by its answer they sufficed"
-                found.append(Anomaly("wrong_abort", text, (operation.words(),)))
-    return found
+                anomalies.append(Anomaly("wrong_abort", text, (operation.words(),)))
+    return anomalies
 
 
 def _audit(audit: Operation, history: History, total: int) -> list[Anomaly]:

@@ -1,4 +1,8 @@
-"""The graph of operations and of the order between them; helper nodes keep the number of edges linear."""
+"""A graph of which operations must precede which, and a search for a short cycle in it.
+
+A cycle proves that no serial order explains the history. Edges run through *helper* nodes: "each of these
+precedes each of those" then needs one edge per operation instead of one per pair.
+"""
 
 from __future__ import annotations
 
@@ -12,122 +16,130 @@ from consensus.verification.checker.search import Timed
 Item = TypeVar("Item", bound=Timed)
 
 STARTS_EACH_END: Final = 20
-"""The search for a short cycle starts at this many of the first and of the last operations on cycles."""
+"""The search for a short cycle starts from this many of the earliest and of the latest candidates."""
 CYCLE_MIN: Final = 2
 
 
 class Graph(Generic[Item]):
-    """Nodes 0 to n - 1 are operations; the rest are helpers, which store the reason for their edges."""
+    """Nodes 0 to n - 1 are the operations. Later nodes are helpers, each with the reason for its edges."""
 
     def __init__(self, operations: Sequence[Item]) -> None:
         self.operations = operations
-        self._index = {id(operation): at for at, operation in enumerate(operations)}
-        self._after: list[list[int]] = [[] for _ in operations]
-        self._why: list[str] = []
+        self._index = {id(operation): index for index, operation in enumerate(operations)}
+        self._successors: list[list[int]] = [[] for _ in operations]
+        self._reasons: list[str] = []
 
     def node(self, operation: Item) -> int:
         return self._index[id(operation)]
 
     def helper(self, why: str) -> int:
-        self._after.append([])
-        self._why.append(why)
-        return len(self._after) - 1
+        self._successors.append([])
+        self._reasons.append(why)
+        return len(self._successors) - 1
 
     def edge(self, before: int, after: int) -> None:
-        self._after[before].append(after)
+        self._successors[before].append(after)
 
     def real_time(self) -> None:
         """Add the order of real time: an answer comes before every later invocation."""
-        ends = sorted((one.end_ns, at) for at, one in enumerate(self.operations) if one.end_ns < FOREVER_NS)
-        last, passed = -1, 0
-        for at in sorted(range(len(self.operations)), key=lambda one: self.operations[one].begin_ns):
-            begin = self.operations[at].begin_ns
-            first = passed
-            while passed < len(ends) and ends[passed][0] < begin:
-                passed += 1
-            if passed > first:
-                moment = self.helper("real time")
+        ends = sorted(
+            (item.end_ns, index) for index, item in enumerate(self.operations) if item.end_ns < FOREVER_NS
+        )
+        last, ended_count = -1, 0
+        for index in sorted(range(len(self.operations)), key=lambda item: self.operations[item].begin_ns):
+            begin = self.operations[index].begin_ns
+            first = ended_count
+            while ended_count < len(ends) and ends[ended_count][0] < begin:
+                ended_count += 1
+            if ended_count > first:
+                instant = self.helper("real time")
                 if last >= 0:
-                    self.edge(last, moment)
-                for _, ended in ends[first:passed]:
-                    self.edge(ended, moment)
-                last = moment
+                    self.edge(last, instant)
+                for _, ended in ends[first:ended_count]:
+                    self.edge(ended, instant)
+                last = instant
             if last >= 0:
-                self.edge(last, at)
+                self.edge(last, index)
 
     def smallest_cycle(self) -> list[tuple[Item, str]]:
         """A short cycle of operations, each with the reason why it precedes the next; empty if none."""
-        left = self._trim()
+        candidates = self._cycle_candidates()
         best: list[int] = []
-        starts = [at for at in range(len(self.operations)) if left[at]]
+        starts = [node for node in range(len(self.operations)) if candidates[node]]
         if len(starts) > 2 * STARTS_EACH_END:
             starts = starts[-STARTS_EACH_END:] + starts[:STARTS_EACH_END]
         for start in starts:
-            path = self._back_to(start, left)
-            if path and (not best or self._size(path) < self._size(best)):
+            path = self._shortest_cycle_through(start, candidates)
+            if path and (not best or self._operation_count(path) < self._operation_count(best)):
                 best = path
-            if best and self._size(best) <= CYCLE_MIN:
+            if best and self._operation_count(best) <= CYCLE_MIN:
                 break
-        return self._named(best)
+        return self._with_reasons(best)
 
-    def _trim(self) -> bytearray:
-        """Remove nodes without predecessors until there are none (Kahn, 1962); the rest holds all cycles."""
-        incoming = [0] * len(self._after)
-        for targets in self._after:
+    def _cycle_candidates(self) -> bytearray:
+        """Flag the nodes that may lie on a cycle.
+
+        They remain after repeatedly removing all nodes without predecessors (Kahn, 1962).
+        """
+        incoming = [0] * len(self._successors)
+        for targets in self._successors:
             for target in targets:
                 incoming[target] += 1
-        left = bytearray(b"\x01") * len(self._after)
-        ready = [at for at, count in enumerate(incoming) if not count]
+        remaining = bytearray(b"\x01") * len(self._successors)
+        ready = [node for node, count in enumerate(incoming) if not count]
         while ready:
-            at = ready.pop()
-            left[at] = 0
-            for target in self._after[at]:
+            node = ready.pop()
+            remaining[node] = 0
+            for target in self._successors[node]:
                 incoming[target] -= 1
                 if not incoming[target]:
                     ready.append(target)
-        return left
+        return remaining
 
-    def _back_to(self, start: int, left: bytearray) -> list[int]:
-        """Find a path from ``start`` to itself over the fewest operations by a 0-1 search; helpers cost 0."""
+    def _shortest_cycle_through(self, start: int, candidates: bytearray) -> list[int]:
+        """Find the cycle through ``start`` with the fewest operations.
+
+        This is a 0-1 breadth-first search in which helpers cost 0.
+        """
         previous: dict[int, int] = {}
         cost = {start: 0}
         queue = deque([(0, start)])
         count = len(self.operations)
         while queue:
-            spent, at = queue.popleft()
-            if at == start and at in previous:
+            distance, node = queue.popleft()
+            if node == start and node in previous:
                 break
-            if spent > cost[at]:
+            if distance > cost[node]:
                 continue
-            for target in self._after[at]:
-                if not left[target]:
+            for target in self._successors[node]:
+                if not candidates[target]:
                     continue
-                price = spent + (target < count)
+                new_distance = distance + (target < count)
                 if target == start:
                     if start not in previous:
-                        previous[start] = at
-                        queue.append((price, start))
-                elif price < cost.get(target, price + 1):
-                    cost[target] = price
-                    previous[target] = at
-                    (queue.append if target < count else queue.appendleft)((price, target))
+                        previous[start] = node
+                        queue.append((new_distance, start))
+                elif new_distance < cost.get(target, new_distance + 1):
+                    cost[target] = new_distance
+                    previous[target] = node
+                    (queue.append if target < count else queue.appendleft)((new_distance, target))
         if start not in previous:
             return []
-        path, at = [start], previous[start]
-        while at != start:
-            path.append(at)
-            at = previous[at]
+        path, node = [start], previous[start]
+        while node != start:
+            path.append(node)
+            node = previous[node]
         return [path[0], *reversed(path[1:])]
 
-    def _size(self, path: list[int]) -> int:
+    def _operation_count(self, path: list[int]) -> int:
         return sum(at < len(self.operations) for at in path)
 
-    def _named(self, path: list[int]) -> list[tuple[Item, str]]:
+    def _with_reasons(self, path: list[int]) -> list[tuple[Item, str]]:
         count = len(self.operations)
-        named: list[tuple[Item, str]] = []
-        for place, at in enumerate(path):
-            if at < count:
-                after = path[(place + 1) % len(path)]
+        links: list[tuple[Item, str]] = []
+        for index, node in enumerate(path):
+            if node < count:
+                after = path[(index + 1) % len(path)]
                 # There is always a helper between two operations.
-                named.append((self.operations[at], self._why[after - count]))
-        return named
+                links.append((self.operations[node], self._reasons[after - count]))
+        return links

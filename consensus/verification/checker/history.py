@@ -1,8 +1,9 @@
 """Reads and writes histories: one JSON line per event, paired into operations.
 
-The first line is the genesis: ``op`` ``genesis``, ``type`` ``ok``, and in ``accounts`` every account's
-version and balance at the beginning. Each operation has a line of type ``invoke`` and a later one of type
-``ok``, ``fail`` or ``info`` with the same id.
+A history records what clients requested and what the bank answered. The first line is the *genesis*, the
+initial state: its ``op`` is ``genesis``, its ``type`` is ``ok``, and ``accounts`` has every account's version
+and balance. Each operation has a line of type ``invoke``, and a later line with the same id. As in Jepsen,
+the type of that line is ``ok``, ``fail`` (it had no effect) or ``info`` (the outcome is unknown).
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ FOREVER_NS: Final = 2**62
 """End time of an operation without a known outcome."""
 UNVERSIONED: Final = -1
 """Placeholder version for an answer without one; only the search for linearizability accepts it."""
-_INT: Final = 2**62
+_DELTA_MAX: Final = 2**62
 
 
 class HistoryError(Exception):
@@ -48,9 +49,10 @@ class Position(msgspec.Struct, frozen=True):
 class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     """One line of a history.
 
-    ``t_ns`` is the time on one monotonic clock for the whole file, ``total`` the sum that an audit counted.
-    ``via`` names the interface of a transfer that did not use the client library. A transfer that ends with
-    ``info`` and the reason ``committed`` was acknowledged without the versions that it made.
+    ``t_ns`` is the time on one monotonic clock for the whole file. ``total`` is the sum that an audit
+    counted. ``via`` is "rest" for a transfer that used the REST API instead of the client library. A transfer
+    that ends with ``info`` and the reason ``committed`` was acknowledged, but without its new account
+    versions.
     """
 
     process: str
@@ -69,7 +71,8 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 class Operation(msgspec.Struct):
     """An operation from its invocation to its answer; ``outcome`` is ``ok``, ``fail`` or ``info``.
 
-    ``acknowledged_ns``: time of an answer that reported a commit without the versions it made.
+    ``acknowledged_ns`` is the time of an answer that reported a commit without account versions.
+    ``contradictions`` holds later answers that contradict an earlier one.
     """
 
     invoke: Event
@@ -90,10 +93,10 @@ class Operation(msgspec.Struct):
     @property
     def deltas(self) -> dict[int, int]:
         """The net change of each account, summed over its legs."""
-        found: dict[int, int] = {}
+        deltas: dict[int, int] = {}
         for account, delta in self.invoke.legs:
-            found[account] = found.get(account, 0) + delta
-        return found
+            deltas[account] = deltas.get(account, 0) + delta
+        return deltas
 
     @property
     def seen(self) -> dict[int, Seen]:
@@ -101,12 +104,12 @@ class Operation(msgspec.Struct):
 
     def words(self) -> str:
         """Describe the operation for an anomaly's evidence."""
-        does = ", ".join(f"{account} {delta:+d}" for account, delta in self.invoke.legs) or "no legs"
-        saw = ", ".join(f"{a} v{s.version} = {s.balance}" for a, s in sorted(self.seen.items())[:8])
+        legs = ", ".join(f"{account} {delta:+d}" for account, delta in self.invoke.legs) or "no legs"
+        accounts = ", ".join(f"{a} v{s.version} = {s.balance}" for a, s in sorted(self.seen.items())[:8])
         end = "open" if self.end_ns == FOREVER_NS else str(self.end_ns)
-        what = f"{self.invoke.op} {self.id} by {self.invoke.process} [{self.invoke.t_ns}, {end}] ns"
-        what += f" ({does})" if self.invoke.op == TRANSFER else ""
-        return f"{what}: {self.outcome}" + (f", saw {saw}" if saw else "")
+        text = f"{self.invoke.op} {self.id} by {self.invoke.process} [{self.invoke.t_ns}, {end}] ns"
+        text += f" ({legs})" if self.invoke.op == TRANSFER else ""
+        return f"{text}: {self.outcome}" + (f", saw {accounts}" if accounts else "")
 
 
 class History(msgspec.Struct):
@@ -140,9 +143,10 @@ def write(path: Path, events: Iterable[Event]) -> None:
 
 
 def collect(events: Iterable[tuple[int, Event]]) -> History:
-    """Pair (line, event) into operations; raises :class:`HistoryError` as :func:`read` does."""
+    """Pair events, given with their line numbers, into operations. Raises :class:`HistoryError`."""
     genesis: dict[int, Seen] | None = None
-    found: dict[str, Operation] = {}
+    operations: dict[str, Operation] = {}
+    # The id of each process's unanswered operation.
     busy: dict[str, str] = {}
     for line, event in events:
         if event.op == GENESIS:
@@ -158,12 +162,12 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
         if unknown:
             raise HistoryError(f"line {line}: account {unknown[0]} is not in the genesis")
         if event.type == "invoke":
-            _invoke(line, event, found, busy)
+            _invoke(line, event, operations, busy)
         else:
-            _answer(line, event, found, busy)
+            _answer(line, event, operations, busy)
     if genesis is None:
         raise HistoryError("line 1: the history is empty")
-    return History(genesis, sorted(found.values(), key=lambda operation: operation.invoke.t_ns))
+    return History(genesis, sorted(operations.values(), key=lambda operation: operation.invoke.t_ns))
 
 
 def _decode(lines: Iterable[bytes | str]) -> Iterator[tuple[int, Event]]:
@@ -175,13 +179,13 @@ def _decode(lines: Iterable[bytes | str]) -> Iterator[tuple[int, Event]]:
             event = decoder.decode(text)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
             raise HistoryError(f"line {line}: {error}") from error
-        if not 0 <= event.t_ns < FOREVER_NS or any(abs(delta) > _INT for _, delta in event.legs):
+        if not 0 <= event.t_ns < FOREVER_NS or any(abs(delta) > _DELTA_MAX for _, delta in event.legs):
             raise HistoryError(f"line {line}: a number is out of range")
         yield line, event
 
 
-def _invoke(line: int, event: Event, found: dict[str, Operation], busy: dict[str, str]) -> None:
-    if event.id in found:
+def _invoke(line: int, event: Event, operations: dict[str, Operation], busy: dict[str, str]) -> None:
+    if event.id in operations:
         raise HistoryError(f"line {line}: {event.id} was invoked before")
     if event.process in busy:
         raise HistoryError(
@@ -189,12 +193,12 @@ def _invoke(line: int, event: Event, found: dict[str, Operation], busy: dict[str
         )
     if event.op == TRANSFER and not event.legs:
         raise HistoryError(f"line {line}: a transfer needs legs")
-    found[event.id] = Operation(event)
+    operations[event.id] = Operation(event)
     busy[event.process] = event.id
 
 
-def _answer(line: int, event: Event, found: dict[str, Operation], busy: dict[str, str]) -> None:
-    operation = found.get(event.id)
+def _answer(line: int, event: Event, operations: dict[str, Operation], busy: dict[str, str]) -> None:
+    operation = operations.get(event.id)
     if operation is None or operation.invoke.op != event.op:
         raise HistoryError(f"line {line}: {event.id} was not invoked as {event.op}")
     if event.t_ns < operation.invoke.t_ns:

@@ -1,4 +1,4 @@
-"""Checks short histories by a search of all orders (:mod:`consensus.verification.checker.search`)."""
+"""Checks that a short history is linearizable, by searching all orders of its operations."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from consensus.verification.checker.history import TRANSFER, UNVERSIONED, Histor
 from consensus.verification.checker.search import explained
 
 OPERATIONS_MAX: Final = 40
-"""The search is exponential; :mod:`consensus.verification.checker.version_order` takes longer histories."""
+"""The search is exponential.
+
+For longer histories, use :mod:`consensus.verification.checker.version_order`.
+"""
 
 
 def linearizable(history: History) -> bool:

@@ -1,8 +1,8 @@
 """Searches for an order of operations that explains their answers and respects real time.
 
-Wing, Gong: Testing and Verifying Concurrent Objects, 1993; Lowe: Testing for Linearizability, 2017. An
-operation without an answer may take effect at any time after its invocation, or never. The search is
-exponential in the number of operations that run at the same time.
+The algorithm follows Wing and Gong (Testing and Verifying Concurrent Objects, 1993) and Lowe (Testing for
+Linearizability, 2017). An operation without an answer may take effect at any time after its invocation, or
+never. The search is exponential in the number of concurrent operations.
 """
 
 from __future__ import annotations
@@ -37,43 +37,46 @@ def explained(
 
     Args:
         operations: in any order.
-        needed: whether an operation has taken effect; any other one may be left out.
+        needed: whether an operation is known to have taken effect; the others may be left out.
         begin: the state before all of them.
         apply: the state after an operation, or None when its answer contradicts the state before it.
         memory: returns a key that distinguishes states reached by the same set of operations.
         states_max: the search gives up after this many states and returns None.
     """
-    operations = sorted(operations, key=lambda one: one.begin_ns)
-    required = sum(1 << at for at, operation in enumerate(operations) if needed(operation))
+    operations = sorted(operations, key=lambda item: item.begin_ns)
+    required = sum(1 << index for index, operation in enumerate(operations) if needed(operation))
     visited: set[tuple[int, Hashable]] = set()
     stack = [(0, begin)]
     while stack:
         done, state = stack.pop()
         if done & required == required:
             return True
-        known = done, memory(state)
-        if known in visited:
+        key = done, memory(state)
+        if key in visited:
             continue
         if states_max is not None and len(visited) >= states_max:
             return None
-        visited.add(known)
+        visited.add(key)
         # The operation that ends first is tried first: it is pushed last.
-        for at in sorted(_next(operations, done), key=lambda one: -operations[one].end_ns):
-            after = apply(operations[at], state)
+        for index in sorted(_next(operations, done), key=lambda item: -operations[item].end_ns):
+            after = apply(operations[index], state)
             if after is not None:
-                stack.append((done | 1 << at, after))
+                stack.append((done | 1 << index, after))
     return False
 
 
 def _next(operations: Sequence[Timed], done: int) -> list[int]:
-    """The operations that may come next: no other remaining operation ended before they began."""
-    found: list[int] = []
-    at = (~done & done + 1).bit_length() - 1  # the first remaining operation
+    """The operations that may come next, because no remaining operation ended before they began.
+
+    ``done`` is a bit set of the operations that are already ordered.
+    """
+    candidates: list[int] = []
+    index = (~done & done + 1).bit_length() - 1  # the first remaining operation
     first_end: int | None = None
-    while at < len(operations) and (first_end is None or operations[at].begin_ns <= first_end):
-        if not done >> at & 1:
-            found.append(at)
-            end = operations[at].end_ns
+    while index < len(operations) and (first_end is None or operations[index].begin_ns <= first_end):
+        if not done >> index & 1:
+            candidates.append(index)
+            end = operations[index].end_ns
             first_end = end if first_end is None else min(first_end, end)
-        at += 1
-    return found
+        index += 1
+    return candidates

@@ -1,10 +1,10 @@
 """Checks strict serializability by version order, in time proportional to the history.
 
-Every reply names versions, so the order of an account's writers is known and need not be searched (Adya,
-Weak Consistency, 1999, 4.2; Kingsbury and Alvaro, Elle, 2020). Each account is a chain of versions: the
-writer of a version, its readers, the writer of the next. Real time adds a second order. If both together have
-no cycle, a topological order is a serial execution that respects real time, and a replay of the balances
-proves that the bank could have produced it.
+Every reply includes account versions, so the order of an account's writers is known and need not be searched
+(Adya, Weak Consistency, 1999, 4.2; Kingsbury and Alvaro, Elle, 2020). Each account gives a chain: the writer
+of a version precedes its readers, which precede the writer of the next version. Real time adds a second
+order. If the two orders together have no cycle, a topological order is a serial execution that respects real
+time. A replay of the balances proves that the bank could have produced it.
 """
 
 from __future__ import annotations
@@ -22,10 +22,7 @@ SUBSET_MAX: Final = 12
 
 
 class VersionGap(NamedTuple):
-    """Versions after ``low`` up to ``high`` without a known writer.
-
-    Together they changed the balance by ``change``, as the reply of ``source`` shows.
-    """
+    """The versions above ``low``, up to and including ``high``, for which no writer is known."""
 
     low: int
     high: int
@@ -43,7 +40,7 @@ class Chain:
         self.readers: dict[int, list[Operation]] = {}
         self.balances: dict[int, tuple[int, Operation | None]] = {version: (balance, None)}
         self.unknown: list[Operation] = []
-        """Unanswered transfers; after :meth:`fill`, the ones without a known version."""
+        """Transfers without an answer. :meth:`fill` removes those to which it attributes a version."""
         self.unexplained: list[VersionGap] = []
         self.anomalies: list[Anomaly] = []
 
@@ -69,8 +66,8 @@ class Chain:
         known, source = self.balances.setdefault(version, (balance, operation))
         if known != balance:
             text = f"version {version} of account {self.account} has balance {known} and balance {balance}"
-            words = "the genesis" if source is None else source.words()
-            self.anomalies.append(Anomaly("wrong_balance", text, (words, operation.words())))
+            description = "the genesis" if source is None else source.words()
+            self.anomalies.append(Anomaly("wrong_balance", text, (description, operation.words())))
 
     def fill(self) -> None:
         """Attribute each version without a writer to an unanswered transfer, or report that none fits."""
@@ -79,21 +76,23 @@ class Chain:
             if high in self.writers:
                 continue
             change, steps = self.balances[high][0] - self.balances[low][0], high - low
-            free = self.unknown
+            unanswered = self.unknown
             if steps == 1:
-                fitting = [one for one in free if one.deltas[self.account] == change]
+                fitting = [transfer for transfer in unanswered if transfer.deltas[self.account] == change]
                 if len(fitting) == 1:
                     self.writers[high] = fitting[0]
-                    free.remove(fitting[0])
+                    unanswered.remove(fitting[0])
                 possible = bool(fitting)
-            elif len(free) <= SUBSET_MAX:
-                sums = (some for some in combinations(free, steps) if self._sum(some) == change)
+            elif len(unanswered) <= SUBSET_MAX:
+                sums = (subset for subset in combinations(unanswered, steps) if self._sum(subset) == change)
                 fitting_sets = list(islice(sums, 2))
                 if len(fitting_sets) == 1:
-                    self.unknown = free = [one for one in free if one not in fitting_sets[0]]
+                    self.unknown = unanswered = [
+                        transfer for transfer in unanswered if transfer not in fitting_sets[0]
+                    ]
                 possible = bool(fitting_sets)
             else:
-                possible = len(free) >= steps
+                possible = len(unanswered) >= steps
             if not possible:
                 text = (
                     f"account {self.account} went from version {low} to {high} with {change:+d}, and no "
@@ -136,13 +135,13 @@ def check(history: History) -> list[Anomaly]:
     version that several of them could have made is not attributed, and an anomaly may be missed.
     """
     chains = chains_of(history, history.genesis)
-    found = [anomaly for chain in chains.values() for anomaly in chain.anomalies]
+    anomalies = [anomaly for chain in chains.values() for anomaly in chain.anomalies]
     cycle = _graph(history, chains).smallest_cycle()
     if cycle:
         text = f"{len(cycle)} operations form a cycle: each must precede the next, and the last the first"
-        lines = tuple(f"{one.words()}; precedes the next by {why}" for one, why in cycle)
-        found.append(Anomaly("cycle", text, lines))
-    return found
+        lines = tuple(f"{operation.words()}; precedes the next by {why}" for operation, why in cycle)
+        anomalies.append(Anomaly("cycle", text, lines))
+    return anomalies
 
 
 def _graph(history: History, chains: dict[int, Chain]) -> Graph[Operation]:

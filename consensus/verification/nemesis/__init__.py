@@ -1,1 +1,1 @@
-"""Runs real banks under faults, and records the history of their clients."""
+"""Runs real banks under injected faults, like Jepsen's nemesis, and records the history of their clients."""

@@ -1,4 +1,4 @@
-"""Causes and undoes each kind of fault at one node. ``consensus/protocol/faults.py`` declares the kinds."""
+"""Injects and reverts each kind of fault at one node. ``consensus/protocol/faults.py`` declares the kinds."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ CALL_S: Final = 2.0
 VOTING: Final = ("leader", "follower")
 """Roles in which a node takes part in its cluster."""
 BACK_S: Final = 20.0
-"""Longest wait until a node takes part again after its fault was undone."""
+"""Timeout for a node to rejoin its cluster after its fault was reverted."""
 
 
 class Injected(NamedTuple):
@@ -49,17 +49,19 @@ class Injected(NamedTuple):
 
 
 class Injector:
-    """Causes faults in one bank.
+    """Injects faults into one bank.
+
+    Each kind is implemented by the method of that name, such as ``_kill``.
 
     Args:
         bank: started by this process, with ``PAXOS_BANK_NEMESIS`` in its environment.
-        fleet: operator connections to it.
+        fleet: admin connections to the bank's nodes.
         random: picks the variant of each fault.
     """
 
     def __init__(self, bank: LocalBank, fleet: AdminClient, random: Random) -> None:
         self._bank = bank
-        self._fleet = fleet
+        self._admin = fleet
         self._random = random
 
     async def inject(self, kind: str, node: NodeId, span_s: float) -> Injected:
@@ -72,7 +74,7 @@ class Injector:
         return Injected(kind, what, node, undo)
 
     async def back(self, node: NodeId) -> None:
-        """Wait until ``node`` takes part again.
+        """Wait until ``node`` has rejoined its cluster as leader or follower.
 
         Raises:
             TimeoutError: the node did not rejoin in time.
@@ -89,8 +91,9 @@ class Injector:
             await asyncio.sleep(0.05)
 
     async def _call(self, node: NodeId, name: str, **arguments: Any) -> Any:
+        """Send an admin command to a node. Returns None if the call fails."""
         try:
-            return await self._fleet.call(node, name, timeout_s=CALL_S, **arguments)
+            return await self._admin.call(node, name, timeout_s=CALL_S, **arguments)
         except (TimeoutError, ConnectionError, OperatorError):
             return None
 
@@ -113,22 +116,22 @@ class Injector:
         return f"SIGSTOP of n{node}", undo
 
     async def _fail(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
-        await self._fleet.call(node, "fail", timeout_s=CALL_S)
+        await self._admin.call(node, "fail", timeout_s=CALL_S)
 
         async def undo() -> None:
-            await self._fleet.call(node, "recover", timeout_s=CALL_S)
+            await self._admin.call(node, "recover", timeout_s=CALL_S)
 
         return f"n{node} acts disconnected", undo
 
     async def _partition(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
         """Cut the node off in one direction or both, or cause another link fault in both directions."""
-        how = self._random.choice(PARTITIONS)
-        fault = LinkFault(cut=True) if how in CUTS else LinkFault.usual(how)
+        variant = self._random.choice(PARTITIONS)
+        fault = LinkFault(cut=True) if variant in CUTS else LinkFault.usual(variant)
         links: list[tuple[NodeId, NodeId]] = []
         for other in self._bank.topology.nodes:
-            if other != node and how != "in":
+            if other != node and variant != "in":
                 links.append((node, other))
-            if other != node and how != "out":
+            if other != node and variant != "out":
                 links.append((other, node))
         for source, target in links:
             await self._call(source, "link", to=target, **fault.arguments())
@@ -137,24 +140,24 @@ class Injector:
             for source, target in links:
                 await self._call(source, "link", to=target)
 
-        return CUTS.get(how, "links of n{} are faulty: {}").format(node, fault), undo
+        return CUTS.get(variant, "links of n{} are faulty: {}").format(node, fault), undo
 
     async def _clock(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
         skew_ms = self._random.choice(SKEWS_MS)
-        await self._fleet.call(node, "nemesis", timeout_s=CALL_S, skew_ms=skew_ms)
+        await self._admin.call(node, "nemesis", timeout_s=CALL_S, skew_ms=skew_ms)
 
         async def undo() -> None:
-            await self._fleet.call(node, "nemesis", timeout_s=CALL_S, skew_ms=0.0)
+            await self._admin.call(node, "nemesis", timeout_s=CALL_S, skew_ms=0.0)
 
         return f"clock of n{node} wrong by {skew_ms / 1_000:+g} s", undo
 
     async def _disk(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
-        how = self._random.choice(DISKS)
-        await self._fleet.call(node, "nemesis", timeout_s=CALL_S, disk=how, span_ms=span_s * 1_000)
+        variant = self._random.choice(DISKS)
+        await self._admin.call(node, "nemesis", timeout_s=CALL_S, disk=variant, span_ms=span_s * 1_000)
 
         async def undo() -> None:
-            if how != "stall":
+            if variant != "stall":
                 # A node exits when its disk fails; restart it with a working disk.
                 self._bank.restart(node)
 
-        return f"disk of n{node}: {how}", undo
+        return f"disk of n{node}: {variant}", undo

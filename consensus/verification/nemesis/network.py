@@ -1,8 +1,4 @@
-"""Drops packets on loopback with ``tc``, in a network namespace of this process.
-
-Connections stay open without traffic, and TCP retransmits at longer and longer intervals, as after an
-unplugged cable. By contrast, killing a process closes its connections.
-"""
+"""Drops packets on the loopback interface with ``tc``, inside a private network namespace."""
 
 from __future__ import annotations
 
@@ -19,7 +15,7 @@ from typing import Final
 _CLONE_NEWUSER: Final = 0x10000000
 _CLONE_NEWNET: Final = 0x40000000
 _DROP_ALL: Final = "1,6 0 0 2"
-"""A classic BPF program (bpf(4)) that returns TC_ACT_SHOT."""
+"""A classic BPF program (bpf(4)) that drops every packet by returning TC_ACT_SHOT."""
 _OPTION: Final = "--faults network"
 _INSTEAD: Final = "or leave network out of --faults"
 
@@ -72,7 +68,10 @@ def restore() -> None:
 
 
 def _program(ports: Collection[int]) -> str:
-    """Classic BPF over an Ethernet frame: TC_ACT_SHOT for IPv4 TCP from or to ``ports``, else TC_ACT_OK."""
+    """Build a classic BPF program that drops IPv4 TCP packets from or to ``ports``, and passes all others.
+
+    Each instruction is "opcode jump-if-true jump-if-false constant". Offsets refer to the Ethernet frame.
+    """
     compared = len(ports)
     after = 2 * compared + 1  # instructions between the load of the source port and the first return
     lines = [
@@ -85,14 +84,14 @@ def _program(ports: Collection[int]) -> str:
         *(f"21 {after - at} 0 {port}" for at, port in enumerate(ports)),
         "72 0 0 16",  # destination port
         *(f"21 {compared - at} 0 {port}" for at, port in enumerate(ports)),
-        "6 0 0 0",
-        "6 0 0 2",
+        "6 0 0 0",  # return TC_ACT_OK: pass
+        "6 0 0 2",  # return TC_ACT_SHOT: drop
     ]
     return ",".join((str(len(lines)), *lines))
 
 
 def _unshare() -> None:
-    """unshare(2). A user who is not root first becomes root of a user namespace, which owns the network."""
+    """Call unshare(2). A non-root user also enters a user namespace as its root, to own the new network."""
     user, group = os.geteuid(), os.getegid()
     flags = _CLONE_NEWNET if user == 0 else _CLONE_NEWNET | _CLONE_NEWUSER
     if ctypes.CDLL(None, use_errno=True).unshare(flags):

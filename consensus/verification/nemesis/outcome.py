@@ -36,7 +36,11 @@ class Outage(msgspec.Struct, frozen=True):
 
 
 class Paid(msgspec.Struct):
-    """Counts of the REST clients. ``unfinished`` describes payments without a final answer."""
+    """Counters of the REST clients.
+
+    ``repeated`` counts resent requests, ``followed`` the unknown outcomes that were polled, and ``answers``
+    the responses by HTTP status. ``unfinished`` describes payments that got no final answer.
+    """
 
     payments: int = 0
     repeated: int = 0
@@ -46,7 +50,11 @@ class Paid(msgspec.Struct):
 
 
 class Outcome(msgspec.Struct):
-    """The history for the checker, the faults, the gaps of each cluster's probe."""
+    """The result of a run.
+
+    ``events`` is the history for the checker. ``gaps`` has the intervals between successive commits of each
+    cluster's probe client. ``conserved`` is whether the final audit found the initial total.
+    """
 
     events: list[Event]
     faults: list[Period]
@@ -60,16 +68,21 @@ class Outcome(msgspec.Struct):
         return dict(sorted(Counter(fault.kind for fault in self.faults).items()))
 
     def unavailable_ms(self) -> dict[str, float]:
-        """Per fault kind, the longest gap during such a fault in its cluster; ``none``: all other gaps.
+        """For each kind of fault, the longest gap between commits in a cluster that had such a fault.
 
-        Where a gap overlaps an outage, only its parts outside the outage count.
+        Gaps during no fault are reported under ``none``. The part of a gap that falls into an :class:`Outage`
+        does not count, since no cluster can commit without a majority.
         """
         worst: dict[str, float] = {}
         for cluster, gaps in self.gaps.items():
-            own = [f for f in self.faults if f.cluster == cluster or (f.kind == NETWORK and not f.cluster)]
-            cuts = [outage for outage in self.outages if cluster in outage.clusters]
-            for gap in (part for whole in gaps for part in _outside(whole, cuts)):
-                kinds = {f.kind for f in own if f.begin_s <= gap.end_s and f.end_s >= gap.begin_s} or {"none"}
+            cluster_faults = [
+                f for f in self.faults if f.cluster == cluster or (f.kind == NETWORK and not f.cluster)
+            ]
+            outages = [outage for outage in self.outages if cluster in outage.clusters]
+            for gap in (part for full_gap in gaps for part in _outside(full_gap, outages)):
+                kinds = {
+                    f.kind for f in cluster_faults if f.begin_s <= gap.end_s and f.end_s >= gap.begin_s
+                } or {"none"}
                 for kind in kinds:
                     worst[kind] = max(worst.get(kind, 0.0), round(gap.ms, 1))
         return dict(sorted(worst.items()))

@@ -1,10 +1,12 @@
-"""Clients that pay over REST as careful HTTP clients do, and record the answers.
+"""Clients that make payments over REST, retry as careful HTTP clients do, and record the answers.
 
-Under an Idempotency-Key a request is repeated until its answer is final. Without one it is repeated only when
-the connection failed, or when the answer says that nothing was done. Transactions with an unknown outcome are
-polled at their URL. Each client has two private accounts, uses a different amount for each payment, and
-switches to new accounts after a payment without an outcome. So each change of a balance belongs to one
-payment, and :mod:`consensus.verification.checker.payments` can name it.
+A request with an Idempotency-Key is repeated until its answer is final. A request without one is repeated
+only if the connection could not be made, or if the answer says that nothing was done. Transactions with an
+unknown outcome are polled at their URL.
+
+Each client has two private accounts, uses a different amount for each payment, and switches to new accounts
+after a payment with an unknown outcome. So each change of a balance belongs to one payment, and
+:mod:`consensus.verification.checker.payments` can identify it.
 """
 
 from __future__ import annotations
@@ -28,13 +30,13 @@ BATCH: Final = 5
 """Payments in a batch."""
 PAYERS: Final = 8
 SHARED: Final = 20
-"""Accounts at the beginning of each cluster that other clients use."""
+"""This many accounts at the start of each cluster's range are left to the clients that do not use REST."""
 AMOUNT_MAX: Final = 150
 PAUSE_S: Final = 0.05
 TIMEOUTS_S: Final = (4.0, 15.0)
-"""Two timeouts: an impatient one, and one that exceeds the site's database timeout."""
+"""The request timeouts of the clients: a short one, and one that exceeds the site's database timeout."""
 AGAIN_SHARE: Final = 0.1
-"""Share of requests after which an earlier one is repeated under its key, although its answer was final."""
+"""Probability that a client, after a request, resends an earlier finished request under the same key."""
 EARLIER_MAX: Final = 20
 FINISH_S: Final = 60.0
 """How long after the last fault an answer may take to become final."""
@@ -43,7 +45,7 @@ OK, ACCEPTED, CONFLICT, FAILED, UNAVAILABLE = 200, 202, 409, 500, 503
 
 
 class Request(NamedTuple):
-    """One request with its payments, each by its name in the history."""
+    """One HTTP request. ``key`` is its Idempotency-Key or empty; ``names`` are its payments' history ids."""
 
     key: str
     names: list[str]
@@ -61,17 +63,21 @@ class Request(NamedTuple):
 
 
 def payers(topology: Topology, rest: RestClient, recorder: Recorder, random: Random) -> list[Payer]:
-    """Eight clients: with keys and without, alone and in batches, inside clusters and across them."""
+    """Create eight clients, one for each combination of three choices.
+
+    A client uses idempotency keys or not, sends single payments or batches, and pays within one cluster or
+    across two.
+    """
     homes = [iter(range(c.first_account + SHARED, c.last_account + 1)) for c in topology.clusters]
-    found = []
+    clients = []
     for number in range(PAYERS):
         home = homes[number % len(homes)]
         away = home if number < PAYERS // 2 else homes[(number + 1) % len(homes)]
         payer = Payer(number, zip(home, away, strict=False), rest, recorder, random)
         payer.has_keys, payer.is_batch = number % 2 == 0, number % 4 > 1
         payer.timeout_s = TIMEOUTS_S[number // (PAYERS // 2)]
-        found.append(payer)
-    return found
+        clients.append(payer)
+    return clients
 
 
 class Payer:
@@ -100,11 +106,11 @@ class Payer:
         self._random = Random(f"{random.random()}/{number}")
         self._amounts = deque(self._random.sample(range(1, AMOUNT_MAX + 1), AMOUNT_MAX))
         self._earlier: deque[Request] = deque(maxlen=EARLIER_MAX)
-        self._last_s = float("inf")
+        self._deadline_s = float("inf")
 
     async def run(self, stop: asyncio.Event) -> None:
         """Pay until ``stop`` is set, then finish the open requests."""
-        stopping = asyncio.create_task(self._limit(stop))
+        stopping = asyncio.create_task(self._set_deadline_on_stop(stop))
         try:
             while not stop.is_set():
                 await self._send(self._request())
@@ -114,9 +120,9 @@ class Payer:
         finally:
             stopping.cancel()
 
-    async def _limit(self, stop: asyncio.Event) -> None:
+    async def _set_deadline_on_stop(self, stop: asyncio.Event) -> None:
         await stop.wait()
-        self._last_s = time.monotonic() + FINISH_S
+        self._deadline_s = time.monotonic() + FINISH_S
 
     # --- requests ----------------------------------------------------------------------
 
@@ -127,13 +133,13 @@ class Payer:
             sender, receiver = self._random.sample(self._accounts, 2)
             legs.append([(sender, -self._amounts[0]), (receiver, self._amounts[0])])
             self._amounts.rotate()
-        return self._named(legs)
+        return self._record_request(legs)
 
-    def _named(self, legs: list[list[tuple[AccountId, int]]]) -> Request:
-        names = [f"{self._name}-{self.payments + at}" for at in range(len(legs))]
+    def _record_request(self, legs: list[list[tuple[AccountId, int]]]) -> Request:
+        names = [f"{self._name}-{self.payments + index}" for index in range(len(legs))]
         self.payments += len(legs)
-        for name, own in zip(names, legs, strict=True):
-            self._recorder.paying(name, own, REST)
+        for name, payment_legs in zip(names, legs, strict=True):
+            self._recorder.paying(name, payment_legs, REST)
         return Request(names[0] if self.has_keys else "", names, legs, self.is_batch)
 
     async def _send(self, request: Request) -> None:
@@ -141,7 +147,7 @@ class Payer:
         while True:
             answer = await self._rest.post(request.path, request.body, self.timeout_s, request.key)
             if answer.status in (OK, ACCEPTED):
-                await self._settle(request, answer)
+                await self._record_outcomes(request, answer)
                 return
             if answer.status not in (0, CONFLICT, FAILED, UNAVAILABLE):
                 self._give_up(request, f"{answer.status} {answer.body}")
@@ -149,7 +155,7 @@ class Payer:
             if not request.key and answer.sent and answer.status != UNAVAILABLE:
                 self._leave_open(request)
                 return
-            if time.monotonic() > self._last_s:
+            if time.monotonic() > self._deadline_s:
                 self._give_up(request, f"the last answer was {answer.status} {answer.body}")
                 return
             await asyncio.sleep(answer.retry_after_s)
@@ -159,7 +165,7 @@ class Payer:
                 for name in request.names:
                     body = {"outcome": REFUSED, "reason": answer.body["code"], "positions": []}
                     self._recorder.paid(name, body)
-                request = self._named(request.legs)
+                request = self._record_request(request.legs)
 
     async def _ask_again(self, request: Request) -> None:
         """Repeat a request after its final answer: the same key must give the same answer."""
@@ -171,38 +177,38 @@ class Payer:
 
     # --- answers -----------------------------------------------------------------------
 
-    async def _settle(self, request: Request, answer: Answer) -> None:
+    async def _record_outcomes(self, request: Request, answer: Answer) -> None:
         """Record the outcome of each payment; poll unknown outcomes until they are final."""
         for name, body in zip(request.names, _results(request, answer), strict=True):
             if body["outcome"] == UNKNOWN:
                 self._recorder.paid(name, body)
-                body = await self._follow(name, answer.location or f"{SINGLE_PATH}{body['id']}/")
+                body = await self._poll_outcome(name, answer.location or f"{SINGLE_PATH}{body['id']}/")
             if body is not None:
                 self._recorder.paid(name, body)
         if request.key:
             self._earlier.append(request)
 
-    async def _follow(self, name: str, location: str) -> Any:
-        """Poll the final outcome of a transaction; None if there is none in time."""
+    async def _poll_outcome(self, name: str, location: str) -> Any:
+        """Poll a transaction until its outcome is final. Returns None if the deadline passes first."""
         self.followed += 1
         while True:
             answer = await self._rest.get(location, self.timeout_s)
             if answer.status == OK and answer.body["outcome"] != UNKNOWN:
                 return answer.body
-            if time.monotonic() > self._last_s:
+            if time.monotonic() > self._deadline_s:
                 self.unfinished.append(f"{name}: {location} still answers {answer.status} {answer.body}")
                 return None
             await asyncio.sleep(answer.retry_after_s)
 
     def _leave_open(self, request: Request) -> None:
-        """Leave a payment open: without a key and an answer its outcome is unknown. The checker finds it."""
+        """Record an unknown outcome for a keyless request without a usable answer, and switch accounts."""
         for name in request.names:
             self._recorder.paid(name, {"outcome": UNKNOWN, "reason": "no answer", "positions": []})
-        following = next(self._pairs, None)
-        if following is None:
+        next_pair = next(self._pairs, None)
+        if next_pair is None:
             self.has_keys = True  # no accounts left; with keys, no more payments stay open
         else:
-            self._accounts = following
+            self._accounts = next_pair
 
     def _give_up(self, request: Request, why: str) -> None:
         self.unfinished.append(f"{', '.join(request.names)}: {why}")

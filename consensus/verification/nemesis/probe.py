@@ -14,7 +14,7 @@ PAUSE_S = 0.01
 
 
 class Gap(NamedTuple):
-    """A time between two acknowledgements, on the monotonic clock."""
+    """The interval between two successive commits of a probe, on the monotonic clock."""
 
     begin_s: float
     end_s: float
@@ -25,7 +25,10 @@ class Gap(NamedTuple):
 
 
 class Probe:
-    """The probe of a cluster. ``gaps`` lie between acknowledgements; ``last_s`` is the last one's time."""
+    """Sends transfers to one cluster continuously.
+
+    ``gaps`` collects the intervals between its commits, and ``last_s`` is the time of the latest commit.
+    """
 
     def __init__(self, cluster: ClusterId, recorder: Recorder, accounts: tuple[AccountId, AccountId]) -> None:
         self.cluster = cluster

@@ -30,10 +30,12 @@ REST: Final = "rest"
 
 
 class Recorder:
-    """Records the transfers and reads that go through it; one event loop, one monotonic clock.
+    """Records the transfers and reads that are sent through it.
+
+    Use it from one event loop only.
 
     Args:
-        client: a started client. No other client may change the bank meanwhile.
+        client: a started client. No other client may change the bank without being recorded.
         genesis: every account's balance before the first change.
     """
 
@@ -45,7 +47,7 @@ class Recorder:
         self._client = client
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> TxResult:
-        """As :meth:`BankClient.transfer`."""
+        """Send a transfer with :meth:`BankClient.transfer`, and record the request and its answer."""
         tx_id = self._client.new_tx_id()
         self.paying(str(tx_id), [(sender, -amount), (receiver, amount)])
         result = await self._client.transfer(sender, receiver, amount, tx_id=tx_id)
@@ -83,14 +85,14 @@ class Recorder:
         if outcome == COMMITTED and not seen:
             # An answer that was looked up by id alone has the outcome and no versions.
             kind, reason = "info", ACKNOWLEDGED
-        places = [Position(p["cluster"], p["slot"], p["index"]) for p in body["positions"][:1]]
+        positions = [Position(p["cluster"], p["slot"], p["index"]) for p in body["positions"][:1]]
         event = Event(
             name,
             kind,
             TRANSFER,
             name,
             time.monotonic_ns(),
-            positions=places if kind != "info" else [],
+            positions=positions if kind != "info" else [],
             accounts=seen,
             reason=reason,
         )

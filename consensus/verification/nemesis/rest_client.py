@@ -17,7 +17,7 @@ RETRY_AFTER_S: Final = 0.5
 
 
 class Answer(NamedTuple):
-    """A response; ``status`` is 0 if none came. ``sent``: the request may have reached the site."""
+    """An HTTP response; ``status`` is 0 if there was none. ``sent`` is false only if connecting failed."""
 
     status: int
     body: Any = None
@@ -27,7 +27,10 @@ class Answer(NamedTuple):
 
 
 class RestClient:
-    """Sends up to ``count`` requests at once to a site. ``answers`` counts them by status; 0 is no answer."""
+    """Sends up to ``count`` concurrent requests to a site.
+
+    ``answers`` counts the responses by status, with 0 for no response.
+    """
 
     def __init__(self, site: SiteProcess, count: int) -> None:
         self.answers: Counter[int] = Counter()

@@ -27,7 +27,9 @@ from consensus.verification.nemesis.site import SiteProcess
 __all__ = ["CALM_S", "LEADER_SHARE", "SPAN_S", "Outage", "Outcome", "Paid", "Period", "break_bank"]
 
 READ_SHARE: Final = 0.3
+"""Share of the load's operations that are reads."""
 AUDIT_S: Final = 5.0
+"""Interval between audits, which sum all balances."""
 AMOUNT_MAX: Final = 300
 SETTLE_S: Final = 30.0
 READS_MAX: Final = 10
@@ -44,15 +46,9 @@ async def break_bank(
     on_fault: OnFault,
     site: SiteProcess | None = None,
 ) -> Outcome:
-    """Run load and faults on a bank for ``duration_s``; then heal it, let it settle, read all accounts.
+    """Run load and faults on a bank for ``duration_s``.
 
-    If the bank's ``site`` is given, the load uses REST as well as the client library, and site faults are
-    possible. The fault ``network`` needs :func:`consensus.verification.nemesis.network.enter_own_network`
-    before the bank is started.
-
-    ``on_fault`` is called for each fault with ``{"at_s", "kind", "what", "node", "phase": "begin"|"end",
-    "operations"}``; ``node`` is 0 if no node is targeted, and ``operations`` counts the operations started so
-    far.
+    Then let the bank recover, and read all accounts.
 
     Raises:
         TimeoutError, StartError: a node, a cluster or the site did not come back.
@@ -63,10 +59,10 @@ async def break_bank(
         return await run.go(duration_s)
     except ExceptionGroup as group:
         # One of many tasks failed, and the others were cancelled because of that.
-        raise _first(group) from group
+        raise _first_leaf(group) from group
 
 
-def _first(error: Exception) -> Exception:
+def _first_leaf(error: Exception) -> Exception:
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     return error
@@ -89,55 +85,59 @@ class _Run:
         self._on_fault = on_fault
         self._stop = asyncio.Event()
         self._kinds = kinds
-        self._begun_s = 0.0
+        self._started_s = 0.0
         self._recorder: Recorder | None = None
 
     async def go(self, duration_s: float) -> Outcome:
         bank = self._bank
         topology = bank.topology
-        everybody = list(range(1, topology.accounts + 1))
-        async with AsyncExitStack() as opened:
-            client = await opened.enter_async_context(BankClient(topology, bank.secret, name="verify"))
-            fleet = await opened.enter_async_context(AdminClient(topology, bank.secret))
+        all_accounts = list(range(1, topology.accounts + 1))
+        async with AsyncExitStack() as stack:
+            client = await stack.enter_async_context(BankClient(topology, bank.secret, name="verify"))
+            admin = await stack.enter_async_context(AdminClient(topology, bank.secret))
             await client.ready(SETTLE_S)
-            recorder = self._recorder = Recorder(client, dict.fromkeys(everybody, topology.initial_balance))
+            recorder = self._recorder = Recorder(
+                client, dict.fromkeys(all_accounts, topology.initial_balance)
+            )
             probes = [
                 Probe(c.id, recorder, (c.first_account, c.first_account + 1)) for c in topology.clusters
             ]
-            paying: list[Payer] = []
+            rest_payers: list[Payer] = []
             if self._site is not None:
-                rest = await opened.enter_async_context(RestClient(self._site, PAYERS))
-                paying = payers(topology, rest, recorder, self._random)
-            used = self._shared()
-            self._begun_s = time.monotonic()
+                rest = await stack.enter_async_context(RestClient(self._site, PAYERS))
+                rest_payers = payers(topology, rest, recorder, self._random)
+            shared = self._shared_accounts()
+            self._started_s = time.monotonic()
             schedule = Schedule(
-                bank, self._site, fleet, probes, self._kinds, self._random, self._report_fault
+                bank, self._site, admin, probes, self._kinds, self._random, self._report_fault
             )
             async with asyncio.TaskGroup() as group:
                 for number in range(self._clients):
-                    group.create_task(self._load(recorder, used, Random(f"{self._random.random()}/{number}")))
+                    group.create_task(
+                        self._load(recorder, shared, Random(f"{self._random.random()}/{number}"))
+                    )
                 for probe in probes:
                     group.create_task(probe.run(self._stop))
-                for payer in paying:
+                for payer in rest_payers:
                     group.create_task(payer.run(self._stop))
-                group.create_task(self._audits(recorder, fleet))
+                group.create_task(self._audits(recorder, admin))
                 await schedule.run(duration_s)
                 self._stop.set()
             await bank.wait_ready(SETTLE_S)
-            for account in everybody:
+            for account in all_accounts:
                 await self._read(recorder, account)
-            conserved = await self._audit(recorder, fleet)
+            conserved = await self._audit(recorder, admin)
         gaps = {probe.cluster: probe.gaps for probe in probes}
-        paid = _paid(paying, rest) if paying else Paid()
+        paid = _paid(rest_payers, rest) if rest_payers else Paid()
         return Outcome(recorder.events, schedule.faults, gaps, conserved, schedule.outages, paid)
 
-    def _shared(self) -> list[AccountId]:
+    def _shared_accounts(self) -> list[AccountId]:
         """Accounts that are reserved for neither probes nor REST clients."""
-        used: list[AccountId] = []
+        accounts: list[AccountId] = []
         for cluster in self._bank.topology.clusters:
             first, last = cluster.first_account, cluster.last_account
-            used += range(first + 2, (last if self._site is None else first + SHARED - 1) + 1)
-        return used
+            accounts += range(first + 2, (last if self._site is None else first + SHARED - 1) + 1)
+        return accounts
 
     async def _read(self, recorder: Recorder, account: AccountId) -> None:
         """Read an account, retrying on failure; the client library waits for leaders itself."""
@@ -157,18 +157,21 @@ class _Run:
 
     # --- audits ------------------------------------------------------------------------
 
-    async def _audits(self, recorder: Recorder, fleet: AdminClient) -> None:
+    async def _audits(self, recorder: Recorder, admin: AdminClient) -> None:
         while not self._stop.is_set():
             await asyncio.sleep(AUDIT_S)
-            await self._audit(recorder, fleet)
+            await self._audit(recorder, admin)
 
-    async def _audit(self, recorder: Recorder, fleet: AdminClient) -> bool:
-        """Add up all money in one consistent cut. A cut that fails during an election is not a violation."""
+    async def _audit(self, recorder: Recorder, admin: AdminClient) -> bool:
+        """Sum all balances in a consistent snapshot, and return whether the total is right.
+
+        A snapshot that fails, as it may during an election, returns False but is not recorded as a violation.
+        """
         topology = self._bank.topology
         name = f"audit-{len(recorder.events)}"
         recorder.events.append(Event(name, "invoke", "audit", name, time.monotonic_ns()))
         try:
-            cut = await take_cut(topology, fleet.ask_one, lambda cluster: cluster.members, accounts=False)
+            cut = await take_cut(topology, admin.ask_one, lambda cluster: cluster.members, accounts=False)
         except CutError as error:
             recorder.events.append(Event(name, "fail", "audit", name, time.monotonic_ns(), reason=str(error)))
             return False
@@ -178,17 +181,17 @@ class _Run:
     # --- faults ------------------------------------------------------------------------
 
     def _report_fault(self, kind: str, what: str, node: NodeId, phase: str) -> None:
-        at_s = round(time.monotonic() - self._begun_s, 2)
+        at_s = round(time.monotonic() - self._started_s, 2)
         operations = self._recorder.operations if self._recorder is not None else 0
         fault = {"at_s": at_s, "kind": kind, "what": what, "node": node, "phase": phase}
         self._on_fault({**fault, "operations": operations})
 
 
-def _paid(paying: list[Payer], rest: RestClient) -> Paid:
+def _paid(rest_payers: list[Payer], rest: RestClient) -> Paid:
     return Paid(
-        payments=sum(payer.payments for payer in paying),
-        repeated=sum(payer.repeated for payer in paying),
-        followed=sum(payer.followed for payer in paying),
+        payments=sum(payer.payments for payer in rest_payers),
+        repeated=sum(payer.repeated for payer in rest_payers),
+        followed=sum(payer.followed for payer in rest_payers),
         answers=dict(sorted(rest.answers.items())),
-        unfinished=[text for payer in paying for text in payer.unfinished],
+        unfinished=[text for payer in rest_payers for text in payer.unfinished],
     )

@@ -1,8 +1,10 @@
-"""Schedules the faults of a run: one after the other in each cluster, at the site, and in the network.
+"""Schedules the faults of a run.
+
+Each cluster, the site and the network get one fault after another.
 
 At most a minority of a cluster is under a fault at any time, and the cluster's next fault begins only after
 the previous target has rejoined. So every cluster keeps a healthy majority, and the bank must stay available.
-Only a network cut may leave a cluster without a majority, and that cluster gets no other fault meanwhile.
+Only a network cut may leave a cluster without a majority; the cluster gets no other fault during the cut.
 """
 
 from __future__ import annotations
@@ -35,12 +37,13 @@ from consensus.verification.nemesis.probe import Probe
 from consensus.verification.nemesis.site import SiteProcess
 
 SPAN_S: Final = (0.4, 1.5)
+"""The shortest and the longest duration of a node's fault."""
 CALM_S: Final = (0.2, 0.8)
-"""The time between two faults in one cluster, after the node is back."""
+"""The range of the pause between a node's rejoining and the next fault in its cluster."""
 LEADER_SHARE: Final = 0.4
 SITE_SPAN_S: Final = (0.5, 4.0)
 SITE_CALM_S: Final = (1.0, 6.0)
-"""The time between two faults of the site, long enough for clients to use it."""
+"""The range of the pause between two faults of the site, long enough for clients to use it."""
 DATABASE_SPANS_S: Final = (1.0, 4.0, 13.0)
 """The lengths of database faults. The last one exceeds the site's timeout for a lock."""
 NETWORK_SPAN_S: Final = (2.0, 8.0)
@@ -51,7 +54,7 @@ OnFault = Callable[[str, str, NodeId, str], None]
 
 
 class Turns:
-    """Yields kinds in rounds, each in a new random order, so that all are equally frequent."""
+    """Returns all kinds in random order, then reshuffles, so that all are equally frequent."""
 
     def __init__(self, kinds: Sequence[Any], random: Random) -> None:
         self._kinds = kinds
@@ -65,7 +68,7 @@ class Turns:
 
 
 class Schedule:
-    """Causes the faults of one run. ``faults`` and ``outages`` list the ones that are over, oldest first."""
+    """Injects the faults of one run. ``faults`` and ``outages`` list those that have ended, oldest first."""
 
     def __init__(
         self,
@@ -81,14 +84,14 @@ class Schedule:
         self.outages: list[Outage] = []
         self._topology = bank.topology
         self._site = site
-        self._fleet = fleet
+        self._admin = fleet
         self._probes = {probe.cluster: probe for probe in probes}
         self._random = random
         self._on_fault = on_fault
         self._injector = Injector(bank, fleet, random)
         self._kinds = kinds
-        self._of_nodes = Turns([kind for kind in kinds if kind in NODE_KINDS], random)
-        self._busy = {cluster.id: asyncio.Lock() for cluster in bank.topology.clusters}
+        self._node_kinds = Turns([kind for kind in kinds if kind in NODE_KINDS], random)
+        self._fault_locks = {cluster.id: asyncio.Lock() for cluster in bank.topology.clusters}
         """Held while a cluster has an active fault."""
         self._stop = asyncio.Event()
 
@@ -120,17 +123,17 @@ class Schedule:
     async def _break_nodes(self, cluster: Cluster) -> None:
         while not self._stop.is_set():
             await self._pause(self._random.uniform(*CALM_S))
-            async with self._busy[cluster.id]:
+            async with self._fault_locks[cluster.id]:
                 if self._stop.is_set():
                     return
-                leader = leaders_in(await self._fleet.statuses(cluster.members)).get(cluster.id, 0)
+                leader = leaders_in(await self._admin.statuses(cluster.members)).get(cluster.id, 0)
                 followers = [member for member in cluster.members if member != leader]
-                of_leader = bool(leader) and self._random.random() < LEADER_SHARE
-                node = leader if of_leader else self._random.choice(followers)
-                await self._break_node(cluster, node, of_leader)
+                targets_leader = bool(leader) and self._random.random() < LEADER_SHARE
+                node = leader if targets_leader else self._random.choice(followers)
+                await self._break_node(cluster, node, targets_leader)
 
     async def _break_node(self, cluster: Cluster, node: NodeId, leader: bool) -> None:
-        kind, span_s = self._of_nodes.next(), self._random.uniform(*SPAN_S)
+        kind, span_s = self._node_kinds.next(), self._random.uniform(*SPAN_S)
         begin_s = time.monotonic()
         try:
             injected = await self._injector.inject(kind, node, span_s)
@@ -141,9 +144,9 @@ class Schedule:
         await asyncio.sleep(span_s)
         await injected.undo()
         await self._injector.back(node)
-        self._over(injected, cluster.id, leader, begin_s)
+        self._record_end(injected, cluster.id, leader, begin_s)
 
-    def _over(self, injected: Injected, cluster: int, leader: bool, begin_s: float) -> None:
+    def _record_end(self, injected: Injected, cluster: int, leader: bool, begin_s: float) -> None:
         kind, what, node, _ = injected
         self._on_fault(kind, what, node, "end")
         self.faults.append(Period(kind, what, cluster, node, leader, begin_s, time.monotonic()))
@@ -167,34 +170,34 @@ class Schedule:
             await self._pause(spans.next() if kind == DATABASE else self._random.uniform(*SITE_SPAN_S))
             await injected.undo()
             await site.answering()
-            self._over(injected, EVERYWHERE, False, begin_s)
+            self._record_end(injected, EVERYWHERE, False, begin_s)
 
     # --- the network -------------------------------------------------------------------
 
     async def _break_network(self) -> None:
-        """Cut everything, a cluster, or a node from its peers and clients."""
+        """Repeatedly drop the packets of the whole bank, of one cluster, or of one node."""
         scopes = Turns(("everything", "cluster", "node"), self._random)
         await self._pause(self._random.uniform(*CALM_S))
         while not self._stop.is_set():
             scope = scopes.next()
-            hit = list(self._topology.clusters)
+            affected = list(self._topology.clusters)
             if scope != "everything":
-                hit = [self._random.choice(hit)]
-            async with contextlib.AsyncExitStack() as held:
-                for cluster in hit:
-                    await held.enter_async_context(self._busy[cluster.id])
+                affected = [self._random.choice(affected)]
+            async with contextlib.AsyncExitStack() as locks:
+                for cluster in affected:
+                    await locks.enter_async_context(self._fault_locks[cluster.id])
                 if not self._stop.is_set():
-                    await self._cut(scope, hit)
+                    await self._cut(scope, affected)
             await self._pause(self._random.uniform(*NETWORK_CALM_S))
 
-    async def _cut(self, scope: str, hit: list[Cluster]) -> None:
+    async def _cut(self, scope: str, affected: list[Cluster]) -> None:
         cluster, node, ports, what = EVERYWHERE, 0, None, "every packet is dropped"
         if scope == "cluster":
-            cluster = hit[0].id
-            ports = [member.port for member in hit[0].nodes]
+            cluster = affected[0].id
+            ports = [member.port for member in affected[0].nodes]
             what = f"packets from and to the ports of cluster {cluster} are dropped"
         elif scope == "node":
-            cluster, node = hit[0].id, self._random.choice(hit[0].members)
+            cluster, node = affected[0].id, self._random.choice(affected[0].members)
             ports = [self._topology.nodes[node].port]
             what = f"packets from and to the port of n{node} are dropped"
         begin_s = time.monotonic()
@@ -206,16 +209,16 @@ class Schedule:
             network.restore()
         end_s = time.monotonic()
         if scope != "node":
-            self.outages.append(Outage(tuple(one.id for one in hit), begin_s, end_s))
-        await self._wait_for_commits([one.id for one in hit], end_s)
-        for member in (member for one in hit for member in one.members):
+            self.outages.append(Outage(tuple(target.id for target in affected), begin_s, end_s))
+        await self._wait_for_commits([target.id for target in affected], end_s)
+        for member in (member for target in affected for member in target.members):
             await self._injector.back(member)
-        self._over(Injected(NETWORK, what, node, _nothing), cluster, False, begin_s)
+        self._record_end(Injected(NETWORK, what, node, _nothing), cluster, False, begin_s)
 
     async def _wait_for_commits(self, clusters: list[int], since_s: float) -> None:
         """Wait until each cluster has committed something after ``since_s``, for at most ``BACK_S``.
 
-        The length of the gap is checked after the run.
+        A timeout is not an error here: the time without commits is checked after the run.
         """
         until_s = since_s + BACK_S
         while any(self._probes[cluster].last_s <= since_s for cluster in clusters):

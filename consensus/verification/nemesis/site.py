@@ -28,10 +28,10 @@ LOCKED, FULL = "the site's database is locked", "the site cannot write to its di
 DATABASE_FAULTS: Final = (LOCKED, FULL) if hasattr(resource, "prlimit") else (LOCKED,)
 DIES_SHARE: Final = 0.4
 """Share of database faults that end with killing the site."""
-_OURS: Final = "PAXOS_BANK_"
+_SETTINGS_PREFIX: Final = "PAXOS_BANK_"
 _POLL_S: Final = 0.1
-_ASK_S: Final = 5.0
-_LOCK_S: Final = 20.0
+_HEALTH_TIMEOUT_S: Final = 5.0
+_LOCK_TIMEOUT_S: Final = 20.0
 
 Undo = Callable[[], Awaitable[None]]
 
@@ -39,11 +39,11 @@ Undo = Callable[[], Awaitable[None]]
 def environment_of(bank: LocalBank, inherited: Mapping[str, str]) -> dict[str, str]:
     """The environment of ``bank``'s site, without the settings of other banks in ``inherited``."""
     return {
-        **{name: value for name, value in inherited.items() if not name.startswith(_OURS)},
+        **{name: value for name, value in inherited.items() if not name.startswith(_SETTINGS_PREFIX)},
         "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
         "PAXOS_BANK_DATA": str(bank.data_dir),
         "PAXOS_BANK_TOPOLOGY": str(bank.folder.topology_path),
-        "PAXOS_BANK_AMBIENT": "off",  # every change of the bank has to be in the history
+        "PAXOS_BANK_AMBIENT": "off",  # no background transfers: the history must hold every change
         SECRET_VARIABLE: bank.secret,
     }
 
@@ -75,18 +75,18 @@ class SiteProcess:
         """Wait until the site answers.
 
         Raises:
-            StartError: as for :meth:`start`.
+            StartError: the site exited, or did not answer in time.
         """
         deadline_s = time.monotonic() + START_S
-        while not await asyncio.to_thread(self._answers):
+        while not await asyncio.to_thread(self._is_healthy):
             if not self._child.running:
                 raise StartError(f"the site {self._child.describe_end()}:\n{self._child.tail()}")
             if time.monotonic() > deadline_s:
                 raise StartError(f"the site does not answer after {START_S:g} s:\n{self._child.tail()}")
             await asyncio.sleep(_POLL_S)
 
-    def _answers(self) -> bool:
-        connection = HTTPConnection(HOST, self.port, timeout=_ASK_S)
+    def _is_healthy(self) -> bool:
+        connection = HTTPConnection(HOST, self.port, timeout=_HEALTH_TIMEOUT_S)
         try:
             connection.request("GET", HEALTH_PATH)
             return connection.getresponse().status == 200
@@ -104,13 +104,17 @@ class SiteProcess:
         """Inject a fault; ``kind`` is ``site`` or ``database``. After undoing it, call :meth:`answering`.
 
         Raises:
-            OSError, sqlite3.Error: it cannot be caused.
+            OSError, sqlite3.Error: the fault cannot be injected.
         """
         assert kind in (SITE, DATABASE)
         what = random.choice((KILLED, PAUSED) if kind == SITE else DATABASE_FAULTS)
-        undo = await {KILLED: self._kill, PAUSED: self._pause, LOCKED: self._lock, FULL: self._fill}[what]()
+        undo = await {KILLED: self._kill, PAUSED: self._pause, LOCKED: self._lock, FULL: self._fill_disk}[
+            what
+        ]()
         if kind == DATABASE and random.random() < DIES_SHARE:
-            return Injected(kind, f"{what}, and it dies before that ends", 0, self._with_kill(undo))
+            return Injected(
+                kind, f"{what}, and the site is killed during the fault", 0, self._with_kill(undo)
+            )
         return Injected(kind, what, 0, undo)
 
     def _with_kill(self, heal: Undo) -> Undo:
@@ -151,7 +155,7 @@ class SiteProcess:
 
     def _locked(self) -> sqlite3.Connection:
         connection = sqlite3.connect(
-            self.database, timeout=_LOCK_S, isolation_level=None, check_same_thread=False
+            self.database, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
         )
         try:
             connection.execute("BEGIN EXCLUSIVE")
@@ -160,7 +164,7 @@ class SiteProcess:
             raise
         return connection
 
-    async def _fill(self) -> Undo:
+    async def _fill_disk(self) -> Undo:
         """Limit the size of files to 0, so that each write of the site fails as on a full disk."""
         pid = self._child.pid
         assert pid is not None, (
