@@ -1,4 +1,7 @@
-"""Judges a single answer: whether a correct bank can give it, and whether asking again may help."""
+"""Judges one answer of a student's bank program against the answers that a correct bank can give.
+
+Each ``judge_*`` function returns None for an acceptable answer, and a :class:`Wrong` otherwise.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +29,11 @@ VALUES_SHOWN: Final = 6
 
 
 class Wrong(NamedTuple):
-    """A wrong answer. ``possible`` describes the correct ones; ``came`` is the wrong part of a long answer.
+    """A wrong answer.
 
-    ``again`` means retry: a correct bank may give this answer temporarily, as during a leader change.
+    ``possible`` describes the correct answers. ``came`` is the wrong part, if the answer is too long to show.
+    ``again`` means that the request should be retried, because a correct bank may give this answer
+    temporarily, for example during a leader change.
     """
 
     possible: str
@@ -37,14 +42,14 @@ class Wrong(NamedTuple):
 
 
 def outcome_of(reply: Reply) -> str:
-    """The result of a transfer; empty for one that never runs because it was refused."""
+    """The outcome of a transfer, as its reply reports it; empty if the request was refused."""
     if isinstance(reply.value, Transferred):
         return reply.value.result
     return UNKNOWN if reply.error in (LATE, MALFORMED) else ""
 
 
 def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
-    """Judge the answer to a transfer, and note what it says about the state."""
+    """Judge the answer to a transfer, and update ``expected`` with what it reveals about the state."""
     outcome = outcome_of(reply)
     if not expected.moves(transfer):
         # A bank may refuse a transfer to the same account or of amount 0, or commit it without an effect.
@@ -52,13 +57,13 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
         if outcome == COMMITTED and not (empty and all(map(expected.members, transfer[:2]))):
             return Wrong("not committed: an account does not exist, or the amount is below 0")
         return None
-    lost, states = expected.without_majority(transfer[:2]), expected.states
+    no_majority, states = expected.without_majority(transfer[:2]), expected.states
     can_decide = expected.can_decide(transfer[:2])
     expected.sent(transfer, outcome)
     if outcome == COMMITTED:
-        if lost:
+        if no_majority:
             states.unknown(transfer)
-            return Wrong(f"not committed: {lost}")
+            return Wrong(f"not committed: {no_majority}")
         possible = f"aborted: {_holds(expected, transfer.sender)}"
         return None if states.committed(transfer) else Wrong(possible)
     if outcome == UNKNOWN:
@@ -81,7 +86,7 @@ def _undecided(expected: Expectations, transfer: Transfer, reply: Reply) -> Wron
 
 
 def judge_balance(expected: Expectations, account: int, reply: Reply) -> Wrong | None:
-    """Judge the answer to a read, and note what it says about the state."""
+    """Judge the answer to a read, and update ``expected`` with what it reveals about the state."""
     if reply.error == MALFORMED:
         return Wrong("a balance")
     if not expected.members(account):
@@ -105,7 +110,10 @@ def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | N
 
 
 def judge_database(expected: Expectations, accounts: Iterable[int], reply: Reply) -> Wrong | None:
-    """Judge what PrintDB says about ``accounts``; an account that a node omits is unchanged there."""
+    """Judge the balances of ``accounts`` in PrintDB.
+
+    An account that a node omits counts as unchanged there.
+    """
     if not isinstance(reply.value, Database):
         return Wrong("the changed accounts of each node", again=True)
     for account in accounts:
@@ -130,6 +138,6 @@ def values_text(values: set[int] | None) -> str:
     """Format balances as ``8`` or ``8 or 10``; a long list is truncated."""
     if values is None:
         return "any balance"
-    shown = sorted(values)
-    more = " or another" if len(shown) > VALUES_SHOWN else ""
-    return " or ".join(map(str, shown[:VALUES_SHOWN])) + more
+    ordered = sorted(values)
+    more = " or another" if len(ordered) > VALUES_SHOWN else ""
+    return " or ".join(map(str, ordered[:VALUES_SHOWN])) + more

@@ -1,4 +1,8 @@
-"""Concurrent operations, whose answers must match some sequential order (linearizability)."""
+"""Checks a *burst*: a test set whose commands are sent by several clients concurrently.
+
+The answers must be linearizable, that is, match some sequential order.
+:mod:`~consensus.course.judge.burst_run` sends the commands.
+"""
 
 from __future__ import annotations
 
@@ -74,14 +78,14 @@ class BurstLog:
 
     def open(self) -> list[Answered]:
         """The transfers without an outcome."""
-        return [each for each in self._answered if each.is_open]
+        return [answer for answer in self._answered if answer.is_open]
 
     def judge(self) -> Lost | None:
-        """Find the first answer that no order explains together with those before it.
+        """Find the first answer that no order explains together with the answers before it, if any.
 
         A later answer cannot resolve an earlier contradiction, so binary search works.
         """
-        ended = sorted(self._answered, key=lambda each: each.ended_ns)
+        ended = sorted(self._answered, key=lambda answer: answer.ended_ns)
         if self._fits(ended):
             return None
         low, high = 0, len(ended)  # the first `low` answers fit, the first `high` do not
@@ -98,53 +102,56 @@ class BurstLog:
         )
 
     def _possible(self, before: list[Answered], wrong: Answered) -> str:
+        """Describe the answers that would have been correct in place of ``wrong``."""
         if wrong.command.kind == "transfer":
             return "aborted: the sender has too little in every order of the operations"
         account = wrong.command.accounts[0]
         values = {self._genesis[account].balance}
-        for each in self._answered:
-            if _may_run(each) and account in each.command.accounts:
-                change = each.command.amount * (1 if account == each.command.accounts[1] else -1)
+        for answer in self._answered:
+            if _may_run(answer) and account in answer.command.accounts:
+                change = answer.command.amount * (1 if account == answer.command.accounts[1] else -1)
                 values |= {value + change for value in values}
         replies = (msgspec.structs.replace(wrong, reply=Reply(Held(value))) for value in sorted(values))
-        found = [str(each.reply) for each in replies if self._fits([*before, each])]
-        return f"{' or '.join(found)}, whatever the order of the concurrent operations"
+        correct = [str(answer.reply) for answer in replies if self._fits([*before, answer])]
+        return f"{' or '.join(correct)}, whatever the order of the concurrent operations"
 
     def _fits(self, ended: list[Answered]) -> bool:
         """Whether some order explains these answers; other transfers that were sent by then may have run."""
-        until_ns = max((each.ended_ns for each in ended), default=0)
-        known = {id(each) for each in ended}
-        operations = [found for each in ended if (found := _operation(each)) is not None]
+        until_ns = max((answer.ended_ns for answer in ended), default=0)
+        known = {id(answer) for answer in ended}
+        operations = [operation for answer in ended if (operation := _operation(answer)) is not None]
         operations += [
-            _transfer(each)
-            for each in self._answered
-            if id(each) not in known and each.sent_ns < until_ns and _may_run(each)
+            _transfer(answer)
+            for answer in self._answered
+            if id(answer) not in known and answer.sent_ns < until_ns and _may_run(answer)
         ]
         return linearizable(History(self._genesis, operations))
 
 
-def _may_run(each: Answered) -> bool:
-    value = each.reply.value
-    return each.is_open or (isinstance(value, Transferred) and value.result == COMMITTED)
+def _may_run(answered: Answered) -> bool:
+    value = answered.reply.value
+    return answered.is_open or (isinstance(value, Transferred) and value.result == COMMITTED)
 
 
-def _operation(each: Answered) -> Operation | None:
+def _operation(answered: Answered) -> Operation | None:
     """Convert an answer to a history operation; None if it says nothing about the state."""
-    if isinstance(each.reply.value, Held):
-        (account,) = each.command.accounts
-        seen = {account: Seen(UNVERSIONED, each.reply.value.balance)}
-        invoke = Event("", "invoke", READ, "", each.sent_ns)
-        return Operation(invoke, "ok", each.ended_ns, Event("", "ok", READ, "", each.ended_ns, accounts=seen))
-    if not _may_run(each):
+    if isinstance(answered.reply.value, Held):
+        (account,) = answered.command.accounts
+        seen = {account: Seen(UNVERSIONED, answered.reply.value.balance)}
+        invoke = Event("", "invoke", READ, "", answered.sent_ns)
+        return Operation(
+            invoke, "ok", answered.ended_ns, Event("", "ok", READ, "", answered.ended_ns, accounts=seen)
+        )
+    if not _may_run(answered):
         return None
-    if each.is_open:
-        return _transfer(each)
-    answer = Event("", "ok", TRANSFER, "", each.ended_ns)
-    return msgspec.structs.replace(_transfer(each), outcome="ok", end_ns=each.ended_ns, answer=answer)
+    if answered.is_open:
+        return _transfer(answered)
+    answer = Event("", "ok", TRANSFER, "", answered.ended_ns)
+    return msgspec.structs.replace(_transfer(answered), outcome="ok", end_ns=answered.ended_ns, answer=answer)
 
 
-def _transfer(each: Answered) -> Operation:
-    """The transfer without its outcome."""
-    sender, receiver = each.command.accounts
-    legs = [(sender, -each.command.amount), (receiver, each.command.amount)]
-    return Operation(Event("", "invoke", TRANSFER, "", each.sent_ns, legs=legs), end_ns=FOREVER_NS)
+def _transfer(answered: Answered) -> Operation:
+    """Convert a transfer to a history operation whose outcome is unknown."""
+    sender, receiver = answered.command.accounts
+    legs = [(sender, -answered.command.amount), (receiver, answered.command.amount)]
+    return Operation(Event("", "invoke", TRANSFER, "", answered.sent_ns, legs=legs), end_ns=FOREVER_NS)

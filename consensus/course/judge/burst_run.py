@@ -1,4 +1,4 @@
-"""Runs a burst of concurrent operations on a judged program, while killing and pausing nodes."""
+"""Runs a burst (a test set with concurrent clients) on a judged program, while killing and pausing nodes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class BurstRun:
 
         Raises:
             ProgramError: the program has exited.
-            SilentError: it did not reset.
+            SilentError: the program did not carry out the reset.
         """
         nodes = list(self._topology.nodes)
         pids = await start_bank(self._program, self._topology, nodes, self._marks)
@@ -55,7 +55,7 @@ class BurstRun:
         finally:
             self._disturbed.set()
             await disturbing
-        read = await self._read_all()
+        balances = await self._read_all()
         if len(self._log.open()) > OPEN_MAX:
             rule = f"a burst was not judged: more than {OPEN_MAX} of its transfers have no outcome"
             self._program.remarks.add(rule)
@@ -64,7 +64,7 @@ class BurstRun:
         if lost is not None:
             self._marks.lost.append(lost)
         else:
-            await self._print_all(read)
+            await self._print_all(balances)
 
     async def _client(self, commands: Sequence[Command]) -> None:
         for command in commands:
@@ -104,34 +104,34 @@ class BurstRun:
 
     async def _read_all(self) -> dict[int, int]:
         """Read the accounts one by one; these reads are part of the history."""
-        found: dict[int, int] = {}
+        balances: dict[int, int] = {}
         for account in self._burst.accounts:
             command = Command(f"({account})", "read", 0, 0, (account,))
 
             async def attempt(command: Command = command) -> tuple[Reply, Wrong | None]:
                 reply = await self._ask(command)
                 if isinstance(reply.value, Held):
-                    found[command.accounts[0]] = reply.value.balance
+                    balances[command.accounts[0]] = reply.value.balance
                     return reply, None
                 return reply, Wrong("a balance: every cluster has a majority", again=True)
 
             wrong = await repeat(attempt, PATIENCE_S)
             if wrong is not None:
                 self._marks.lost.append(Lost(AFTERWARDS, f"balance of {account}", *wrong))
-        return found
+        return balances
 
-    async def _print_all(self, read: dict[int, int]) -> None:
+    async def _print_all(self, balances: dict[int, int]) -> None:
         """Compare the replicas with the balances read, unless a pending transfer may still change them.
 
         A cluster with a killed node is left out: the program may wait for that node.
         """
-        unsettled = {account for each in self._log.open() for account in each.command.accounts}
-        for account in read.keys() - unsettled:
+        unsettled = {account for answer in self._log.open() for account in answer.command.accounts}
+        for account in balances.keys() - unsettled:
             cluster = self._topology.home(account)
             assert cluster is not None
             if self._burst.killed in cluster.members:
                 continue
-            wanted = dict.fromkeys(cluster.members, read[account])
+            wanted = dict.fromkeys(cluster.members, balances[account])
 
             async def attempt(
                 account: int = account, wanted: dict[int, int] = wanted

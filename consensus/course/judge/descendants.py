@@ -21,13 +21,13 @@ class Descendants:
     show where it came from.
 
     Attributes:
-        awaited: the processes that asyncio has started, and whose exit status it waits for.
+        awaited: the PIDs of children that asyncio started and will reap; this class must not reap them.
     """
 
     def __init__(self) -> None:
         self.awaited: set[int] = set()
         self._this = psutil.Process()
-        self._before = {child.pid for child in self._this.children()}
+        self._earlier_pids = {child.pid for child in self._this.children()}
 
     @classmethod
     @contextlib.contextmanager
@@ -37,15 +37,15 @@ class Descendants:
         Outside Linux, this process cannot adopt orphans, so it only finds descendants of live processes.
         """
         with adopting() if ADOPTS else contextlib.nullcontext():
-            found = cls()
+            descendants = cls()
             try:
-                yield found
+                yield descendants
             finally:
-                found.kill()
+                descendants.kill()
 
     def alive(self) -> list[psutil.Process]:
         """The descendants that are still running."""
-        return [process for process in self._all() if _lives(process)]
+        return [process for process in self._all() if _is_running(process)]
 
     def kill(self) -> None:
         """Send SIGKILL to all descendants, including any that start in the meantime."""
@@ -59,17 +59,17 @@ class Descendants:
             psutil.wait_procs(ended, timeout=KILL_TIMEOUT_S)
 
     def _children(self) -> list[psutil.Process]:
-        return [child for child in self._this.children() if child.pid not in self._before]
+        return [child for child in self._this.children() if child.pid not in self._earlier_pids]
 
     def _all(self) -> list[psutil.Process]:
-        found: list[psutil.Process] = []
+        processes: list[psutil.Process] = []
         for child in self._children():
             with contextlib.suppress(psutil.NoSuchProcess):
-                found += [child, *child.children(recursive=True)]
-        return found
+                processes += [child, *child.children(recursive=True)]
+        return processes
 
 
-def _lives(process: psutil.Process) -> bool:
+def _is_running(process: psutil.Process) -> bool:
     try:
         return bool(process.status() != psutil.STATUS_ZOMBIE)
     except psutil.NoSuchProcess:

@@ -25,13 +25,13 @@ class Expectations:
         self.states = PossibleStates(topology.initial_balance)
         self.live = set(live)
         self._effects: list[Transfer] = []
-        """Transfers that some node may have applied, even if only temporarily, until an abort."""
+        """Transfers that some node may have applied, including those that were later undone by an abort."""
         self._missed = {node: 0 for node in topology.nodes if node not in self.live}
-        """Failed node → how many of ``_effects`` were sent before it failed."""
+        """For each failed node, how many of ``_effects`` were sent before it failed."""
         self._behind: set[int] = set()
         """Nodes that may lag until their cluster's next commit, because one of its members has recovered."""
         self._lockers: dict[int, list[tuple[Transfer, bool]]] = {}
-        """Account → transfers that may still lock it, and whether their outcome is unknown."""
+        """For each account, the transfers that may still lock it, as (transfer, outcome is unknown)."""
 
     # --- clusters ---------------------------------------------------------
 
@@ -44,7 +44,7 @@ class Expectations:
         return sum(node in self.live for node in cluster.members) >= majority(len(cluster.members))
 
     def without_majority(self, accounts: Iterable[int]) -> str:
-        """Names a cluster of ``accounts`` that cannot decide; empty if all can."""
+        """Describe a cluster of ``accounts`` that has no majority; empty if all have one."""
         for cluster in map(self.topology.home, accounts):
             if cluster is not None and not self.has_majority(cluster):
                 members = cluster.members
@@ -75,10 +75,12 @@ class Expectations:
         ``outcome``: ``committed``, ``unknown``, or anything else for a transfer that never runs.
         """
         crosses = self.members(transfer.sender) != self.members(transfer.receiver)
-        if outcome == "committed":  # so no earlier transfer locks these accounts, unless it is tried again
+        if outcome == "committed":
+            # The commit proves that earlier locks on these accounts were released. Only a transfer with an
+            # unknown outcome may still run and lock them again.
             for account in transfer[:2]:
                 self._behind.difference_update(self.members(account))
-                self._lockers[account] = [each for each in self._lockers.get(account, []) if each[1]]
+                self._lockers[account] = [locker for locker in self._lockers.get(account, []) if locker[1]]
         if crosses or outcome in ("committed", "unknown"):
             self._effects.append(transfer)
         if crosses or outcome == "unknown":
@@ -105,18 +107,18 @@ class Expectations:
     # --- what nodes hold --------------------------------------------------
 
     def held(self, node: int, account: int) -> set[int] | None:
-        """The balances that a node may print for an account of its cluster; None for too many to judge."""
+        """The balances that a node may print for an account of its cluster; None if there are too many."""
         if node in self.live and node not in self._behind and self.can_decide((account,)):
             return self.states.balances(account)
         return self._partly_applied(account, self._effects[: self._missed.get(node)])
 
     def _partly_applied(self, account: int, transfers: list[Transfer]) -> set[int] | None:
         """The possible balances after applying any subset of ``transfers``."""
-        found = {self.topology.initial_balance}
+        balances = {self.topology.initial_balance}
         for transfer in transfers:
             delta = transfer.delta(account)
             if delta:
-                found |= {value + delta for value in found}
-                if len(found) > VALUES_MAX:
+                balances |= {value + delta for value in balances}
+                if len(balances) > VALUES_MAX:
                     return None
-        return found
+        return balances

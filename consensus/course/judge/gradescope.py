@@ -1,4 +1,4 @@
-"""The marks as the document ``results.json`` that Gradescope reads from an autograder."""
+"""Converts a program's marks (its score) to the ``results.json`` that Gradescope reads from an autograder."""
 
 from __future__ import annotations
 

@@ -60,30 +60,33 @@ def _plain(number: int, random: Random, topology: Topology) -> TestSet:
 
 
 def _faults(random: Random, cluster: Cluster, up: set[int]) -> Iterator[tuple[str, int]]:
-    """Fail nodes of the cluster, or recover its failed ones. One failure in four costs it its majority."""
+    """Recover the cluster's failed nodes, or fail some if all are up.
+
+    In one case of four, so many nodes fail that the cluster loses its majority.
+    """
     live = [node for node in cluster.members if node in up]
     if len(live) < len(cluster.members):
         for node in set(cluster.members) - set(live):
             up.add(node)
             yield "recover", node
         return
-    spare = len(live) - majority(len(live)) + (random.random() < 0.25)
-    for node in random.sample(live, spare):
+    fail_count = len(live) - majority(len(live)) + (random.random() < 0.25)
+    for node in random.sample(live, fail_count):
         up.discard(node)
         yield "fail", node
 
 
 def _operations(random: Random, accounts: list[int], count: int) -> list[Command]:
-    found = []
+    commands = []
     for _ in range(count):
         sender, receiver = random.sample(accounts, 2)
         amount = random.randint(1, AMOUNT_MAX)
         if random.random() < 0.3:
-            found.append(Command(f"({sender})", "read", 0, 0, (sender,)))
+            commands.append(Command(f"({sender})", "read", 0, 0, (sender,)))
         else:
             text = f"({sender}, {receiver}, {amount})"
-            found.append(Command(text, "transfer", 0, 0, (sender, receiver), amount))
-    return found
+            commands.append(Command(text, "transfer", 0, 0, (sender, receiver), amount))
+    return commands
 
 
 def _burst(number: int, random: Random, topology: Topology, disturbed: bool) -> Burst:
@@ -92,7 +95,7 @@ def _burst(number: int, random: Random, topology: Topology, disturbed: bool) -> 
     clients = tuple(tuple(_operations(random, accounts, OPERATIONS // CLIENTS)) for _ in range(CLIENTS))
     killed = paused = 0
     if disturbed and len(topology.clusters) > 1 and len(topology.clusters[0].members) > 2:
-        killed, paused = (random.choice(each.members) for each in random.sample(topology.clusters, 2))
+        killed, paused = (random.choice(cluster.members) for cluster in random.sample(topology.clusters, 2))
     commands = [command for client in clients for command in client]
     live = tuple(topology.nodes)
     return Burst(number, live, commands, 0, 0, clients=clients, killed=killed, paused=paused)

@@ -23,20 +23,20 @@ def isolated(command: Sequence[str], own: Path, others: Path | None = None) -> l
         own: the program's file or folder, which stays visible even in a hidden folder.
         others: the folder of all programs, which is hidden, too.
     """
-    start = own if own.is_dir() else own.parent
-    words = ["bwrap", "--unshare-user", "--uid", f"{NOBODY}", "--gid", f"{NOBODY}"]
+    working_dir = own if own.is_dir() else own.parent
+    args = ["bwrap", "--unshare-user", "--uid", f"{NOBODY}", "--gid", f"{NOBODY}"]
     if os.geteuid() == 0:  # otherwise the sandboxed user would have root's privileges
-        words = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", *words]
-    words += ["--unshare-net", "--unshare-ipc", "--unshare-uts", "--die-with-parent"]
-    words += ["--ro-bind", "/", "/", "--dev", "/dev"]
+        args = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", *args]
+    args += ["--unshare-net", "--unshare-ipc", "--unshare-uts", "--die-with-parent"]
+    args += ["--ro-bind", "/", "/", "--dev", "/dev"]
     for path in (*map(Path, HIDDEN), *([others] if others else [])):
         if path.is_dir():
-            words += ["--tmpfs", str(path)]
-    return [*words, "--ro-bind", str(own), str(own), "--chdir", str(start), "--", *command]
+            args += ["--tmpfs", str(path)]
+    return [*args, "--ro-bind", str(own), str(own), "--chdir", str(working_dir), "--", *command]
 
 
 def why_not() -> str:
-    """Why this system cannot isolate programs; empty if it can."""
+    """The reason why programs cannot be sandboxed on this system; empty if they can."""
     if shutil.which("bwrap") is None:
         return "there is no program bwrap; install the package bubblewrap"
     command = isolated(["/bin/true"], Path("/usr"))

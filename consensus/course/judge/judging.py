@@ -1,4 +1,7 @@
-"""Judges a program on test sets, one after the other."""
+"""Judges (grades) a third-party bank program by running test sets on it, one after the other.
+
+Each set is worth some *marks*, and each wrong answer costs one. A *burst* is a set with concurrent clients.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,10 @@ STARTS_MAX: Final = 2
 
 
 class Bank(msgspec.Struct, frozen=True):
-    """The default bank. A set that does not fit it runs on another size with the same account count."""
+    """The default bank.
+
+    A set that needs other nodes runs on another bank size with the same account count.
+    """
 
     size: BankSize
     accounts: int
@@ -50,7 +56,11 @@ class Bank(msgspec.Struct, frozen=True):
 
 
 class Judged(msgspec.Struct):
-    """The result of a program. ``remarks`` are about its behaviour and cost no mark."""
+    """The result of judging one program.
+
+    ``marks`` is its score and ``of`` the maximum score. ``remarks`` are about its behaviour and cost no
+    marks.
+    """
 
     program: str
     sets: list[SetMarks] = []
@@ -58,11 +68,11 @@ class Judged(msgspec.Struct):
 
     @property
     def marks(self) -> int:
-        return sum(each.marks for each in self.sets)
+        return sum(set_marks.marks for set_marks in self.sets)
 
     @property
     def of(self) -> int:
-        return sum(each.of for each in self.sets)
+        return sum(set_marks.of for set_marks in self.sets)
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -72,7 +82,7 @@ class Plan(msgspec.Struct, frozen=True):
         again: returns the command line with which a user can rerun one set on a program.
         memory_gb: the memory limit for all of a program's processes combined.
         minutes: after this time no further set begins.
-        save: takes the program's name, saves the recording of a set that lost a mark, and returns the file
+        save: saves the recording of a set that lost a mark, given the program's name. It returns the file
             to show to the user; None disables recording.
     """
 
@@ -104,32 +114,36 @@ async def judge(
         on_line: called with each line that is sent or received.
     """
     judged, remarks, waiting = Judged(name), Remarks(), deque(plan.sets)
-    silent, why_not, until_s = 0, "", time.monotonic() + 60 * plan.minutes
+    unanswered_resets, skip_reason, until_s = 0, "", time.monotonic() + 60 * plan.minutes
 
     def conclude(test_set: TestSet, marks: SetMarks) -> None:
         marks.again = plan.again(name, test_set)
         judged.sets.append(marks)
         on_set(marks)
 
-    while waiting and not why_not:
-        size, ended = plan.bank.size_for(waiting[0]), False
+    while waiting and not skip_reason:
+        size, must_restart = plan.bank.size_for(waiting[0]), False
         try:
             async with running(command, remarks, on_line) as program, limited(program, plan.memory_gb):
-                while waiting and not (ended or why_not) and plan.bank.size_for(waiting[0]) == size:
+                while (
+                    waiting and not (must_restart or skip_reason) and plan.bank.size_for(waiting[0]) == size
+                ):
                     test_set = waiting.popleft()
                     marks = await _judge_set(name, program, test_set, plan)
                     conclude(test_set, marks)
                     # A program need not restart killed processes.
-                    ended = bool(marks.ended) or (isinstance(test_set, Burst) and test_set.killed > 0)
-                    silent = 0 if marks.began else silent + 1
-                    if silent == STARTS_MAX:
-                        why_not = f"not run, because {STARTS_MAX} sets in turn had no answer to their reset"
+                    must_restart = bool(marks.ended) or (isinstance(test_set, Burst) and test_set.killed > 0)
+                    unanswered_resets = 0 if marks.began else unanswered_resets + 1
+                    if unanswered_resets == STARTS_MAX:
+                        skip_reason = (
+                            f"not run, because {STARTS_MAX} sets in turn had no answer to their reset"
+                        )
                     elif time.monotonic() > until_s:
-                        why_not = f"not run, because the program has had its {plan.minutes:g} minutes"
+                        skip_reason = f"not run, because the program has had its {plan.minutes:g} minutes"
         except ProgramError as error:
-            why_not = str(error)
+            skip_reason = str(error)
     for test_set in waiting:
-        conclude(test_set, SetMarks(test_set.number, "", marks_of(test_set), ended=why_not))
+        conclude(test_set, SetMarks(test_set.number, "", marks_of(test_set), ended=skip_reason))
     judged.remarks = remarks.take()
     return judged
 
@@ -160,10 +174,10 @@ def title(test_set: TestSet, topology: Topology) -> str:
     """Describe a set in one line."""
     if not isinstance(test_set, Burst):
         return summary(test_set, topology)
-    said = f"{len(test_set.commands)} operations of {len(test_set.clients)} clients at the same time"
+    text = f"{len(test_set.commands)} operations of {len(test_set.clients)} clients at the same time"
     if test_set.killed:
-        said += f"; the process of n{test_set.killed} is killed, that of n{test_set.paused} pauses"
-    return said
+        text += f"; the process of n{test_set.killed} is killed, that of n{test_set.paused} pauses"
+    return text
 
 
 def marks_of(test_set: TestSet) -> int:

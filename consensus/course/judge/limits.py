@@ -13,6 +13,7 @@ from consensus.course.judge.descendants import Descendants
 
 PROCESSES_MAX: Final = 500
 LOOK_S: Final = 1.0
+"""Interval at which the limits are checked."""
 
 
 class Limited(Protocol):
@@ -21,7 +22,7 @@ class Limited(Protocol):
     descendants: Descendants
 
     def end(self, cause: str) -> None:
-        """Kill all processes; ``cause`` is a sentence about them that begins with "it" or "its"."""
+        """Kill all processes. ``cause`` explains why, as a clause that begins with "it" or "its"."""
 
 
 @contextlib.asynccontextmanager
@@ -38,22 +39,22 @@ async def _watch(program: Limited, memory_gb: float) -> None:
     while True:
         await asyncio.sleep(LOOK_S)
         # In a thread, since scanning all processes takes longer than a quick program's answer.
-        fault = await asyncio.to_thread(_fault, program, memory_gb)
-        if fault:
-            program.end(fault)
+        exceeded = await asyncio.to_thread(_exceeded_limit, program, memory_gb)
+        if exceeded:
+            program.end(exceeded)
 
 
-def _fault(program: Limited, memory_gb: float) -> str:
-    """Which limit the program's processes exceed; empty for none."""
+def _exceeded_limit(program: Limited, memory_gb: float) -> str:
+    """Describe the limit that the program's processes exceed; empty if they exceed none."""
     processes = program.descendants.alive()
     if len(processes) > PROCESSES_MAX:
         return f"it had {len(processes)} processes; at most {PROCESSES_MAX} are allowed"
-    if _resident(processes) > memory_gb * 2**30 and _used(processes) > memory_gb * 2**30:
+    if _rss_bytes(processes) > memory_gb * 2**30 and _pss_bytes(processes) > memory_gb * 2**30:
         return f"its processes used more than {memory_gb:g} GB of memory together"
     return ""
 
 
-def _resident(processes: Sequence[psutil.Process]) -> int:
+def _rss_bytes(processes: Sequence[psutil.Process]) -> int:
     """Total RSS in bytes: shared memory is counted for each process."""
     total = 0
     for process in processes:
@@ -62,7 +63,7 @@ def _resident(processes: Sequence[psutil.Process]) -> int:
     return total
 
 
-def _used(processes: Sequence[psutil.Process]) -> int:
+def _pss_bytes(processes: Sequence[psutil.Process]) -> int:
     """Total PSS in bytes: shared memory is counted once. Slower to measure than RSS."""
     total = 0
     for process in processes:

@@ -1,4 +1,4 @@
-"""Checks a judged program after a load: the money, each balance, and the replicas if it prints them."""
+"""Checks a judged program after a benchmark: its total money, each balance, and whether replicas agree."""
 
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ from consensus.protocol.topology import Topology
 CHECK_S: Final = 30.0
 """Accounts that have not been read within this time are left out."""
 SETTLE_S: Final = 12.0
-"""How long replicas may take to agree, and an account to be available."""
+"""Timeout for replicas to agree, and for an account to become readable."""
 PAUSE_S: Final = 0.2
 FAULTS_NAMED: Final = 3
+"""Maximum number of wrong balances that are described individually."""
 PRINTED_MAX: Final = 200_000
-"""The most balances that ``print_db`` is asked for; its answer is one line."""
+"""``print_db`` is skipped if it would return more balances than this, because its answer is one line."""
 
 
 class LoadCheck:
@@ -40,16 +41,16 @@ class LoadCheck:
             ProgramError: the program has exited.
         """
         accounts, initial = self._topology.accounts, self._topology.initial_balance
-        held = await self._read_all()
-        faults = [fault for account in held if (fault := self._ledger.fault(account, held[account]))]
-        notes = [f"{fault}." for fault in faults[:FAULTS_NAMED]]
-        if len(faults) > FAULTS_NAMED:
-            notes.append(f"{len(faults) - FAULTS_NAMED:,} further accounts hold a wrong balance.")
-        total, expected = sum(held.values()), len(held) * initial
-        conserved = total == expected if held.keys() >= set(self._ledger.used) else None
-        if len(held) < accounts:
+        balances = await self._read_all()
+        errors = [error for account in balances if (error := self._ledger.fault(account, balances[account]))]
+        notes = [f"{error}." for error in errors[:FAULTS_NAMED]]
+        if len(errors) > FAULTS_NAMED:
+            notes.append(f"{len(errors) - FAULTS_NAMED:,} further accounts hold a wrong balance.")
+        total, expected = sum(balances.values()), len(balances) * initial
+        conserved = total == expected if balances.keys() >= set(self._ledger.used) else None
+        if len(balances) < accounts:
             notes.append(
-                f"{accounts - len(held):,} of {accounts:,} accounts could not be read in time"
+                f"{accounts - len(balances):,} of {accounts:,} accounts could not be read in time"
                 + ("." if conserved is not None else ", so the money was not checked.")
             )
         agree, why_not = await self._replicas_agree()
@@ -58,31 +59,34 @@ class LoadCheck:
         return {
             "conserved": conserved,
             "replicas_agree": agree,
-            "balances_right": not faults,
+            "balances_right": not errors,
             "notes": notes,
-            "audit": {"total": total, "expected_total": expected, "accounts": len(held), "clusters": []},
+            "audit": {"total": total, "expected_total": expected, "accounts": len(balances), "clusters": []},
         }
 
     # --- balances ---------------------------------------------------------
 
     async def _read_all(self) -> dict[int, int]:
-        """The balances of all accounts that can be read in time, the used ones first."""
+        """Read the balances of as many accounts as time allows, starting with those that the load used."""
         used = self._ledger.used
         others = sorted(set(range(1, self._topology.accounts + 1)).difference(used))
-        held: dict[int, int] = {}
+        balances: dict[int, int] = {}
         until_s = time.monotonic() + CHECK_S
-        await self._read([*used, *others], held, until_s)
+        await self._read([*used, *others], balances, until_s)
         # A transfer without an outcome may run between the reads of its two accounts.
         until_s = min(until_s, time.monotonic() + SETTLE_S)
-        while self._ledger.unsettled and sum(held.values()) != len(held) * self._topology.initial_balance:
+        while (
+            self._ledger.unsettled
+            and sum(balances.values()) != len(balances) * self._topology.initial_balance
+        ):
             if time.monotonic() + PAUSE_S > until_s:
                 break
             await asyncio.sleep(PAUSE_S)
-            await self._read(self._ledger.unsettled, held, until_s)
-        return held
+            await self._read(self._ledger.unsettled, balances, until_s)
+        return balances
 
-    async def _read(self, accounts: Iterable[int], held: dict[int, int], until_s: float) -> None:
-        """Read accounts into ``held``, with the maximum number of concurrent requests."""
+    async def _read(self, accounts: Iterable[int], balances: dict[int, int], until_s: float) -> None:
+        """Read accounts into ``balances``, with the maximum number of concurrent requests."""
         waiting = iter(accounts)
 
         async def read_remaining() -> None:
@@ -91,7 +95,7 @@ class LoadCheck:
                     return
                 balance = await self._balance(account, until_s)
                 if balance is not None:
-                    held[account] = balance
+                    balances[account] = balance
 
         readers = [asyncio.create_task(read_remaining()) for _ in range(self._requests.most)]
         try:
@@ -115,7 +119,7 @@ class LoadCheck:
     # --- replicas ---------------------------------------------------------
 
     async def _replicas_agree(self) -> tuple[bool | None, str]:
-        """Whether all nodes of each cluster print the same balances; None with the reason if unknown."""
+        """Whether all nodes of each cluster print the same balances. If unknown, returns None and why."""
         used = self._ledger.used
         nodes = len(self._topology.clusters[0].members)
         if len(used) * nodes > PRINTED_MAX:
@@ -137,7 +141,7 @@ class LoadCheck:
         for account in used:
             cluster = self._topology.home(account)
             assert cluster is not None
-            found = {printed.nodes.get(node, {}).get(account, initial) for node in cluster.members}
-            if len(found) > 1:
+            balances = {printed.nodes.get(node, {}).get(account, initial) for node in cluster.members}
+            if len(balances) > 1:
                 return False
         return True

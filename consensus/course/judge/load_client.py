@@ -1,4 +1,4 @@
-"""A load generator's client of a judged program. All clients of a load share the program's standard input."""
+"""The benchmark's client for a judged program. All clients of a load share the program's standard input."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class NoOutcomeError(Exception):
 
 
 class ProgramClient(EngineClient):
-    """Asks for transfers and balances; ``ledger`` receives the outcomes."""
+    """Sends transfers and reads to the program, and records the transfers' outcomes in ``ledger``."""
 
     failures = (NoOutcomeError, ProgramError)
 

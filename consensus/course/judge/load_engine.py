@@ -57,10 +57,10 @@ async def program_engine(
 
 
 async def _engine(program: Program, name: str, topology: Topology, remarks: Remarks) -> Engine:
-    """The engine of a program that has just started.
+    """Reset a program that has just started, and wrap it as a benchmark engine.
 
     Raises:
-        ProgramError: it does not reset.
+        ProgramError: the program did not carry out the reset.
     """
     clusters = topology.clusters
     reply = await program.ask(
@@ -76,14 +76,14 @@ async def _engine(program: Program, name: str, topology: Topology, remarks: Rema
     requests, ledger = Requests(program), LoadLedger(topology.initial_balance)
 
     async def audit() -> dict[str, Any]:
-        found = await LoadCheck(requests, topology, ledger).run()
-        found["notes"] += [f"Remark: {remark}." for remark in remarks.take()]
-        return found
+        result = await LoadCheck(requests, topology, ledger).run()
+        result["notes"] += [f"Remark: {remark}." for remark in remarks.take()]
+        return result
 
-    about = {
+    description = {
         "name": name,
         "version": "",
         "servers": len(program.descendants.alive()),
         "durability": DURABILITY,
     }
-    return Engine(lambda _, __: ProgramClient(requests, topology, ledger), audit, about, requests.ended)
+    return Engine(lambda _, __: ProgramClient(requests, topology, ledger), audit, description, requests.ended)

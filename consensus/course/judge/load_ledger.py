@@ -13,7 +13,7 @@ class LoadLedger:
         self._initial = initial
         self._committed: defaultdict[int, int] = defaultdict(int)
         self._open: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
-        """Account → the minimum and maximum change from transfers with unknown outcomes."""
+        """For each account, the minimum and maximum change from transfers with unknown outcomes."""
 
     def committed(self, legs: Sequence[int]) -> None:
         """Record a committed transfer; ``legs`` alternates accounts and deltas."""
@@ -23,7 +23,7 @@ class LoadLedger:
     def unknown(self, legs: Sequence[int]) -> None:
         """Record a transfer that may run at any time from now on, or never."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
-            self._committed[account] += 0
+            self._committed[account] += 0  # creates the key, so that `used` lists the account
             self._open[account][change > 0] += change
 
     @property

@@ -14,7 +14,9 @@ OUTSTANDING_MAX: Final = 64
 
 
 class Requests:
-    """Holds back requests beyond :data:`OUTSTANDING_MAX`.
+    """Sends requests to a program.
+
+    Requests beyond :data:`OUTSTANDING_MAX` wait for a free slot.
 
     Attributes:
         most: the maximum number of concurrent requests.
@@ -30,7 +32,7 @@ class Requests:
         self._answered_s = 0.0
 
     async def ask(self, op: str, **fields: Any) -> Reply:
-        """Send a request and wait for its answer, as :meth:`Program.ask`.
+        """Send a request with :meth:`Program.ask` and wait for its answer.
 
         Raises:
             ProgramError: the program has exited or stopped responding.

@@ -1,4 +1,4 @@
-"""The marks of a test set, with the expected and the actual answer for each lost mark."""
+"""The marks (points) that a program earns on a test set, with the details of each lost mark."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ class Lost(msgspec.Struct, frozen=True, omit_defaults=True):
     """A wrong answer.
 
     Attributes:
-        place: when it came: ``command 3``, ``after the set``.
-        command: as in the file, or the Print function.
+        place: where in the set it occurred, such as ``command 3`` or ``after the set``.
+        command: the command as written in the file, or the name of the Print function.
         possible: what a correct bank answers.
         came: what the program answered.
-        at_us: when it came, in UTC microseconds, if other answers have come since.
+        at_us: when it arrived, in UTC microseconds; 0 if it is the latest answer.
     """
 
     place: str
@@ -71,11 +71,11 @@ class SetMarks(msgspec.Struct):
 
     def sentences(self) -> list[str]:
         """Why marks were lost, and how to reproduce it; empty for full marks."""
-        see = f"; step by step in {self.recording}" if self.recording else ""
-        found = [f"set {self.number}, {lost}{see}" for lost in self.lost]
+        recording_hint = f"; step by step in {self.recording}" if self.recording else ""
+        lines = [f"set {self.number}, {lost}{recording_hint}" for lost in self.lost]
         if self.ended:
-            found.append(f"set {self.number} ended early: {self.ended}{see}")
-            found += [f"  standard error: {line}" for line in self.errors]
-        if found:
-            found.append(f"to see it again: {self.again}")
-        return found
+            lines.append(f"set {self.number} ended early: {self.ended}{recording_hint}")
+            lines += [f"  standard error: {line}" for line in self.errors]
+        if lines:
+            lines.append(f"to see it again: {self.again}")
+        return lines

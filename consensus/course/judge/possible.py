@@ -1,8 +1,9 @@
 """All states in which a correct bank can be, given its answers since the last reset.
 
-A transfer without a known outcome may run at any time until the next reset, so each of them doubles the
-possible states. Every answer is about one account, so only these transfers connect accounts: the states are
-kept separately for each group of accounts that they connect.
+A transfer without a known outcome may run at any time until the next reset, so each such transfer doubles the
+number of possible states. Every answer depends on the balance of one account, so only these transfers make
+accounts depend on each other. The states are therefore kept separately for each group of accounts that such
+transfers connect.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 UNKNOWN_MAX: Final = 8
-"""A group with more transfers without a known outcome is not judged: it has too many possible states."""
+"""A group with more unknown outcomes than this is not judged, because it has too many possible states."""
 
 
 class Transfer(NamedTuple):
@@ -37,14 +38,16 @@ class _Group:
         return len(self.transfers) <= UNKNOWN_MAX
 
     def change(self, account: int, mask: int) -> int:
-        return sum(each.delta(account) for at, each in enumerate(self.transfers) if mask >> at & 1)
+        return sum(
+            transfer.delta(account) for index, transfer in enumerate(self.transfers) if mask >> index & 1
+        )
 
 
 class PossibleStates:
     """Follows the answers of a bank whose accounts all begin with ``initial``.
 
-    Each method that takes an answer returns whether a correct bank can give it. An impossible one changes
-    nothing.
+    Each method that records an answer returns whether a correct bank can give that answer. An impossible
+    answer changes nothing.
     """
 
     def __init__(self, initial: int) -> None:
@@ -59,20 +62,20 @@ class PossibleStates:
 
     def read(self, account: int, balance: int) -> bool:
         """Record that a read of the account returned ``balance``."""
-        return self._narrow(account, lambda held: held == balance)
+        return self._narrow(account, lambda actual: actual == balance)
 
     def may_lack(self, transfer: Transfer) -> bool:
         """Whether the sender may have less than the amount."""
-        held = self.balances(transfer.sender)
-        return held is None or min(held) < transfer.amount
+        balances = self.balances(transfer.sender)
+        return balances is None or min(balances) < transfer.amount
 
     def too_little(self, transfer: Transfer) -> bool:
         """Record that the transfer aborted because the sender has less than its amount."""
-        return self._narrow(transfer.sender, lambda held: held < transfer.amount)
+        return self._narrow(transfer.sender, lambda balance: balance < transfer.amount)
 
     def committed(self, transfer: Transfer) -> bool:
         """Record that the transfer committed."""
-        if not self._narrow(transfer.sender, lambda held: held >= transfer.amount):
+        if not self._narrow(transfer.sender, lambda balance: balance >= transfer.amount):
             return False
         self._add(transfer)
         for account in transfer[:2]:
@@ -105,19 +108,19 @@ class PossibleStates:
         group = self._group(account)
         if not group.judged:
             return True
-        left = {mask for mask in group.ran if fits(self._balance(account, group, mask))}
-        if left:
-            group.ran = left
+        remaining = {mask for mask in group.ran if fits(self._balance(account, group, mask))}
+        if remaining:
+            group.ran = remaining
             self._settle(group)
             self._add_reachable_states(group)
-        return bool(left)
+        return bool(remaining)
 
     def _settle(self, group: _Group) -> None:
         """Remove from a group the transfers that have run in all of its possible states."""
-        for at in reversed(range(len(group.transfers))):
-            if all(mask >> at & 1 for mask in group.ran):
-                self._add(group.transfers.pop(at))
-                low = (1 << at) - 1
+        for index in reversed(range(len(group.transfers))):
+            if all(mask >> index & 1 for mask in group.ran):
+                self._add(group.transfers.pop(index))
+                low = (1 << index) - 1
                 group.ran = {mask & low | mask >> 1 & ~low for mask in group.ran}
 
     def _add(self, transfer: Transfer) -> None:
@@ -130,11 +133,11 @@ class PossibleStates:
             return
         new: Iterable[int] = list(group.ran)
         while new:
-            found = set()
+            reachable = set()
             for mask in new:
-                for at, each in enumerate(group.transfers):
-                    enough = self._balance(each.sender, group, mask) >= each.amount
-                    if not mask >> at & 1 and enough:
-                        found.add(mask | 1 << at)
-            new = found - group.ran
-            group.ran |= found
+                for index, transfer in enumerate(group.transfers):
+                    enough = self._balance(transfer.sender, group, mask) >= transfer.amount
+                    if not mask >> index & 1 and enough:
+                        reachable.add(mask | 1 << index)
+            new = reachable - group.ran
+            group.ran |= reachable

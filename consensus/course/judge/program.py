@@ -1,4 +1,8 @@
-"""A judged program: its process, its pending requests, and the tail of its standard error."""
+"""Runs a student's bank program as a subprocess, and exchanges requests and answers with it.
+
+Requests go to its standard input and answers come from its standard output, one JSON object per line
+(:mod:`~consensus.course.judge.protocol`). The tail of its standard error is kept for error reports.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +54,10 @@ OnLine = Callable[[str, str], None]
 
 
 class Program:
-    """Sends requests to a running program; see :func:`running`. ``witness`` may be replaced at any time."""
+    """Sends requests to a program that :func:`running` has started.
+
+    ``witness`` observes every request and answer, and may be replaced at any time.
+    """
 
     def __init__(
         self, process: asyncio.subprocess.Process, descendants: Descendants, remarks: Remarks, on_line: OnLine
@@ -66,7 +73,8 @@ class Program:
         self._late: dict[int, None] = {}
         self._stray_lines = self._stray_bytes = 0
         self._errors = bytearray()
-        self._lost = ""
+        self._failure = ""
+        """Why the program can no longer answer; empty while it can."""
         self._was_reset = False
         self._tasks = [asyncio.create_task(work) for work in (self._read(), self._read_errors())]
 
@@ -80,8 +88,8 @@ class Program:
         if op == "reset":
             first_s = max(FIRST_RESET_S, NODE_START_S * fields.get("clusters", 1) * fields.get("nodes", 1))
             limit_s, self._was_reset = RESET_S if self._was_reset else first_s, True
-        if self._lost:
-            raise ProgramError(self._lost)
+        if self._failure:
+            raise ProgramError(self._failure)
         number = next(self._ids)
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[Reply] = loop.create_future()
@@ -114,17 +122,20 @@ class Program:
             self._process.stdin.write(line + b"\n")
 
     def node_processes(self, pids: Sequence[int], nodes: int) -> list[psutil.Process]:
-        """The nodes' processes, in order; empty unless each is a separate descendant of the program."""
-        below = {
+        """The nodes' processes, in order.
+
+        Empty unless ``pids`` has one descendant of the program per node.
+        """
+        descendants = {
             process.pid: process for process in self.descendants.alive() if process.pid != self._process.pid
         }
         if not pids:
             self.remarks.add("reset names no pids, so no node's process was killed or paused")
-        elif len(set(pids)) != nodes or not below.keys() >= set(pids):
+        elif len(set(pids)) != nodes or not descendants.keys() >= set(pids):
             rule = "pids must name a process for each node, started by the program; none was killed or paused"
             self.remarks.add(rule, f"{pids}")
         else:
-            return [below[pid] for pid in pids]
+            return [descendants[pid] for pid in pids]
         return []
 
     # --- output -----------------------------------------------------------
@@ -137,13 +148,13 @@ class Program:
             await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
             await asyncio.wait((reading, ending), timeout=_DRAIN_S)
             fault = reading.result() if reading.done() else ""
-            self._lose(fault or self._end())
+            self._fail_pending(fault or self._exit_reason())
         finally:
             reading.cancel()
             ending.cancel()
 
     async def _read_lines(self) -> str:
-        """Returns why no further line can be read; empty at the end of the output."""
+        """Handle output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
         assert self._process.stdout is not None
         while True:
             try:
@@ -152,14 +163,14 @@ class Program:
                 return f"it wrote a line of more than {LINE_MAX >> 20} MB; each answer is one short line"
             if not line:
                 return ""
-            self._take(line)
+            self._handle_line(line)
             if self._stray_lines > STRAY_LINES_MAX or self._stray_bytes > STRAY_BYTES_MAX:
                 return (
                     f"it wrote {self._stray_lines:,} lines that answer nothing; "
                     "standard output carries answers only, logs belong on standard error"
                 )
 
-    def _take(self, line: bytes) -> None:
+    def _handle_line(self, line: bytes) -> None:
         excerpt = line[:EXCERPT].decode(errors="replace").strip()
         self._on_line("<", line.decode(errors="replace").rstrip("\r\n"))
         try:
@@ -202,7 +213,7 @@ class Program:
 
     # --- the end ----------------------------------------------------------
 
-    def _end(self) -> str:
+    def _exit_reason(self) -> str:
         status = self._process.returncode
         if status is None:
             return "it closed its standard output; keep it open until standard input ends"
@@ -210,13 +221,13 @@ class Program:
 
     def end(self, cause: str) -> None:
         """Kill the program because it breaks a rule; further requests fail with ``cause``."""
-        self._lose(cause)
+        self._fail_pending(cause)
         self.descendants.kill()
 
-    def _lose(self, cause: str) -> None:
-        if self._lost:
+    def _fail_pending(self, cause: str) -> None:
+        if self._failure:
             return
-        self._lost = cause
+        self._failure = cause
         for _, answer in self._waiting.values():
             if not answer.done():
                 answer.set_exception(ProgramError(cause))
@@ -224,18 +235,18 @@ class Program:
     async def finish(self) -> None:
         """Close stdin and wait for all processes to exit; kill any that remain and add a remark."""
         assert self._process.stdin is not None
-        lost = bool(self._lost)
+        has_failed = bool(self._failure)
         self._process.stdin.close()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(0 if lost else ANSWER_S):
+            async with asyncio.timeout(0 if has_failed else ANSWER_S):
                 while self.descendants.alive():  # noqa: ASYNC110  (there is no event to wait for)
                     await asyncio.sleep(_POLL_S)
-        left = self.descendants.alive()
-        if left and not lost:
-            names = ", ".join(sorted({f"{process.pid}" for process in left})[:5])
+        remaining = self.descendants.alive()
+        if remaining and not has_failed:
+            names = ", ".join(sorted({f"{process.pid}" for process in remaining})[:5])
             self.remarks.add(
-                f"processes still ran {ANSWER_S:g} s after the end of standard input; end all with it",
-                f"{len(left)}, with the ids {names}",
+                f"processes still ran {ANSWER_S:g} s after the end of standard input; all must exit then",
+                f"{len(remaining)}, with the ids {names}",
             )
         self.descendants.kill()
         for task in self._tasks:
@@ -257,12 +268,12 @@ async def exited(process: asyncio.subprocess.Process) -> None:
 
 
 def how_ended(status: int) -> str:
-    """An exit status in words, without a subject."""
+    """Describe an exit status as a phrase without a subject, such as ``ended by SIGKILL``."""
     return f"ended by {signal.Signals(-status).name}" if status < 0 else f"ended with exit status {status}"
 
 
 def _remember(ids: dict[int, None], number: int) -> None:
-    """Keep the last thousand ids."""
+    """Add ``number`` to ``ids``, keeping only the latest thousand."""
     ids[number] = None
     if len(ids) > 1_000:
         del ids[next(iter(ids))]

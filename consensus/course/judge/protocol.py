@@ -11,12 +11,12 @@ from typing import Any, Final, Literal, TypeVar
 import msgspec
 
 FIRST_RESET_S: Final = 60.0
-"""Limit for the first reset of a process, which may have to start a virtual machine."""
+"""Timeout for a program's first reset, during which it may have to start a JVM or a similar runtime."""
 NODE_START_S: Final = 7.0
-"""Per-node limit for the first reset of a larger bank, since each node may start a virtual machine."""
+"""For a large bank, the first reset gets this much time per node, since each node may start a runtime."""
 RESET_S: Final = 15.0
 ANSWER_S: Final = 5.0
-"""Limit for every other answer, and for the program to exit after its stdin is closed."""
+"""Timeout for every request other than a reset, and for the program to exit after its stdin is closed."""
 
 COMMITTED: Final = "committed"
 ABORTED: Final = "aborted"
@@ -25,9 +25,9 @@ UNKNOWN: Final = "unknown"
 UNAVAILABLE: Final = "unavailable"
 UNSUPPORTED: Final = "unsupported"
 LATE: Final = "late"
-"""In :attr:`Reply.error`: no answer within the limit."""
+"""The value of :attr:`Reply.error` if no answer arrived before the timeout."""
 MALFORMED: Final = "malformed"
-"""In :attr:`Reply.error`: the answer lacks a field, or has one of a wrong type."""
+"""The value of :attr:`Reply.error` if the answer lacks a field, or has one of a wrong type."""
 TEXT_MAX: Final = 200
 
 
@@ -156,9 +156,9 @@ def decode(line: bytes, answer: type[_Answer]) -> _Answer:
 
 def _whole_numbers(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _whole_numbers(each) for name, each in value.items()}
+        return {name: _whole_numbers(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_whole_numbers(each) for each in value]
+        return [_whole_numbers(item) for item in value]
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
@@ -173,5 +173,5 @@ def read_reply(op: str, line: bytes, head: Head) -> Reply:
 
 
 def nodes_text(values: dict[int, int]) -> str:
-    """``n4 : 8, n5 : 8``, as the course prints balances."""
+    """Format balances as the course prints them: ``n4 : 8, n5 : 8``."""
     return ", ".join(f"n{node} : {value}" for node, value in sorted(values.items()))

@@ -1,4 +1,4 @@
-"""Records a judged set as events of the trace, so that the site's pages can play it (docs/trace.md)."""
+"""Records a test set that the judge runs as trace events, so that the site can play it (docs/trace.md)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,11 @@ from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace import events as trace
 
 EVENTS_MAX: Final = 50_000
-"""Further events are left out, except for lost marks; a final event says how many."""
+"""Maximum number of events.
+
+Beyond it only captions, such as those for lost marks, are recorded. A final event says how many were left
+out.
+"""
 TEXT_MAX: Final = 600
 NAME_MAX: Final = 100
 JUDGE: Final = "The judge"
@@ -47,7 +51,7 @@ class SetRecording(Witness):
     def __init__(self, program: str, topology: Topology, live: Iterable[int], marks: SetMarks) -> None:
         self._topology = topology
         self._marks = marks
-        name = "".join(sign if sign.isprintable() else " " for sign in Path(program).name)[:NAME_MAX]
+        name = "".join(char if char.isprintable() else " " for char in Path(program).name)[:NAME_MAX]
         self._title = f"Set {marks.number} of {name}"
         self._began_us = self._last_us = now_us()
         self._events: list[dict[str, Any]] = []
@@ -57,7 +61,7 @@ class SetRecording(Witness):
     # --- while the set runs -----------------------------------------------
 
     def on_answer(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
-        self._add_lost()
+        self._add_lost_marks()
         is_concurrent, self._last_us = sent_us < self._last_us, now_us()
         if op == "reset" and not reply.error:
             self._start()
@@ -67,7 +71,7 @@ class SetRecording(Witness):
             self._add(FAULTS[op], self._last_us, n=fields["node"])
         else:
             waited = f" (after {(self._last_us - sent_us) / 1e3:.1f} ms)" if is_concurrent else ""
-            self._asked(_request(op, fields), f"{_text(reply)}{waited}")
+            self._add_request(_request(op, fields), f"{_text(reply)}{waited}")
 
     def on_process(self, kind: str, node: int) -> None:
         why = {"node.down": "the judge killed its process", "node.up": "its process goes on"}.get(kind)
@@ -84,21 +88,23 @@ class SetRecording(Witness):
     def _transfer(self, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
         self._transfers += 1
         cluster = self._topology.home(fields["from"])
-        about = {
+        tx_fields = {
             "tx": f"{_SESSION}-{self._transfers}",
             "from": fields["from"],
             "to": fields["to"],
             "amt": fields["amount"],
             **({"cl": cluster.id} if cluster else {}),
         }
-        self._add("tx.submit", sent_us, **about)
+        self._add("tx.submit", sent_us, **tx_fields)
         outcome, why = UNKNOWN if reply.error in (LATE, MALFORMED) else ABORTED, str(reply)
         if isinstance(reply.value, Transferred):
             outcome, why = reply.value.result, reply.value.reason or ""
         ms = round((self._last_us - sent_us) / 1e3, 3)
-        self._add("tx.reply", self._last_us, **about, outcome=outcome, ms=ms, **({"why": why} if why else {}))
+        self._add(
+            "tx.reply", self._last_us, **tx_fields, outcome=outcome, ms=ms, **({"why": why} if why else {})
+        )
 
-    def _asked(self, request: str, answer: str) -> None:
+    def _add_request(self, request: str, answer: str) -> None:
         """Record a request from the judge; consecutive repeats with the same answer are merged."""
         event = {"actor": JUDGE, "cmd": request, "result": answer}
         last = self._events[-1] if self._events else {}
@@ -107,7 +113,7 @@ class SetRecording(Witness):
         else:
             self._add("ctl", self._last_us, **event)
 
-    def _add_lost(self) -> None:
+    def _add_lost_marks(self) -> None:
         """Add the marks that were lost since the last answer."""
         for lost in self._marks.lost[self._lost :]:
             self._add("mark", lost.at_us or self._last_us, text=f"Lost mark: {lost}")
@@ -127,7 +133,7 @@ class SetRecording(Witness):
         Raises:
             OSError: it cannot be written.
         """
-        self._add_lost()
+        self._add_lost_marks()
         if self._marks.ended:
             self._add("mark", now_us(), text=f"The set ended early: {self._marks.ended}")
             for line in self._marks.errors:

@@ -1,4 +1,8 @@
-"""Runs one test set on a judged program: reset, commands, then a check of the balances."""
+"""Runs one test set on a judged program: a reset, the commands, then a check of the balances.
+
+Each wrong answer costs one of the set's marks (points). PrintBalance and PrintDB are the course's names for
+the requests that show each node's stored balances.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ from consensus.protocol.topology import Topology
 PATIENCE_S: Final = 12.0
 """How long to retry a request whose wrong answer may be temporary, as after the loss of a leader."""
 PATIENCE_LOST_S: Final = 3.0
-"""The retry time once the set has lost a mark."""
+"""Replaces ``PATIENCE_S`` once the set has lost a mark."""
 TRIES_MIN: Final = 3
 """Minimum number of attempts before a retryable wrong answer counts, even on a slow machine."""
 PAUSE_S: Final = 0.05
@@ -50,7 +54,7 @@ ACCOUNTS_MAX: Final = 40
 
 
 VIEWS_MAX: Final = 100
-"""How many of the latest views are kept."""
+"""Maximum number of entries that are kept from ``print_view``, which lists the elected leaders."""
 
 
 class SilentError(Exception):
@@ -60,7 +64,7 @@ class SilentError(Exception):
 class SetRun:
     """Executes one set on a running program that acts as a bank with this topology.
 
-    ``marks`` receives the result.
+    The result is stored in ``marks``.
     """
 
     def __init__(self, program: Program, test_set: TestSet, topology: Topology, marks: SetMarks) -> None:
@@ -70,7 +74,7 @@ class SetRun:
         self._live = [node for node in test_set.live if node in topology.nodes]
         self._expected = Expectations(topology, self._live)
         self._marks = marks
-        self._done: list[tuple[str, tuple[int, ...]]] = []
+        self._executed: list[tuple[str, tuple[int, ...]]] = []
         """The commands run so far, in the oracle's format."""
 
     async def run(self) -> None:
@@ -81,20 +85,20 @@ class SetRun:
             SilentError: it did not carry out a reset, fail or recover request.
         """
         await start_bank(self._program, self._topology, self._live, self._marks)
-        for at, command in enumerate(self._set.commands, 1):
-            if self._over:
+        for position, command in enumerate(self._set.commands, 1):
+            if self._all_marks_lost:
                 return
             wrong = await self._command(command)
             if wrong is not None:
-                self._marks.lost.append(Lost(f"command {at}", command.text, *wrong))
+                self._marks.lost.append(Lost(f"command {position}", command.text, *wrong))
         await self._print_all()
 
     @property
-    def _over(self) -> bool:
+    def _all_marks_lost(self) -> bool:
         return len(self._marks.lost) >= self._marks.of
 
     @property
-    def _patience_s(self) -> float:
+    def _retry_timeout_s(self) -> float:
         return PATIENCE_LOST_S if self._marks.lost else PATIENCE_S
 
     # --- commands ---------------------------------------------------------
@@ -105,10 +109,10 @@ class SetRun:
             await self._fault(command)
             return None
         if command.kind == "read":
-            self._done.append(("read", command.accounts))
+            self._executed.append(("read", command.accounts))
             return await self._read(command.accounts[0])
         transfer = transfer_of(command)
-        self._done.append(("transfer", transfer))
+        self._executed.append(("transfer", transfer))
         return await self._transfer(transfer)
 
     async def _fault(self, command: Command) -> None:
@@ -116,7 +120,7 @@ class SetRun:
         if node not in self._topology.nodes:
             self._program.remarks.add(f"the bank of set {self._set.number} has no node n{node}")
             return
-        self._done.append((command.kind, (node,)))
+        self._executed.append((command.kind, (node,)))
         reply = await self._program.ask(command.kind, node=node)
         if reply.error:
             raise SilentError(f"{command.kind} of n{node} was answered with {reply}")
@@ -129,7 +133,10 @@ class SetRun:
         return leaders[-1] if leaders else min(self._expected.live, default=0)
 
     async def _transfer(self, transfer: Transfer) -> tuple[str, str] | None:
-        """Send a transfer; if its outcome is unknown though the clusters can decide, retry with amount 1."""
+        """Send a transfer.
+
+        If its outcome is unknown although the clusters have majorities, retry with amount 1.
+        """
 
         async def attempt() -> tuple[Reply, Wrong | None]:
             nonlocal transfer
@@ -141,27 +148,29 @@ class SetRun:
                 self._program.remarks.add(f"{text}; another of 1 was sent to see whether they decide")
             return reply, wrong
 
-        return await repeat(attempt, self._patience_s)
+        return await repeat(attempt, self._retry_timeout_s)
 
     async def _read(self, account: int) -> tuple[str, str] | None:
         async def attempt() -> tuple[Reply, Wrong | None]:
             reply = await self._program.ask("balance", account=account)
             return reply, judge_balance(self._expected, account, reply)
 
-        return await repeat(attempt, self._patience_s)
+        return await repeat(attempt, self._retry_timeout_s)
 
     # --- after the set ----------------------------------------------------
 
     async def _print_all(self) -> None:
-        """Read and print the accounts that the set names; an account costs one mark at most.
+        """Read and print the accounts that the set uses.
 
-        PrintDB shows the same balances, so it is judged only if all were right.
+        Each account can cost at most one mark.
+
+        PrintDB shows the same balances, so it is judged only if no mark has been lost.
         """
-        named = sorted({account for command in self._set.commands for account in command.accounts})
-        named = [account for account in named if self._expected.members(account)]
-        self._marks.reference = self._reference(named)
-        for account in _sample_evenly(named):
-            if self._over:
+        accounts = sorted({account for command in self._set.commands for account in command.accounts})
+        accounts = [account for account in accounts if self._expected.members(account)]
+        self._marks.reference = self._reference(accounts)
+        for account in _sample_evenly(accounts):
+            if self._all_marks_lost:
                 return
             wrong = await self._read(account) if self._expected.can_decide((account,)) else None
             if wrong is not None:
@@ -171,7 +180,7 @@ class SetRun:
             wrong = await self._print(account)
             if wrong is not None:
                 self._marks.lost.append(Lost(AFTERWARDS, f"PrintBalance({account})", *wrong))
-        await self._print_database(named)
+        await self._print_database(accounts)
         reply = await self._program.ask("print_view")
         if isinstance(reply.value, Views):
             self._marks.views = [msgspec.to_builtins(view) for view in reply.value.views[-VIEWS_MAX:]]
@@ -180,15 +189,15 @@ class SetRun:
         """The balances expected under the course's rule, which is also used to check the report form."""
         clusters, accounts = self._topology.clusters, self._topology.accounts
         oracle = Oracle(len(clusters), len(clusters[0].members), accounts, self._topology.initial_balance)
-        found = oracle.run(self._live, self._done).balances
-        return {account: found[account] for account in named}
+        balances = oracle.run(self._live, self._executed).balances
+        return {account: balances[account] for account in named}
 
     async def _print(self, account: int) -> tuple[str, str] | None:
         async def attempt() -> tuple[Reply, Wrong | None]:
             reply = await self._ask_print(account)
             return reply, judge_print(self._expected, account, reply)
 
-        return await repeat(attempt, self._patience_s)
+        return await repeat(attempt, self._retry_timeout_s)
 
     async def _ask_print(self, account: int) -> Reply:
         reply = await self._program.ask("print_balance", account=account)
@@ -197,15 +206,15 @@ class SetRun:
             self._marks.balances[account] = {node: printed[node] for node in members if node in printed}
         return reply
 
-    async def _print_database(self, named: Sequence[int]) -> None:
+    async def _print_database(self, accounts: Sequence[int]) -> None:
         async def attempt() -> tuple[Reply, Wrong | None]:
             reply = await self._program.ask("print_db")
             if reply.error == UNSUPPORTED:
                 self._program.remarks.add("print_db is unsupported and was not judged")
                 return reply, None
-            return reply, judge_database(self._expected, named, reply)
+            return reply, judge_database(self._expected, accounts, reply)
 
-        wrong = None if self._marks.lost else await repeat(attempt, self._patience_s)
+        wrong = None if self._marks.lost else await repeat(attempt, self._retry_timeout_s)
         if wrong is not None:
             self._marks.lost.append(Lost(AFTERWARDS, "PrintDB", *wrong))
 
@@ -215,7 +224,7 @@ async def start_bank(program: Program, topology: Topology, live: Sequence[int], 
 
     Raises:
         ProgramError: the program has exited.
-        SilentError: it did not reset.
+        SilentError: the program did not carry out the reset.
     """
     size = BankSize(len(topology.clusters), len(topology.clusters[0].members))
     reply = await program.ask(
@@ -239,7 +248,7 @@ def transfer_of(command: Command) -> Transfer:
 
 
 async def send(program: Program, transfer: Transfer) -> Reply:
-    """Ask for a transfer. Raises :class:`ProgramError` as :meth:`Program.ask` does."""
+    """Send a transfer request. Raises :class:`ProgramError` if the program has exited or was killed."""
     sender, receiver, amount = transfer
     return await program.ask("transfer", **{"from": sender, "to": receiver, "amount": amount})
 

@@ -10,7 +10,7 @@ PROGRAM: Final = "my-bank"
 
 
 class Submission(NamedTuple):
-    """``program`` is None, and ``fault`` says why, if there is nothing to run."""
+    """One student's submission. If there is nothing to run, ``program`` is None and ``fault`` says why."""
 
     name: str
     program: Path | None
@@ -19,13 +19,13 @@ class Submission(NamedTuple):
 
 def submissions(folder: Path) -> list[Submission]:
     """Each executable file in ``folder``, and the program ``my-bank`` in each of its subfolders."""
-    found = []
+    result = []
     for entry in sorted(folder.iterdir()):
         if entry.name.startswith("."):
             continue
         program = entry / PROGRAM if entry.is_dir() else entry
         if program.is_file() and os.access(program, os.X_OK):
-            found.append(Submission(entry.name, program))
+            result.append(Submission(entry.name, program))
         elif entry.is_dir():
-            found.append(Submission(entry.name, None, f"its folder has no executable file {PROGRAM}"))
-    return found
+            result.append(Submission(entry.name, None, f"its folder has no executable file {PROGRAM}"))
+    return result

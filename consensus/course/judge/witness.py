@@ -18,7 +18,7 @@ class Witness:
         """Called when a request that was sent at ``sent_us`` is answered or times out."""
 
     def on_process(self, kind: str, node: int) -> None:
-        """The process of a node was killed, paused or resumed; ``kind`` is the trace's name for that."""
+        """Called when a node's process is killed, paused or resumed; ``kind`` is the trace event's kind."""
 
 
 def now_us() -> int:

@@ -1,1 +1,1 @@
-"""Runs Maelstrom's nodes: programs that exchange JSON over standard input and output."""
+"""Runs node programs written for Maelstrom, Jepsen's workbench, which exchange JSON over stdin and stdout."""

@@ -1,4 +1,4 @@
-"""Clients: send requests to nodes at a given rate, and wait for the answers."""
+"""The clients of a Maelstrom run, which send requests to nodes at a given rate and wait for the answers."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ class Client:
         self.name = name
         self._network = network
         self._remarks = remarks
-        self._asked = 0
+        self._last_msg_id = 0
         self._waiting: dict[int, asyncio.Future[Body]] = {}
         self._stray = 0
         network.join(name, self._receive, is_client=True)
 
     async def ask(self, node: str, body: Body, timeout_s: float) -> Body | None:
         """Send a request and return the answer's body, which may be an error; None on a timeout."""
-        self._asked += 1
-        number = self._asked
+        self._last_msg_id += 1
+        number = self._last_msg_id
         answer: asyncio.Future[Body] = asyncio.get_running_loop().create_future()
         self._waiting[number] = answer
         line = msgspec.json.encode({**body, "msg_id": number})
@@ -56,16 +56,16 @@ class Client:
         self._stray += 1
         if self._stray > STRAY_MAX:
             raise MessageError(f"{STRAY_MAX:,} messages to {self.name} were no first answer to a request")
-        if type(number) is not int or not 0 < number <= self._asked:
+        if type(number) is not int or not 0 < number <= self._last_msg_id:
             rule = "a message to a client answers no request; copy the msg_id of the request to in_reply_to"
             self._remarks.add(rule, f"{message.src}: {short(msgspec.json.decode(message.body))}")
 
 
 class Load:
-    """Requests of a workload, and their outcomes.
+    """Sends the requests of a workload, and counts their outcomes.
 
     Args:
-        clock_ns: the time since the start of the run.
+        clock_ns: returns the time since the start of the run.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class Load:
         self.counts: dict[str, dict[str, int]] = {}
         """Number of requests by type and outcome."""
         self._workload = workload
-        self._draw = draw
+        self._rng = draw
         self._clock_ns = clock_ns
         self._remarks = remarks
         self._next_s = 0.0
@@ -91,7 +91,7 @@ class Load:
 
     async def _client(self, client: Client, node: str, rate: float, end_s: float) -> None:
         while True:
-            self._next_s = max(self._next_s, time.monotonic()) + self._draw.uniform(0, 2 / rate)
+            self._next_s = max(self._next_s, time.monotonic()) + self._rng.uniform(0, 2 / rate)
             begin_s = self._next_s
             if begin_s >= end_s:
                 return

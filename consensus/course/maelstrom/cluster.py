@@ -39,7 +39,7 @@ class Cluster:
     """The running nodes.
 
     Attributes:
-        failure: gets the first :class:`NodeError` as its exception.
+        failure: a future that fails with the first :class:`NodeError`.
     """
 
     def __init__(self, network: Network, descendants: Descendants) -> None:
@@ -58,7 +58,7 @@ class Cluster:
 
 
 class NodeProcess:
-    """One node."""
+    """The process of one node, whose standard input and output are connected to the network."""
 
     def __init__(
         self, name: str, process: asyncio.subprocess.Process, cluster: Cluster, log: IO[bytes], on_log: OnLog
@@ -105,21 +105,21 @@ class NodeProcess:
             ending.cancel()
 
     async def _read(self) -> str:
-        """Returns the rule that the node broke; empty at the end of its output."""
+        """Forward output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
         rest = bytearray()
         while chunk := await self._stdout.read(CHUNK):
             rest += chunk
             if b"\n" in chunk:
                 *lines, rest = rest.split(b"\n")
                 for line in lines:
-                    if fault := self._take(bytes(line)):
+                    if fault := self._forward_line(bytes(line)):
                         return fault
             if len(rest) > LINE_MAX:
                 return f"wrote a line of more than {LINE_MAX >> 20} MB; each message is one line"
         return ""
 
-    def _take(self, line: bytes) -> str:
-        """Send a line's message; returns the rule that it breaks."""
+    def _forward_line(self, line: bytes) -> str:
+        """Send the message in ``line``. Returns the protocol rule that it breaks, or "" if it is valid."""
         if not line.strip():
             return ""
         excerpt = line[:EXCERPT].decode(errors="replace").strip()

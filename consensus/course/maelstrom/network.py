@@ -39,7 +39,7 @@ class Head(msgspec.Struct):
 
 
 class Conditions(msgspec.Struct, frozen=True):
-    """The delay between nodes, in milliseconds, and the share of messages that are lost between them."""
+    """The network's mean delay in milliseconds, the delay's distribution, and the share of lost messages."""
 
     latency_ms: float = 0.0
     distribution: str = CONSTANT
@@ -67,7 +67,9 @@ class Observer(Protocol):
 
 
 class Network:
-    """Connects participants by name. Faults affect only node-to-node messages; clients also see no delay.
+    """Routes messages by participant name.
+
+    Losses and partitions affect only messages between nodes. Messages from or to a client are not delayed.
 
     Attributes:
         between_nodes: number of messages that nodes have sent to other nodes.
@@ -77,13 +79,13 @@ class Network:
         self, nodes: Sequence[str], conditions: Conditions, draw: random.Random, observer: Observer | None
     ) -> None:
         self.between_nodes = 0
-        self._places = {name: place for place, name in enumerate(nodes)}
+        self._node_indexes = {name: index for index, name in enumerate(nodes)}
         self._conditions = conditions
-        self._draw = draw
+        self._rng = draw
         self._observer = observer
         self._receivers: dict[str, Callable[[Message], None]] = {}
         self._clients: set[str] = set()
-        self._under_way: dict[str, int] = {}
+        self._bytes_in_flight: dict[str, int] = {}
         self._numbers = itertools.count()
         self._faults = {name: Faults() for name in nodes}
         self._held: dict[str, list[tuple[Message, str]]] = {name: [] for name in nodes}
@@ -97,12 +99,12 @@ class Network:
             self._clients.add(name)
 
     def partition(self, groups: Sequence[Sequence[str]]) -> None:
-        """Allow messages only between nodes that share a group; a single group of all nodes heals."""
+        """Allow messages only between nodes that share a group. One group of all nodes ends the partition."""
         together = {(source, target) for group in groups for source in group for target in group}
-        for source, target in itertools.permutations(self._places, 2):
+        for source, target in itertools.permutations(self._node_indexes, 2):
             is_cut = (source, target) not in together
             self._faults[source].set_link(
-                self._places[target], LinkFault(cut=is_cut, loss=0 if is_cut else self._conditions.loss)
+                self._node_indexes[target], LinkFault(cut=is_cut, loss=0 if is_cut else self._conditions.loss)
             )
             if is_cut != ((source, target) in self._cuts):
                 self._cuts ^= {(source, target)}
@@ -119,9 +121,9 @@ class Network:
         kind = str(msgspec.json.decode(message.body, type=Head).type)
         if message.dest not in self._receivers or message.src not in self._receivers:
             missing = message.src if message.dest in self._receivers else message.dest
-            raise MessageError(f"there is no node {missing!r}, only {', '.join(self._places)}")
+            raise MessageError(f"there is no node {missing!r}, only {', '.join(self._node_indexes)}")
         message.id = next(self._numbers)
-        source, target = self._faults.get(message.src), self._places.get(message.dest)
+        source, target = self._faults.get(message.src), self._node_indexes.get(message.dest)
         why = ""
         if source is not None and target is not None and message.src != message.dest:
             self.between_nodes += 1
@@ -134,15 +136,15 @@ class Network:
         if why:
             return
         involves_client = message.src in self._clients or message.dest in self._clients
-        delay_s = 0.0 if involves_client else self._conditions.delay_s(self._draw)
+        delay_s = 0.0 if involves_client else self._conditions.delay_s(self._rng)
         is_held = message.dest in self._held and source is not None and message.src != message.dest
         if not delay_s and not is_held:
             self._deliver(message, kind)
             return
-        waiting = self._under_way.get(message.dest, 0) + len(message.body)
+        waiting = self._bytes_in_flight.get(message.dest, 0) + len(message.body)
         if waiting > UNDER_WAY_MAX:
             raise MessageError(f"{waiting >> 20} MB are on their way to {message.dest}; send less at a time")
-        self._under_way[message.dest] = waiting
+        self._bytes_in_flight[message.dest] = waiting
         if is_held:
             self._held[message.dest].append((message, kind))
             return
@@ -154,7 +156,7 @@ class Network:
             self._arrive(message, kind)
 
     def _arrive(self, message: Message, kind: str) -> None:
-        self._under_way[message.dest] -= len(message.body)
+        self._bytes_in_flight[message.dest] -= len(message.body)
         self._deliver(message, kind)
 
     def _deliver(self, message: Message, kind: str) -> None:

@@ -1,4 +1,4 @@
-"""Requests of clients with their outcomes, and the findings about them."""
+"""The requests of Maelstrom clients with their outcomes, and the anomalies that are found in them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Operation(msgspec.Struct, eq=False):
     """A request and its outcome. Times are nanoseconds since the start of the run.
 
     Attributes:
-        outcome: ``ok``; ``fail``: it has had no effect; ``info``: it may take effect at any time, or never.
+        outcome: ``ok``, ``fail`` (it had no effect) or ``info`` (it may take effect at any time, or never).
         reply: the body of the answer, which may be an error; empty if there was no answer.
     """
 
@@ -57,8 +57,8 @@ class Operation(msgspec.Struct, eq=False):
     def words(self) -> str:
         """The operation as a line of evidence."""
         end = "no outcome" if self.end_ns == FOREVER_NS else f"{self.end_ns / 1e9:.3f} s"
-        asked, came = short(self.request), short(self.reply) if self.reply else "nothing"
-        return f"{self.client} to {self.node}, {self.begin_ns / 1e9:.3f} s to {end}: {asked} → {came}"
+        request, reply = short(self.request), short(self.reply) if self.reply else "nothing"
+        return f"{self.client} to {self.node}, {self.begin_ns / 1e9:.3f} s to {end}: {request} → {reply}"
 
 
 def short(value: Any) -> str:
@@ -83,7 +83,7 @@ class Findings:
     """Collects anomalies, keeping the first few of each kind with their evidence.
 
     Attributes:
-        moments: for each anomaly the time of its last operation, 0 if it names none.
+        moments: for each anomaly, the time of the last operation in its evidence; 0 if it has none.
     """
 
     def __init__(self) -> None:
@@ -94,8 +94,8 @@ class Findings:
     def add(self, kind: str, text: str, *evidence: Evidence) -> None:
         self.counts[kind] += 1
         if self.counts[kind] <= EACH_MAX:
-            self.anomalies.append(Anomaly(kind, text, tuple(one.words() for one in evidence)))
-            self.moments.append(max((one.last_ns for one in evidence), default=0))
+            self.anomalies.append(Anomaly(kind, text, tuple(item.words() for item in evidence)))
+            self.moments.append(max((item.last_ns for item in evidence), default=0))
 
     def take(self, others: Findings) -> None:
         """Add all of ``others``."""

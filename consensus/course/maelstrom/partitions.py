@@ -1,4 +1,4 @@
-"""Partitions the nodes of a run again and again."""
+"""Repeatedly partitions and heals the network of a Maelstrom run."""
 
 from __future__ import annotations
 
@@ -10,16 +10,19 @@ from consensus.course.maelstrom.network import Network
 
 
 def draw_groups(nodes: Sequence[str], draw: random.Random) -> list[list[str]]:
-    """Groups of nodes that reach each other: one node alone, a minority, or overlapping majorities."""
+    """Pick a random partition, as groups of nodes that can reach each other.
+
+    It isolates one node, isolates a minority, or forms a ring of overlapping majorities.
+    """
     shuffled = draw.sample(nodes, len(nodes))
     majority = len(nodes) // 2 + 1
     kind = draw.choice(("one", "minority", "ring") if len(nodes) > 3 else ("one",))
     if kind == "ring":  # each node reaches a majority, but no two reach the same majority
         reach = majority // 2
-        places = range(len(nodes))
+        indexes = range(len(nodes))
         return [
-            [shuffled[at], shuffled[(at + step) % len(nodes)]]
-            for at in places
+            [shuffled[index], shuffled[(index + step) % len(nodes)]]
+            for index in indexes
             for step in range(1, reach + 1)
         ]
     size = 1 if kind == "one" else len(nodes) - majority
@@ -29,7 +32,7 @@ def draw_groups(nodes: Sequence[str], draw: random.Random) -> list[list[str]]:
 async def keep_partitioning(
     network: Network, nodes: Sequence[str], interval_s: float, draw: random.Random
 ) -> None:
-    """Partition and heal in turn, each after about ``interval_s``, until cancelled; then heal."""
+    """Alternate between partitioning and healing, about every ``interval_s``. When cancelled, heal."""
     try:
         while True:
             await asyncio.sleep(interval_s * draw.uniform(0.5, 1.5))

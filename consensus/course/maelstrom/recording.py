@@ -1,6 +1,7 @@
-"""Records the messages of a run in the trace schema of the bank, whose viewer draws them.
+"""Records the messages of a Maelstrom run in the bank's trace format, so that the site can play them.
 
-Node n0 has the number 0 in events. Services and clients have higher numbers; the topology has their names.
+Trace events identify participants by number: n0 is 0, n1 is 1, and so on. Services and clients have higher
+numbers. The topology in the header maps the numbers to names.
 """
 
 from __future__ import annotations
@@ -34,15 +35,15 @@ class Recording:
     Args:
         title: what was run; the recording is named after it.
         nodes, others: names of the nodes, and of services and clients.
-        clock_ns: the time since the start of the run.
+        clock_ns: returns the time since the start of the run.
     """
 
     def __init__(
         self, title: str, nodes: Sequence[str], others: Sequence[str], clock_ns: Callable[[], int]
     ) -> None:
-        self._numbers = {name: place for place, name in enumerate(nodes)}
+        self._numbers = {name: index for index, name in enumerate(nodes)}
         more = others[: max(0, PARTICIPANTS_MAX - len(nodes))]
-        self._numbers |= {name: OTHERS + place for place, name in enumerate(more)}
+        self._numbers |= {name: OTHERS + index for index, name in enumerate(more)}
         self._clock_ns = clock_ns
         self._t0_us = time.time_ns() // 1_000
         members = list(self._numbers.values())
@@ -60,9 +61,9 @@ class Recording:
 
     def _insert(self, event: trace.TraceEvent, at_ns: int) -> None:
         ts = self._t0_us + at_ns // 1_000
-        place = bisect_right(self._times, ts)
-        self._times.insert(place, ts)
-        self._lines.insert(place, msgspec.json.encode({**event, "ts": ts}))
+        index = bisect_right(self._times, ts)
+        self._times.insert(index, ts)
+        self._lines.insert(index, msgspec.json.encode({**event, "ts": ts}))
 
     def _message(self, event: str, message: Message, kind: str, **fields: Any) -> None:
         source, target = self._numbers.get(message.src), self._numbers.get(message.dest)
@@ -114,4 +115,4 @@ class Recording:
 
 def one_line(text: str) -> str:
     """``text`` without control characters."""
-    return "".join(sign if sign.isprintable() else " " for sign in text)
+    return "".join(char if char.isprintable() else " " for char in text)

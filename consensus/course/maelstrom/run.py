@@ -1,4 +1,4 @@
-"""A run: nodes, network, clients and faults together, and the verdict."""
+"""Runs one Maelstrom test: starts the nodes, sends the workload under faults, and judges the answers."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ RECOVERY_S: Final = 10.0
 RECOVERY_DELAYS: Final = 20
 LAST_READ_EVERY_S: Final = 0.25
 FAULTS_MIN: Final = 4
-"""The partition interval is shortened, if necessary, to fit this many times into a run."""
+"""The partition interval is shortened if necessary, so that a run lasts at least this many intervals."""
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -91,7 +91,7 @@ class Result(msgspec.Struct):
     failure: str = ""
     anomalies: list[Anomaly] = []
     found: dict[str, int] = {}
-    """Number of anomalies by kind; :attr:`anomalies` has the first of each."""
+    """Number of anomalies by kind. :attr:`anomalies` holds only the first few of each kind."""
     counts: dict[str, dict[str, int]] = {}
     figures: dict[str, str] = {}
     remarks: list[str] = []
@@ -103,22 +103,29 @@ class Result(msgspec.Struct):
     def total(self, outcome: str = "") -> int:
         """Number of requests, or of requests with the given outcome."""
         return sum(
-            count for each in self.counts.values() for name, count in each.items() if outcome in ("", name)
+            count
+            for by_outcome in self.counts.values()
+            for name, count in by_outcome.items()
+            if outcome in ("", name)
         )
 
 
 class Run:
-    """The parts of one run."""
+    """The network, clients and services of one run.
+
+    ``first`` is the client that initializes the nodes and makes the first round of final reads. ``offered``
+    maps the names of the services to their request handlers.
+    """
 
     def __init__(self, plan: Plan, workload: Workload, draw: random.Random) -> None:
         self.plan = plan
         self.draw = draw
         self.workload = workload
         self.remarks = Remarks()
-        self.nodes = [f"n{place}" for place in range(plan.nodes)]
+        self.nodes = [f"n{index}" for index in range(plan.nodes)]
         self._begin_ns = time.monotonic_ns()
         offered = services(draw)
-        names = [f"c{place}" for place in range(plan.clients + 1)]
+        names = [f"c{index}" for index in range(plan.clients + 1)]
         self.recording: Recording | None = None
         if plan.recorded:
             title = f"Maelstrom {plan.workload}, {plan.nodes} node{'s' if plan.nodes > 1 else ''}"
@@ -126,7 +133,7 @@ class Run:
         self.network = Network(self.nodes, plan.conditions, draw, self.recording)
         self.first, *self.clients = (Client(name, self.network, self.remarks) for name in names)
         self.again = Client("c", self.network, self.remarks)
-        """Repeats the final reads; its messages are not recorded."""
+        """The client that repeats the final reads; its messages are not recorded."""
         self.load = Load(workload, draw, self.clock_ns, self.remarks)
         self.offered = offered
 
@@ -177,13 +184,13 @@ class Run:
             NodeError: a node did not answer, or answered incorrectly.
         """
 
-        async def tell(node: str, body: Body) -> Body | None:
+        async def send_one(node: str, body: Body) -> Body | None:
             reply = await self.first.ask(node, {"type": kind, **body}, START_S)
             self.network.release(node)
             return reply
 
-        asked = [tell(node, body) for node, body in bodies.items()]
-        for node, reply in zip(bodies, await asyncio.gather(*asked), strict=True):
+        requests = [send_one(node, body) for node, body in bodies.items()]
+        for node, reply in zip(bodies, await asyncio.gather(*requests), strict=True):
             if reply is None:
                 rule = f"it answers with type {kind}_ok, and the msg_id of the request in in_reply_to"
                 raise NodeError(f"{node} did not answer {kind} within {START_S:g} s; {rule}")
@@ -213,7 +220,9 @@ class Run:
 async def play(
     plan: Plan, workload: Workload, draw: random.Random, on_log: OnLog
 ) -> tuple[Result, Recording | None]:
-    """Carry out a plan.
+    """Run a plan.
+
+    Returns the result, and the recording if the plan requests one.
 
     Raises:
         OSError: a log cannot be written.
@@ -243,9 +252,9 @@ def _judged(run: Run, failure: str) -> Result:
     findings = run.workload.findings
     result = Result(run.plan.workload, run.plan.nodes, failure, counts=run.load.counts)
     total, succeeded = result.total(), result.total("ok")
-    wanted = run.plan.availability
-    if wanted is not None and succeeded < wanted * total:
-        text = f"{succeeded:,} of {total:,} requests succeeded; at least {wanted:.1%} should have"
+    required = run.plan.availability
+    if required is not None and succeeded < required * total:
+        text = f"{succeeded:,} of {total:,} requests succeeded; at least {required:.1%} should have"
         findings.add("unavailable", text)
     result.anomalies, result.found = findings.anomalies, dict(findings.counts)
     between = run.network.between_nodes
@@ -254,6 +263,8 @@ def _judged(run: Run, failure: str) -> Result:
     result.figures |= run.workload.figures()
     result.remarks = run.remarks.take()
     if run.recording is not None:
-        found = [(each.text, at) for each, at in zip(findings.anomalies, findings.moments, strict=True)]
-        run.recording.judged([(failure, 0), *found] if failure else found)
+        captions = [
+            (anomaly.text, at) for anomaly, at in zip(findings.anomalies, findings.moments, strict=True)
+        ]
+        run.recording.judged([(failure, 0), *captions] if failure else captions)
     return result

@@ -15,7 +15,7 @@ PRECONDITION: Final = 22
 NOT_SUPPORTED: Final = 10
 MALFORMED: Final = 12
 STATES_KEPT: Final = 32
-"""``seq-kv`` answers from one of this many most recent states."""
+"""``seq-kv`` may answer from any of this many most recent states."""
 REPLICAS: Final = 5
 """Number of replicas of ``lww-kv``."""
 
@@ -35,8 +35,8 @@ class Refused(Exception):
     """A request had no effect; the arguments are the code and the text of the error."""
 
 
-def _plain(value: Any) -> bytes:
-    """A JSON value as bytes that are equal for equal values."""
+def _canonical(value: Any) -> bytes:
+    """Encode a JSON value canonically, so that equal values give equal bytes."""
     return msgspec.json.encode(value, order="sorted")
 
 
@@ -47,14 +47,14 @@ def change(request: Request, stored: bytes | None) -> bytes | None:
         Refused: the key does not exist, or a ``cas`` expects a different value.
     """
     if request.type == "write":
-        return _plain(request.value)
+        return _canonical(request.value)
     if stored is None and not (request.type == "cas" and request.create_if_not_exists):
         raise Refused(MISSING, "key does not exist")
     if request.type == "read":
         return stored
-    if stored is not None and stored != _plain(request.expected):
+    if stored is not None and stored != _canonical(request.expected):
         raise Refused(PRECONDITION, f"the value is {stored[:80].decode(errors='replace')}")
-    return _plain(request.to)
+    return _canonical(request.to)
 
 
 class Store(ABC):
@@ -66,14 +66,14 @@ class Store(ABC):
             request = msgspec.convert(body, Request)
             if request.type not in ("read", "write", "cas"):
                 raise Refused(NOT_SUPPORTED, f"there is no request {request.type}; use read, write or cas")
-            value = self.apply(client, request, _plain(request.key))
+            value = self.apply(client, request, _canonical(request.key))
         except Refused as error:
             code, text = error.args
             return {"type": "error", "code": code, "text": text}
         except msgspec.ValidationError as error:
             return {"type": "error", "code": MALFORMED, "text": str(error)}
-        found = {"value": msgspec.Raw(value or b"null")} if request.type == "read" else {}
-        return {"type": f"{request.type}_ok", **found}
+        fields = {"value": msgspec.Raw(value or b"null")} if request.type == "read" else {}
+        return {"type": f"{request.type}_ok", **fields}
 
     @abstractmethod
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
@@ -95,7 +95,7 @@ class SequentialStore(Store):
     """``seq-kv``: requests that change nothing may see an earlier state, but no client goes back in time."""
 
     def __init__(self, draw: random.Random) -> None:
-        self._draw = draw
+        self._rng = draw
         self._state = 0
         """The number of changes so far."""
         self._values: dict[bytes, list[tuple[int, bytes | None]]] = {}
@@ -103,15 +103,15 @@ class SequentialStore(Store):
         self._seen: dict[str, int] = {}
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
-        least = max(self._seen.get(client, 0), self._state - STATES_KEPT)
-        state = self._draw.randint(least, self._state)
-        stored = self._at(key, state)
+        oldest = max(self._seen.get(client, 0), self._state - STATES_KEPT)
+        state = self._rng.randint(oldest, self._state)
+        stored = self._value_at(key, state)
         self._seen[client] = state
         value = change(request, stored)
         if value == stored:
             return value
         self._seen[client] = self._state
-        newest = self._at(key, self._state)
+        newest = self._value_at(key, self._state)
         value = change(request, newest)
         if value != newest:
             self._state += 1
@@ -122,7 +122,7 @@ class SequentialStore(Store):
                 del values[0]
         return value
 
-    def _at(self, key: bytes, state: int) -> bytes | None:
+    def _value_at(self, key: bytes, state: int) -> bytes | None:
         return next((value for made, value in reversed(self._values.get(key, [])) if made <= state), None)
 
 
@@ -130,23 +130,23 @@ class LastWriteWinsStore(Store):
     """``lww-kv``: replicas answer independently and gossip; the value with the later timestamp wins."""
 
     def __init__(self, draw: random.Random) -> None:
-        self._draw = draw
+        self._rng = draw
         self._clocks = [0] * REPLICAS
         self._replicas: list[dict[bytes, tuple[int, bytes | None]]] = [{} for _ in range(REPLICAS)]
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
         self._gossip()
-        place = self._draw.randrange(REPLICAS)
-        replica = self._replicas[place]
+        index = self._rng.randrange(REPLICAS)
+        replica = self._replicas[index]
         stored = replica[key][1] if key in replica else None
         value = change(request, stored)
         if request.type != "read":
-            self._clocks[place] += 1
-            replica[key] = self._clocks[place], value
+            self._clocks[index] += 1
+            replica[key] = self._clocks[index], value
         return value
 
     def _gossip(self) -> None:
-        source, target = self._draw.randrange(REPLICAS), self._draw.randrange(REPLICAS)
+        source, target = self._rng.randrange(REPLICAS), self._rng.randrange(REPLICAS)
         self._clocks[target] = max(self._clocks[target], self._clocks[source])
         replica = self._replicas[target]
         for key, entry in self._replicas[source].items():

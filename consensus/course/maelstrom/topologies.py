@@ -12,10 +12,10 @@ Neighbours = dict[str, list[str]]
 
 def _linked(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:
     """Build the neighbour lists; ``are_linked`` takes two node indexes, the lower one first."""
-    places = range(len(nodes))
+    indexes = range(len(nodes))
     return {
-        nodes[one]: [nodes[other] for other in places if other != one and are_linked(*sorted((one, other)))]
-        for one in places
+        nodes[one]: [nodes[other] for other in indexes if other != one and are_linked(*sorted((one, other)))]
+        for one in indexes
     }
 
 

@@ -1,4 +1,7 @@
-"""One filled-in case of the form, and the check that it is complete."""
+"""The result of one case of the course's report form, and the check that it is complete.
+
+PrintBalance, PrintDB, PrintView and PrintReshard are the course's names for outputs that the form requests.
+"""
 
 from __future__ import annotations
 
@@ -17,18 +20,18 @@ class Filled(msgspec.Struct):
 
     Attributes:
         case, title: number and name of the case.
-        ok: the case has everything that the form asks for, and no error.
+        ok: whether the case has everything that the form asks for, and no error.
         wrong: a sentence for each error and each missing part.
         inputs: the commands and live nodes of a set, or the options of each load.
-        sets: as ``manage.py testset --json`` prints them.
-        benches: as ``manage.py bench --json`` prints them.
+        sets: the reports of its test sets, in the format of ``manage.py testset --json``.
+        benches: the results of its loads, in the format of ``manage.py bench --json``.
         reshard: the moves of PrintReshard, and the balances of some moved accounts afterwards.
         seconds: how long the case took.
         asks: the parts that the form asks for.
         bank: the clusters and nodes of its bank.
         notes: remarks about the run.
         tables: PrintBalance for each cluster, or PrintDB.
-        views: PrintView: each NEW-VIEW with all its parameters, and in ``why`` its cause.
+        views: each new leader's NEW-VIEW message with all its parameters, and its cause in ``why``.
         reasons: explanations for the outcome of each command and each balance.
         levels: the comparison of two consistency levels.
     """
@@ -52,10 +55,10 @@ class Filled(msgspec.Struct):
 
 
 def conclude(case: Case, filled: Filled, seconds: float) -> None:
-    """Set ``ok``: the case has no error, and no part of the form is missing."""
+    """Record the duration and any missing parts of the form, and set ``ok`` if nothing is wrong."""
     is_present = {
-        Part.BALANCES: bool(filled.tables) and all(map(_is_whole, filled.tables)),
-        Part.DATABASE: bool(filled.tables) and all(map(_is_whole, filled.tables)),
+        Part.BALANCES: bool(filled.tables) and all(map(_is_complete, filled.tables)),
+        Part.DATABASE: bool(filled.tables) and all(map(_is_complete, filled.tables)),
         Part.VIEWS: filled.views is not None,
         Part.REASONS: filled.reasons is not None,
         Part.RESHARD: filled.reshard is not None and bool(filled.reshard["balances"]),
@@ -70,7 +73,7 @@ def conclude(case: Case, filled: Filled, seconds: float) -> None:
     filled.ok = not filled.wrong
 
 
-def _is_whole(table: Table) -> bool:
+def _is_complete(table: Table) -> bool:
     """Whether the table has accounts, and each has a balance on some node."""
     return bool(table.accounts) and all(
         any(row.balances[i] is not None for row in table.rows) for i in range(len(table.accounts))
@@ -78,5 +81,5 @@ def _is_whole(table: Table) -> bool:
 
 
 def _is_measured(filled: Filled) -> bool:
-    metrics = [each["performance"] for each in filled.sets] + filled.benches
-    return bool(metrics) and all(each["throughput_tps"] > 0 for each in metrics)
+    metrics = [result["performance"] for result in filled.sets] + filled.benches
+    return bool(metrics) and all(result["throughput_tps"] > 0 for result in metrics)

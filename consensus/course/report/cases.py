@@ -24,7 +24,9 @@ class Part(StrEnum):
 
 
 class Case(msgspec.Struct, frozen=True):
-    """One case. Without a ``load`` it runs the test set with the same number.
+    """One case of the form.
+
+    If it has no ``load``, it runs the test set with the same number.
 
     Attributes:
         number: its number on the form.
@@ -45,11 +47,11 @@ class Case(msgspec.Struct, frozen=True):
 
     @property
     def measured(self) -> bool:
-        """Whether the form asks for its speed, so no other case may run concurrently."""
+        """Whether the form asks for this case's performance. If so, no other case may run concurrently."""
         return Part.PERFORMANCE in self.parts or Part.LEVELS in self.parts
 
 
-def _of_set(number: int, *parts: Part) -> Case:
+def _set_case(number: int, *parts: Part) -> Case:
     return Case(number, f"Test set {number} of the file", parts)
 
 
@@ -58,16 +60,16 @@ def _load(transactions: int, reads: int, cross: int, **more: Any) -> BenchOption
 
 
 CASES: Final = (
-    _of_set(1, Part.BALANCES),
-    _of_set(2, Part.DATABASE),
-    _of_set(3, Part.BALANCES, Part.VIEWS),
-    _of_set(4, Part.BALANCES, Part.REASONS),
-    _of_set(5, Part.BALANCES),
-    _of_set(6, Part.BALANCES, Part.REASONS),
-    _of_set(7, Part.BALANCES, Part.VIEWS, Part.REASONS),
-    _of_set(8, Part.BALANCES, Part.VIEWS, Part.REASONS),
-    _of_set(9, Part.BALANCES, Part.RESHARD, Part.REASONS),
-    _of_set(10, Part.PERFORMANCE),
+    _set_case(1, Part.BALANCES),
+    _set_case(2, Part.DATABASE),
+    _set_case(3, Part.BALANCES, Part.VIEWS),
+    _set_case(4, Part.BALANCES, Part.REASONS),
+    _set_case(5, Part.BALANCES),
+    _set_case(6, Part.BALANCES, Part.REASONS),
+    _set_case(7, Part.BALANCES, Part.VIEWS, Part.REASONS),
+    _set_case(8, Part.BALANCES, Part.VIEWS, Part.REASONS),
+    _set_case(9, Part.BALANCES, Part.RESHARD, Part.REASONS),
+    _set_case(10, Part.PERFORMANCE),
     Case(
         11,
         "200 transactions, 80 % read-write, 20 % of them across clusters, uniform",
@@ -92,5 +94,5 @@ CASES: Final = (
         (Part.PERFORMANCE,),
         _load(30_000, 0, 0),
     ),
-    _of_set(15, Part.BALANCES),
+    _set_case(15, Part.BALANCES),
 )

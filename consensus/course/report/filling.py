@@ -33,14 +33,14 @@ from consensus.supervisor.launcher import LocalBank
 from consensus.trace.balances import names
 
 DEADLINE_S: Final = 2.0
-"""The deadline of a command; in a cluster without a majority each command takes this long."""
+"""The deadline of a command. In a cluster without a majority, every command takes this long."""
 
 
 async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Filled) -> None:
-    """Run the set of a case, print what the form asks for, and check it against the course's rule.
+    """Run a case's test set, collect the outputs that the form asks for, and compare them with the oracle.
 
     Raises:
-        OperatorError, TimeoutError, ConnectionError: a node does not answer its operator.
+        OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
     """
     topology = bank.topology
     filled.title = f"Test set {test_set.number}: {summary(test_set, topology)}"
@@ -59,40 +59,42 @@ async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Fille
     lacking = [node for node in test_set.live if node not in topology.nodes]
     remarks = [f"this bank has no {nodes_text(lacking)}"] if lacking else []
     filled.notes += remarks
-    filled.wrong += (each for each in differences(report, test_set, oracle) if each not in remarks)
-    async with AdminClient(topology, bank.secret) as fleet:
+    filled.wrong += (
+        difference for difference in differences(report, test_set, oracle) if difference not in remarks
+    )
+    async with AdminClient(topology, bank.secret) as admin:
         if Part.DATABASE in case.parts:
-            filled.tables.append(await print_database(fleet))
+            filled.tables.append(await print_database(admin))
         if Part.BALANCES in case.parts:
             for cluster, accounts in accounts_by_cluster(test_set, topology).items():
-                filled.tables.append(await print_balances(fleet, cluster.members, accounts))
+                filled.tables.append(await print_balances(admin, cluster.members, accounts))
         if Part.VIEWS in case.parts:
-            views = await print_views(fleet)
+            views = await print_views(admin)
             filled.views = with_causes(views, test_set, report.commands, topology)
             filled.wrong += missing(views, test_set, report.commands, topology)
         balances = report.balances | _printed_balances(filled.tables)
         filled.reasons = explain(test_set, report.commands, balances, topology)
         if Part.RESHARD in case.parts:
-            filled.reshard, wrong = await print_reshard(fleet, report.transactions)
+            filled.reshard, wrong = await print_reshard(admin, report.transactions)
             filled.wrong += wrong
 
 
 def _printed_balances(tables: Iterable[Table]) -> dict[str, dict[str, int]]:
-    """The printed balances in the form of a set's report: account, node, balance."""
-    found: dict[str, dict[str, int]] = {}
+    """The balances in the tables, nested as in a set's report: account, then node, then balance."""
+    balances: dict[str, dict[str, int]] = {}
     for table in tables:
         for row in table.rows:
             for account, balance in zip(table.accounts, row.balances, strict=True):
                 if balance is not None:
-                    found.setdefault(str(account), {})[str(row.node)] = balance
-    return found
+                    balances.setdefault(str(account), {})[str(row.node)] = balance
+    return balances
 
 
 async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Filled) -> None:
     """Reset the bank and run the load of a case.
 
     Raises:
-        OperatorError, TimeoutError, ConnectionError: a node does not answer its operator.
+        OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
         GeneratorError: the load could not be generated.
     """
     topology = bank.topology
@@ -102,15 +104,15 @@ async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Fil
         filled.wrong += _faults(result, options.transactions)
         return {**result, "parameters": _parameters(bank, options)}
 
-    async with AdminClient(topology, bank.secret) as fleet:
-        await fleet.reset()
+    async with AdminClient(topology, bank.secret) as admin:
+        await admin.reset()
         if Part.LEVELS in case.parts:
             filled.levels, filled.benches = await compare(load, measure)
         else:
             filled.benches.append(await measure(load))
-        filled.inputs += ({"bench": as_options(each["parameters"])} for each in filled.benches)
+        filled.inputs += ({"bench": as_options(bench["parameters"])} for bench in filled.benches)
         if Part.RESHARD in case.parts:
-            filled.reshard, wrong = await print_reshard(fleet, await remembered(fleet))
+            filled.reshard, wrong = await print_reshard(admin, await remembered(admin))
             filled.wrong += wrong
 
 
@@ -123,9 +125,9 @@ def summary(test_set: TestSet, topology: Topology) -> str:
             counts["within clusters" if len(homes) == 1 else "across clusters"] += 1
     parts = [f"{n} transfer{'s' * (n > 1)} {where}" for where, n in counts.items() if n]
     phrases = [" and ".join(parts) or "no transfers"]
-    away = [node for node in topology.nodes if node not in test_set.live]
-    if away:
-        phrases.append(f"{names(away)} {'is' if len(away) == 1 else 'are'} not live")
+    not_live = [node for node in topology.nodes if node not in test_set.live]
+    if not_live:
+        phrases.append(f"{names(not_live)} {'is' if len(not_live) == 1 else 'are'} not live")
     failing = list(dict.fromkeys(c.node for c in test_set.commands if c.kind == "fail" and c.node))
     if any(c.kind == "fail" and not c.node for c in test_set.commands):
         phrases.append("the leader fails")
@@ -148,7 +150,7 @@ def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
 
 def as_options(parameters: dict[str, Any]) -> str:
     """The options of ``manage.py bench`` that repeat a load."""
-    named = {
+    parameter_of = {
         "transactions": "transactions",
         "read-only": "read_pct",
         "cross-shard": "cross_pct",
@@ -157,20 +159,20 @@ def as_options(parameters: dict[str, Any]) -> str:
         "distribution": "distribution",
         "seed": "seed",
     }
-    words = [f"--{option} {parameters[name]}" for option, name in named.items()]
+    options = [f"--{option} {parameters[name]}" for option, name in parameter_of.items()]
     if parameters["distribution"] == "zipf":
-        words.append(f"--skewness {parameters['skewness']}")
-    return " ".join(words)
+        options.append(f"--skewness {parameters['skewness']}")
+    return " ".join(options)
 
 
 def _faults(result: dict[str, Any], wanted: int) -> list[str]:
     """Check the result of a load; returns a sentence for each error."""
     ended = result["committed"] + result["reads"] + sum(result["aborted"].values()) + result["unknown"]
-    found = [f"{ended:,} of {wanted:,} operations ended"] if ended != wanted else []
+    errors = [f"{ended:,} of {wanted:,} operations ended"] if ended != wanted else []
     if result["unknown"]:
-        found.append(f"{result['unknown']} operations are unknown")
+        errors.append(f"{result['unknown']} operations are unknown")
     if not result["conserved"]:
-        found.append("money was not conserved")
+        errors.append("money was not conserved")
     if not result["replicas_agree"]:
-        found.append("replicas differ")
-    return found
+        errors.append("replicas differ")
+    return errors

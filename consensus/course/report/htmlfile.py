@@ -27,7 +27,7 @@ def text(document: dict[str, Any]) -> str:
     """Render the document of ``manage.py report --json``, even one from an earlier release."""
     cases = document["cases"]
     machine = ", ".join(f"{name} {value}" for name, value in document["machine"].items())
-    about = f"Test sets: <strong>{escape(document['file'])}</strong>. " if "file" in document else ""
+    file_line = f"Test sets: <strong>{escape(document['file'])}</strong>. " if "file" in document else ""
     rows = [
         (
             f'<a href="#case-{case["case"]}">{case["case"]}</a>',
@@ -43,7 +43,7 @@ def text(document: dict[str, Any]) -> str:
             '<meta name="viewport" content="width=device-width, initial-scale=1">',
             "<title>Reference for the report form</title>",
             f"<style>{STYLE}</style></head><body><main><h1>Reference for the report form</h1>",
-            f"<p>{about}{document['passed']} of {len(cases)} cases have all that the form asks ",
+            f"<p>{file_line}{document['passed']} of {len(cases)} cases have all that the form asks ",
             "for.</p>",
             "<p>These are the results of Paxos Bank, to grade by and to compare with. Outcomes and balances ",
             "follow from one rule: a transfer commits exactly when each cluster that it touches has a ",
@@ -72,7 +72,7 @@ def _case(case: dict[str, Any]) -> str:
     if asks:
         parts.append(f'<p class="muted">The form asks for {escape(", ".join(asks))}. {_bank(case)}</p>')
     parts += [f'<p class="wrong">{escape(sentence)}</p>' for sentence in case["wrong"]]
-    parts += (_commands(found, case.get("reasons")) for found in case["sets"])
+    parts += (_commands(set_report, case.get("reasons")) for set_report in case["sets"])
     parts.append(tables(case))
     if "the reasons" in asks and case["reasons"] is not None:
         parts.append(why(case["reasons"]))
@@ -92,20 +92,20 @@ def _bank(case: dict[str, Any]) -> str:
     return escape(f"Bank: {case['bank']}. {notes}" if case["bank"] else notes)
 
 
-def _commands(found: dict[str, Any], reasons: dict[str, Any] | None) -> str:
+def _commands(set_report: dict[str, Any], reasons: dict[str, Any] | None) -> str:
     """The commands and their outcomes in the order of the file, then the reasons why some had no effect."""
-    rows = found["commands"]
-    shown = len(rows) if len(rows) <= COMMANDS_MAX else COMMANDS_SHOWN
-    items = [f"<li>{_command(row)} {_ended(row)}</li>" for row in rows[:shown]]
-    left, more = rows[shown:], ""
-    if left:
-        done = sum(row["outcome"] in ("committed", "ok") for row in left)
-        more = f"<p>and {len(left)} more, of which {done} committed or were answered.</p>"
-    live = ", ".join(f"n{node}" for node in found["live"])
-    given = reasons["commands"] if reasons else [row["reason"] for row in rows]
+    rows = set_report["commands"]
+    shown_count = len(rows) if len(rows) <= COMMANDS_MAX else COMMANDS_SHOWN
+    items = [f"<li>{_command(row)} {_outcome_text(row)}</li>" for row in rows[:shown_count]]
+    omitted, more = rows[shown_count:], ""
+    if omitted:
+        done = sum(row["outcome"] in ("committed", "ok") for row in omitted)
+        more = f"<p>and {len(omitted)} more, of which {done} committed or were answered.</p>"
+    live = ", ".join(f"n{node}" for node in set_report["live"])
+    reason_texts = reasons["commands"] if reasons else [row["reason"] for row in rows]
     failed = [
         (_command(row), escape(reason))
-        for row, reason in zip(rows, given, strict=True)
+        for row, reason in zip(rows, reason_texts, strict=True)
         if reason and row["outcome"] not in ("committed", "ok")
     ]
     why_not = f"<h3>Why commands did nothing</h3>{pairs(failed[:COMMANDS_MAX])}" if failed else ""
@@ -113,12 +113,12 @@ def _commands(found: dict[str, Any], reasons: dict[str, Any] | None) -> str:
 
 
 def _command(row: dict[str, Any]) -> str:
-    """A command as in the file, except that ``-1002`` is shown as ``(1002)``: a spreadsheet changed it."""
+    """Format a command as in the file, but undo a spreadsheet's change of ``(1002)`` to ``-1002``."""
     text = row["command"]
     return f"<code>{escape(f'({text[1:].strip()})' if text.startswith('-') else text)}</code>"
 
 
-def _ended(row: dict[str, Any]) -> str:
+def _outcome_text(row: dict[str, Any]) -> str:
     if row["balance"] is not None:
         return f"reads {row['balance']}"
     if row["kind"] in ("fail", "recover"):

@@ -1,4 +1,4 @@
-"""The parts of a case as HTML: tables of balances, reasons, views, metrics."""
+"""Renders the parts of one case of the course's report form as HTML: balances, reasons, views, metrics."""
 
 from __future__ import annotations
 
@@ -15,33 +15,33 @@ REASONS_SHOWN: Final = 100
 def table(
     heads: Sequence[str], rows: Iterable[Sequence[str]], *, last_numbers: int = 0, caption: str = ""
 ) -> str:
-    """A table of cells that are HTML. The last ``last_numbers`` columns hold numbers."""
+    """Render a table whose cells are already HTML. The last ``last_numbers`` columns hold numbers."""
     first = len(heads) - last_numbers
 
-    def mark(i: int) -> str:
+    def align(i: int) -> str:
         return ' class="num"' if i >= first else ""
 
-    head = "".join(f'<th scope="col"{mark(i)}>{name}</th>' for i, name in enumerate(heads))
+    head = "".join(f'<th scope="col"{align(i)}>{name}</th>' for i, name in enumerate(heads))
     body = "".join(
-        "<tr>" + "".join(f"<td{mark(i)}>{cell}</td>" for i, cell in enumerate(row)) + "</tr>" for row in rows
+        "<tr>" + "".join(f"<td{align(i)}>{cell}</td>" for i, cell in enumerate(row)) + "</tr>" for row in rows
     )
-    named = f"<caption>{caption}</caption>" if caption else ""
+    title = f"<caption>{caption}</caption>" if caption else ""
     return (
-        f'<div class="scroll"><table>{named}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table></div>'
+        f'<div class="scroll"><table>{title}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table></div>'
     )
 
 
 def tables(case: dict[str, Any]) -> str:
-    """PrintBalance or PrintDB."""
-    found = case.get("tables") or []
-    if not found:
+    """Render the case's balance tables, which the course calls PrintBalance or PrintDB."""
+    balance_tables = case.get("tables") or []
+    if not balance_tables:
         return ""
     name = "PrintDB" if "PrintDB" in case["asks"] else "PrintBalance"
-    return f'<h3>{name}</h3><div class="tables">{"".join(map(balances, found))}</div>'
+    return f'<h3>{name}</h3><div class="tables">{"".join(map(balances, balance_tables))}</div>'
 
 
 def balances(found: dict[str, Any]) -> str:
-    """A row for each node, marked if it is down, and a column for each account."""
+    """Render one balance table, with a row per node (marked if it is down) and a column per account."""
     accounts = found["accounts"]
     parts = []
     for start in range(0, min(len(accounts), ACCOUNTS_SHOWN), COLUMNS_MAX):
@@ -66,20 +66,20 @@ def _row(row: dict[str, Any], columns: slice) -> str:
 
 
 def why(reasons: dict[str, Any]) -> str:
-    """The reason for each balance."""
-    held = [(str(account), escape(reason)) for account, reason in reasons["balances"].items()]
-    more = f"<p>and {len(held) - REASONS_SHOWN} more, which the JSON file has.</p>"
-    left = more if len(held) > REASONS_SHOWN else ""
-    return f"<h3>Why nodes hold these balances</h3>{pairs(held[:REASONS_SHOWN])}{left}"
+    """Render the explanation of each balance."""
+    explanations = [(str(account), escape(reason)) for account, reason in reasons["balances"].items()]
+    more = f"<p>and {len(explanations) - REASONS_SHOWN} more, which the JSON file has.</p>"
+    footer = more if len(explanations) > REASONS_SHOWN else ""
+    return f"<h3>Why nodes hold these balances</h3>{pairs(explanations[:REASONS_SHOWN])}{footer}"
 
 
 def pairs(found: Iterable[tuple[str, str]]) -> str:
-    """A list of names, each followed by its text."""
+    """Render a list of names, each followed by its text."""
     return f'<ul class="pairs">{"".join(f"<li><b>{name}</b> {text}</li>" for name, text in found)}</ul>'
 
 
 def print_view(views: list[dict[str, Any]]) -> str:
-    """Each NEW-VIEW with all its parameters."""
+    """Render each NEW-VIEW message, with which a new leader announces itself, with all its parameters."""
     if not views:
         return "<h3>PrintView</h3><p>No NEW-VIEW: every cluster kept its first leader.</p>"
     rows = [
@@ -91,8 +91,8 @@ def print_view(views: list[dict[str, Any]]) -> str:
             str(view["watermark"]),
             str(view["checkpoint"]),
             ", ".join(
-                f"{each['slot']} of ballot ({each['ballot'][0]}, {each['ballot'][1]})"
-                for each in view["slots"]
+                f"{entry['slot']} of ballot ({entry['ballot'][0]}, {entry['ballot'][1]})"
+                for entry in view["slots"]
             )
             or "none",
             escape(view["why"]),
@@ -113,7 +113,7 @@ def print_view(views: list[dict[str, Any]]) -> str:
 
 
 def reshard(found: dict[str, Any]) -> str:
-    """The moves of PrintReshard, and the balances of moved accounts afterwards."""
+    """Render the account moves of PrintReshard, and the balances of moved accounts afterwards."""
     parts = ["<h3>PrintReshard</h3>"]
     if found["reason"]:
         parts.append(f"<p>{escape(found['reason'])}</p>")
@@ -144,35 +144,37 @@ def _printed(rows: list[dict[str, Any]]) -> str:
 
 
 def performance(case: dict[str, Any]) -> str:
-    """Throughput and latency, from a client's send to its answer."""
-    figures = [("the set's commands", _of_set(each)) for each in case["sets"]]
+    """Render throughput and latency. Latency is measured from a client's request to its answer."""
+    figures = [("the set's commands", _of_set(result)) for result in case["sets"]]
     figures += [
-        (f"<code>{escape(given['bench'])}</code>", each)
-        for given, each in zip(case["inputs"], case["benches"], strict=False)
+        (f"<code>{escape(given['bench'])}</code>", result)
+        for given, result in zip(case["inputs"], case["benches"], strict=False)
     ]
     rows = [
         (
             what,
-            f"{found['throughput_tps']:,.0f}",
-            *(_ms(found["latency_ms"].get(name)) for name in ("mean", "p50", "p99")),
-            str(found.get("committed", "")),
-            str(sum(found["aborted"].values())) if "aborted" in found else "",
+            f"{metrics['throughput_tps']:,.0f}",
+            *(_ms(metrics["latency_ms"].get(name)) for name in ("mean", "p50", "p99")),
+            str(metrics.get("committed", "")),
+            str(sum(metrics["aborted"].values())) if "aborted" in metrics else "",
         )
-        for what, found in figures
+        for what, metrics in figures
     ]
     heads = ("Load", "Per second", "Mean, ms", "p50, ms", "p99, ms", "Committed", "Aborted")
     return f"<h3>Performance</h3>{table(heads, rows, last_numbers=6)}"
 
 
-def _of_set(found: dict[str, Any]) -> dict[str, Any]:
+def _of_set(set_report: dict[str, Any]) -> dict[str, Any]:
     """A set's metrics, with its counts of committed and aborted transfers."""
-    outcomes = [row["resolved"] or row["outcome"] for row in found["commands"] if row["kind"] == "transfer"]
+    outcomes = [
+        row["resolved"] or row["outcome"] for row in set_report["commands"] if row["kind"] == "transfer"
+    ]
     committed = outcomes.count("committed")
-    return {**found["performance"], "committed": committed, "aborted": {"": len(outcomes) - committed}}
+    return {**set_report["performance"], "committed": committed, "aborted": {"": len(outcomes) - committed}}
 
 
 def levels(found: dict[str, Any]) -> str:
-    """Both levels round by round, the conclusion, and how the bank implements each level."""
+    """Render the comparison of two consistency levels: rounds, conclusion, and how each level works."""
     names = list(found["rounds"])
     rows = [
         (str(number), *(cell for name in names for cell in _cells(found["rounds"][name][number - 1])))
@@ -187,8 +189,8 @@ def levels(found: dict[str, Any]) -> str:
     return f"<h3>Performance</h3><p>{escape(found['text'])}</p>{figures}<h3>How</h3>{how}"
 
 
-def _cells(found: dict[str, Any]) -> tuple[str, str, str]:
-    return f"{found['throughput_tps']:,.0f}", _ms(found["p50_ms"]), _ms(found["p99_ms"])
+def _cells(measurement: dict[str, Any]) -> tuple[str, str, str]:
+    return f"{measurement['throughput_tps']:,.0f}", _ms(measurement["p50_ms"]), _ms(measurement["p99_ms"])
 
 
 def _ms(value: float | None) -> str:

@@ -1,4 +1,4 @@
-"""Compares two consistency levels: runs the same load at each in turn, often enough to rule out chance."""
+"""Compares two consistency levels by alternating the same load between them, for several rounds."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import msgspec
 from consensus.benchmark.options import BenchOptions
 
 ROUNDS: Final = 6
-"""If both levels were equally fast, one would win all rounds in only one of 32 comparisons."""
+"""If both levels were equally fast, the chance that either wins all six rounds would be 1 in 32."""
 HOW: Final = {
     "linearizable": "The leader answers once a majority of its cluster has acknowledged it after the read "
     "arrived, and everything chosen by then is applied: the read sees every transfer that was answered "
@@ -31,7 +31,7 @@ class Round(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """``differs``: one level was faster in every round. ``text``: the conclusion as a sentence."""
+    """The result. ``differs`` is whether one level was faster in every round; ``text`` is the conclusion."""
 
     differs: bool
     text: str
@@ -64,7 +64,7 @@ def judged(rounds: dict[str, list[Round]]) -> Comparison:
     (first, ones), (second, others) = rounds.items()
     faster = sum(one.p50_ms < other.p50_ms for one, other in zip(ones, others, strict=True))
     slower = sum(one.p50_ms > other.p50_ms for one, other in zip(ones, others, strict=True))
-    times = {level: median(each.p50_ms for each in found) for level, found in rounds.items()}
+    times = {level: median(run.p50_ms for run in runs) for level, runs in rounds.items()}
     figures = " and ".join(f"{time:.2f} ms at {level}" for level, time in times.items())
     if len(ones) in (faster, slower):
         level = first if faster else second

@@ -1,4 +1,7 @@
-"""The course's Print functions as tables: a row for each node, a column for each account."""
+"""Collects the outputs that the course calls PrintBalance, PrintDB and PrintView from a running bank.
+
+Balances are returned as tables, with a row for each node and a column for each account.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,14 @@ from consensus.protocol.types import AccountId, NodeId
 ACCOUNTS_MAX: Final = 1_000
 """The most accounts in one table."""
 GAP_MAX: Final = 1
-"""Gaps of up to this many accounts between a set's accounts are printed too."""
+"""If at most this many accounts lie between two accounts of a set, they are printed too."""
 
 
 class Row(msgspec.Struct, frozen=True):
-    """The balances on one node, None for an account that it lacks. ``down``: the node is not live."""
+    """The balances on one node, with None for an account that it lacks.
+
+    ``down`` is true if it is not live.
+    """
 
     node: NodeId
     down: bool
@@ -34,17 +40,17 @@ class Table(msgspec.Struct, frozen=True):
 
 
 def accounts_by_cluster(test_set: TestSet, topology: Topology) -> dict[Cluster, list[AccountId]]:
-    """The accounts that a set names, by the cluster that owned them at first."""
-    named = sorted({account for command in test_set.commands for account in command.accounts})
-    found: dict[int, list[AccountId]] = {}
-    for account in named:
+    """The accounts that a set uses, grouped by the cluster that owned them initially."""
+    used = sorted({account for command in test_set.commands for account in command.accounts})
+    by_cluster: dict[int, list[AccountId]] = {}
+    for account in used:
         cluster = topology.home(account)
         if cluster is not None:
-            held = found.setdefault(cluster.id, [])
-            if held and account - held[-1] <= GAP_MAX + 1:
-                held.extend(range(held[-1] + 1, account))
-            held.append(account)
-    return {topology.cluster_by_id[cluster]: accounts for cluster, accounts in sorted(found.items())}
+            listed = by_cluster.setdefault(cluster.id, [])
+            if listed and account - listed[-1] <= GAP_MAX + 1:
+                listed.extend(range(listed[-1] + 1, account))
+            listed.append(account)
+    return {topology.cluster_by_id[cluster]: accounts for cluster, accounts in sorted(by_cluster.items())}
 
 
 async def print_balances(fleet: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]) -> Table:
@@ -58,9 +64,9 @@ async def print_balances(fleet: AdminClient, nodes: Iterable[NodeId], accounts: 
     statuses = await fleet.statuses(members)
     rows = []
     for node in members:
-        held = {row[0]: row[1] for row in bodies[node]["accounts"]} if node in bodies else {}
+        balances = {row[0]: row[1] for row in bodies[node]["accounts"]} if node in bodies else {}
         down = node not in statuses or statuses[node]["state"] != "up"
-        rows.append(Row(node, down, [held.get(account) for account in printed]))
+        rows.append(Row(node, down, [balances.get(account) for account in printed]))
     return Table(printed, rows)
 
 
@@ -77,14 +83,14 @@ async def print_database(fleet: AdminClient) -> Table:
 
 
 async def print_views(fleet: AdminClient) -> list[dict[str, Any]]:
-    """PrintView: every NEW-VIEW since the reset with all its parameters.
+    """PrintView: every new leader's NEW-VIEW message since the reset, with all its parameters.
 
     Raises:
         OperatorError: a node refused.
     """
     bodies = await fleet.ask(fleet.topology.nodes, "views")
-    found: list[dict[str, Any]] = []
+    views: list[dict[str, Any]] = []
     for cluster in fleet.topology.clusters:
         lists = [bodies[node]["views"] for node in cluster.members if node in bodies]
-        found += ({"cluster": cluster.id, **view} for view in max(lists, key=len, default=[]))
-    return found
+        views += ({"cluster": cluster.id, **view} for view in max(lists, key=len, default=[]))
+    return views

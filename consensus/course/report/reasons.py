@@ -16,6 +16,7 @@ from consensus.trace.words import in_words
 
 COMMITTED = "committed"
 BEFORE_THE_SET = "had failed before the set began and missed"
+"""The phrase between a node's name and the transfers that it missed, if it was down from the start."""
 
 
 class Reasons(msgspec.Struct, frozen=True):
@@ -47,11 +48,16 @@ def explain(
     """
     replay = _Replay(test_set, topology)
     commands = [
-        replay.take(at, command, row)
-        for at, (command, row) in enumerate(zip(test_set.commands, rows, strict=True))
+        replay.take(index, command, row)
+        for index, (command, row) in enumerate(zip(test_set.commands, rows, strict=True))
     ]
-    held = {int(a): {int(node): balance for node, balance in on.items()} for a, on in balances.items()}
-    return Reasons(commands, {account: replay.why(account, on) for account, on in sorted(held.items()) if on})
+    by_account = {
+        int(a): {int(node): balance for node, balance in by_node.items()} for a, by_node in balances.items()
+    }
+    return Reasons(
+        commands,
+        {account: replay.why(account, by_node) for account, by_node in sorted(by_account.items()) if by_node},
+    )
 
 
 class _Replay:
@@ -116,15 +122,15 @@ class _Replay:
                 return f"there is no account {account}"
             if not self._has_majority(cluster):
                 up = [node for node in cluster.members if node in self._up]
-                there = f"only {names(up)}" if up else "none"
-                return f"cluster {cluster.id} had no majority: {there} of {names(cluster.members)} took part"
+                alive = f"only {names(up)}" if up else "none"
+                return f"cluster {cluster.id} had no majority: {alive} of {names(cluster.members)} took part"
         if command.kind == "transfer":
             sender, receiver = command.accounts
             if command.amount < 1 or sender == receiver:
                 return "it moves no money from one account to another"
             changes = self._changes.get(sender, [])
-            has = self._topology.initial_balance + sum(change.amount for change in changes)
-            if has < command.amount:
-                changed = history(self._topology.initial_balance, changes)
-                return f"account {sender} had {has}, less than {command.amount}: {changed}"
+            balance = self._topology.initial_balance + sum(change.amount for change in changes)
+            if balance < command.amount:
+                balance_history = history(self._topology.initial_balance, changes)
+                return f"account {sender} had {balance}, less than {command.amount}: {balance_history}"
         return in_words(row.reason or row.outcome)

@@ -1,4 +1,8 @@
-"""Runs PrintReshard for the form: the moves, their reasons, and balances of moved accounts afterwards."""
+"""Runs PrintReshard for the course's report form.
+
+PrintReshard moves accounts between clusters so that fewer transactions cross clusters. The form shows the
+moves, their reasons, and the balances of some moved accounts afterwards.
+"""
 
 from __future__ import annotations
 
@@ -22,37 +26,39 @@ BALANCES_SHOWN: Final = 5
 async def print_reshard(
     fleet: AdminClient, transactions: Sequence[Sequence[AccountId]]
 ) -> tuple[dict[str, Any], list[str]]:
-    """Redistribute the bank by the accounts of each transaction; returns the form's document, and any errors.
+    """Move accounts to suit ``transactions``, each given as its accounts.
+
+    Returns the form's entry and errors.
 
     Raises:
         PlanError: no plan could be made.
         OperatorError: a node refused.
     """
-    found = await reshard(fleet, transactions=transactions)
-    document: dict[str, Any] = msgspec.to_builtins(found)
-    document |= {"moved": len(found.moves), "moves": document["moves"][:MOVES_SHOWN], "balances": []}
-    if not found.moves:
-        return document, [f"PrintReshard moved nothing: {found.reason or found.status}"]
-    wrong = await _missing_moves(fleet)
-    moved = {account: target for account, _, target in found.moves}
-    for account, _, target in found.moves[:BALANCES_SHOWN]:
+    result = await reshard(fleet, transactions=transactions)
+    document: dict[str, Any] = msgspec.to_builtins(result)
+    document |= {"moved": len(result.moves), "moves": document["moves"][:MOVES_SHOWN], "balances": []}
+    if not result.moves:
+        return document, [f"PrintReshard moved nothing: {result.reason or result.status}"]
+    errors = await _missing_moves(fleet)
+    moved = {account: target for account, _, target in result.moves}
+    for account, _, target in result.moves[:BALANCES_SHOWN]:
         table = await print_balances(fleet, fleet.topology.cluster_by_id[target].members, [account])
-        held = [row.balances[0] for row in table.rows if row.balances[0] is not None]
-        if not held:
-            wrong.append(f"account {account} moved to cluster {target}, but no node there holds it")
+        balances = [row.balances[0] for row in table.rows if row.balances[0] is not None]
+        if not balances:
+            errors.append(f"account {account} moved to cluster {target}, but no node there holds it")
             continue
-        document.setdefault("balance_of_moved", {"account": account, "balance": held[0]})
-        why = f"{why_moved(transactions, account, moved, fleet.topology)}{_without(table.rows)}"
+        document.setdefault("balance_of_moved", {"account": account, "balance": balances[0]})
+        why = f"{why_moved(transactions, account, moved, fleet.topology)}{_missed_move_note(table.rows)}"
         document["balances"].append({"account": account, "table": msgspec.to_builtins(table), "why": why})
-    return document, wrong
+    return document, errors
 
 
-async def _missing_moves(fleet: AdminClient) -> list[str]:
+async def _missing_moves(admin: AdminClient) -> list[str]:
     """Wait for live nodes of clusters with a majority to apply the moves; returns an error on timeout."""
-    able, live = await with_majority(fleet)
-    clusters = [each for each in fleet.topology.clusters if each.id in able]
+    majority_clusters, live = await with_majority(admin)
+    clusters = [cluster for cluster in admin.topology.clusters if cluster.id in majority_clusters]
     try:
-        await settle(fleet, clusters, live, set(), SETTLE_TIMEOUT_S)
+        await settle(admin, clusters, live, set(), SETTLE_TIMEOUT_S)
     except TimeoutError:
         return [f"after {SETTLE_TIMEOUT_S:g} s not every live replica had applied the moves"]
     return []
@@ -64,18 +70,18 @@ def why_moved(
     moved: Mapping[AccountId, ClusterId],
     topology: Topology,
 ) -> str:
-    """Count the transactions of an account that crossed clusters before the moves, and that would now."""
+    """Say how many of an account's transactions crossed clusters before the moves, and how many would now."""
     homes = [
-        {each: cluster.id for each in accounts if (cluster := topology.home(each)) is not None}
+        {member: cluster.id for member in accounts if (cluster := topology.home(member)) is not None}
         for accounts in transactions
         if account in accounts
     ]
     before = sum(len(set(owners.values())) > 1 for owners in homes)
-    after = sum(len({moved.get(each, home) for each, home in owners.items()}) > 1 for owners in homes)
+    after = sum(len({moved.get(member, home) for member, home in owners.items()}) > 1 for owners in homes)
     return f"of its {len(homes)} transfers {before} went across clusters, and {after} would now"
 
 
-def _without(rows: Iterable[Row]) -> str:
+def _missed_move_note(rows: Iterable[Row]) -> str:
     """Name the nodes of the new cluster that lack the account because they are down."""
     away = [row.node for row in rows if row.balances[0] is None and row.down]
     return f"; {names(away)} missed the move while down" if away else ""

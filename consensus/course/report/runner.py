@@ -1,4 +1,7 @@
-"""Runs the cases of the form on temporary banks: test sets in parallel, measured cases alone."""
+"""Runs the cases of the course's report form on temporary banks.
+
+Cases that only run a test set run in parallel. Cases whose performance is measured run alone.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +33,9 @@ BALANCE: Final = 10
 LOAD_BALANCE: Final = 100_000
 """Initial balance for loads, so that no transfer aborts for lack of money."""
 SIDE_BY_SIDE: Final = 2
-"""Banks that run at the same time: while one waits for a deadline, the other one uses the processors."""
+"""Number of banks that run concurrently. While one waits for a deadline, the other can use the CPU."""
 
-_FAULTS: Final = (
+_CASE_ERRORS: Final = (
     StartError, FolderError, PortBusyError, OperatorError, ClientError, GeneratorError, PlanError,
     TimeoutError, OSError,
 )  # fmt: skip
@@ -47,14 +50,14 @@ class Listener(Protocol):
 
 
 class Shape(NamedTuple):
-    """The size of a bank that several cases use."""
+    """The size and the initial balance of a bank that several cases can share."""
 
     size: BankSize
     balance: int
 
 
 class Stage(NamedTuple):
-    """Cases that may run at the same time, on ``banks`` banks of one shape."""
+    """A group of cases that may run concurrently, on ``banks`` banks of the same shape."""
 
     shape: Shape
     banks: int
@@ -72,24 +75,24 @@ async def fill(
     Raises:
         TopologyError: a bank cannot have this many accounts.
     """
-    form = _Form({each.number: each for each in sets}, accounts, listener)
+    form = _Form({test_set.number: test_set for test_set in sets}, accounts, listener)
     runnable = [case for case in cases if form.can_run(case)]
     planned = stages(runnable, form.sets)
     for stage in planned:
-        generate(*stage.shape.size, accounts, stage.shape.balance)
-    warming = asyncio.create_task(_warm(runnable))
+        generate(*stage.shape.size, accounts, stage.shape.balance)  # only to validate the size
+    compiling = asyncio.create_task(_compile_partitioner(runnable))
     try:
         for stage in planned:
             if any(case.measured for case in stage.cases):
-                await warming
+                await compiling
             await form.carry_out(stage)
     finally:
-        warming.cancel()
+        compiling.cancel()
     return [form.filled[case.number] for case in cases]
 
 
-async def _warm(cases: Sequence[Case]) -> None:
-    """Compile the partitioner, once per installation, while sets wait for their deadlines."""
+async def _compile_partitioner(cases: Sequence[Case]) -> None:
+    """Compile the partitioner in the background if a load needs it. The result is cached on disk."""
     if any(case.load is not None and Part.RESHARD in case.parts for case in cases):
         with suppress(PlanError):  # the first plan fails for the same reason and reports it
             await compile_first(to_stderr)
@@ -105,8 +108,8 @@ def stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
             shape = Shape(bank_for(sets[case.number], SIZE)[0], BALANCE)
         (alone if case.measured else together).setdefault(shape, []).append(case)
     return [
-        *(Stage(shape, min(SIDE_BY_SIDE, len(found)), found) for shape, found in together.items()),
-        *(Stage(shape, 1, found) for shape, found in alone.items()),
+        *(Stage(shape, min(SIDE_BY_SIDE, len(group)), group) for shape, group in together.items()),
+        *(Stage(shape, 1, group) for shape, group in alone.items()),
     ]
 
 
@@ -123,8 +126,8 @@ class _Form:
         """Whether the file has the set that a case needs; if not, the case is filled in as failed."""
         if case.load is not None or case.number in self.sets:
             return True
-        there = ", ".join(map(str, self.sets))
-        self._fail(case, f"the file has no set {case.number}; it has {there}", time.monotonic())
+        set_numbers = ", ".join(map(str, self.sets))
+        self._fail(case, f"the file has no set {case.number}; it has {set_numbers}", time.monotonic())
         return False
 
     async def carry_out(self, stage: Stage) -> None:
@@ -132,9 +135,9 @@ class _Form:
         waiting = deque(stage.cases)
         async with asyncio.TaskGroup() as group:
             for _ in range(stage.banks):
-                group.create_task(self._take(waiting, stage.shape))
+                group.create_task(self._run_cases(waiting, stage.shape))
 
-    async def _take(self, waiting: deque[Case], shape: Shape) -> None:
+    async def _run_cases(self, waiting: deque[Case], shape: Shape) -> None:
         while waiting:  # after an error, a new bank takes the next case
             case, began = None, time.monotonic()
             try:
@@ -143,7 +146,7 @@ class _Form:
                         case, began = waiting.popleft(), time.monotonic()
                         await self._fill(case, bank, began)
                         case = None
-            except _FAULTS as fault:
+            except _CASE_ERRORS as fault:
                 _raise_if_cancelled()
                 if case is None and waiting:
                     case = waiting.popleft()
@@ -173,7 +176,7 @@ class _Form:
 
 
 def _raise_if_cancelled() -> None:
-    """Raise CancelledError if this task was cancelled, since the error is then not the case's fault."""
+    """Raise CancelledError if this task was cancelled, so that the case is not blamed for the error."""
     task = asyncio.current_task()
     if task is not None and task.cancelling():
         raise asyncio.CancelledError

@@ -1,4 +1,7 @@
-"""Finds the cause of each NEW-VIEW: the leader before it failed, was not live, or was too slow."""
+"""Explains each leader change in a test set: the previous leader failed, was not live, or was too slow.
+
+A *view* is one leader's term. It begins with that leader's NEW-VIEW message.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +19,18 @@ def with_causes(
     """Add the cause to each view, as ``why``."""
     failed = {row.node or command.node for command, row in _faults(test_set, rows)}
     leaders = {cluster.id: cluster.first_leader for cluster in topology.clusters}
-    found = []
+    explained = []
     for view in views:
-        before, now = leaders[view["cluster"]], view["leader"]
-        if before not in test_set.live:
-            cause = f"n{before}, which leads a new bank, is not live in this set"
-        elif before in failed:
-            cause = f"n{before}, which led before, failed"
+        previous, new_leader = leaders[view["cluster"]], view["leader"]
+        if previous not in test_set.live:
+            cause = f"n{previous}, which leads a new bank, is not live in this set"
+        elif previous in failed:
+            cause = f"n{previous}, which led before, failed"
         else:
-            cause = f"n{before} led before and did not fail: its heartbeats came late on a busy machine"
-        leaders[view["cluster"]] = now
-        found.append({**view, "why": cause})
-    return found
+            cause = f"n{previous} led before and did not fail: its heartbeats came late on a busy machine"
+        leaders[view["cluster"]] = new_leader
+        explained.append({**view, "why": cause})
+    return explained
 
 
 def missing(
@@ -35,18 +38,20 @@ def missing(
 ) -> list[str]:
     """Describe each cluster that lacks a NEW-VIEW although its leader failed and a majority was left."""
     changed = {view["cluster"] for view in views}
-    up, found = set(test_set.live), []
-    first = {cluster.id: min(up.intersection(cluster.members), default=0) for cluster in topology.clusters}
+    up, errors = set(test_set.live), []
+    first_leaders = {
+        cluster.id: min(up.intersection(cluster.members), default=0) for cluster in topology.clusters
+    }
     for command, row in _faults(test_set, rows):
         node = row.node or command.node
         up = up - {node} if command.kind == "fail" else up | {node}
         cluster = topology.cluster_by_node.get(node)
-        if cluster is None or cluster.id in changed or node != first[cluster.id] or node in up:
+        if cluster is None or cluster.id in changed or node != first_leaders[cluster.id] or node in up:
             continue
         if sum(member in up for member in cluster.members) >= majority(len(cluster.members)):
-            found.append(f"n{node}, which led cluster {cluster.id}, failed, but no other node took over")
+            errors.append(f"n{node}, which led cluster {cluster.id}, failed, but no other node took over")
             changed.add(cluster.id)
-    return found
+    return errors
 
 
 def _faults(test_set: TestSet, rows: list[CommandResult]) -> list[tuple[Any, CommandResult]]:

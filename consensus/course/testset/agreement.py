@@ -12,7 +12,10 @@ FITS = {
     "ok": ("ok",),
     "none": ("aborted", "unknown", "refused"),
 }
-"""The outcomes that a client may see, by the outcome that the oracle expects; ``none``: not committed."""
+"""For each outcome that the oracle expects, the outcomes that a client may see.
+
+The oracle's ``none`` means that the command does not commit.
+"""
 
 
 def for_oracle(command: Command) -> tuple[str, tuple[int, ...]]:
@@ -28,22 +31,22 @@ def differences(report: SetReport, test_set: TestSet, oracle: Oracle | None = No
         for command, row in zip(test_set.commands, report.commands, strict=True)
     ]
     expected = (oracle or Oracle()).run(test_set.live, commands)
-    found = []
+    messages = []
     for row, outcome, read in zip(report.commands, expected.outcomes, expected.reads, strict=True):
         if not _fits(row, outcome):
-            found.append(f"{row.command}: {row.outcome} ({row.resolved}, {row.reason}), not {outcome}")
+            messages.append(f"{row.command}: {row.outcome} ({row.resolved}, {row.reason}), not {outcome}")
         if row.balance != read:
-            found.append(f"{row.command}: read {row.balance}, not {read}")
+            messages.append(f"{row.command}: read {row.balance}, not {read}")
     balances = {
-        int(account): {int(node): balance for node, balance in held.items()}
-        for account, held in report.balances.items()
+        int(account): {int(node): balance for node, balance in by_node.items()}
+        for account, by_node in report.balances.items()
     }
-    found += [
+    messages += [
         f"{account}: {balances.get(account)}, not {expected.balances.get(account)}"
         for account in sorted(balances.keys() | expected.balances.keys())
         if balances.get(account) != expected.balances.get(account)
     ]
-    return found + report.notes
+    return messages + report.notes
 
 
 def _fits(row: CommandResult, outcome: str) -> bool:

@@ -1,4 +1,4 @@
-"""Chooses the size of the bank for a test set, since files have sets for banks of several sizes."""
+"""Chooses the bank size for a test set, since one file may have sets for banks of different sizes."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from consensus.protocol.types import majority
 NODES_MAX: Final = 25
 """Maximum number of nodes in an automatically chosen bank."""
 FIRST_PROJECT_NODES: Final = 5
+"""Default cluster size for sets from the course's first project, which uses a single cluster."""
 
 
 class BankSize(NamedTuple):
@@ -28,34 +29,37 @@ _LARGER: Final = [
 
 
 def bank_for(test_set: TestSet, chosen: BankSize) -> tuple[BankSize, str]:
-    """Choose the bank to run a set on; adds a remark if it is not of the size ``chosen``.
+    """Choose the bank size for a set.
 
-    A set fits a bank if the bank has all nodes that the set names, and the live nodes give every cluster a
-    majority. If a set does not fit ``chosen``, it runs on the smallest bank that it fits, of three or more
-    clusters with three or five nodes each. If it fits none of these, for example because it leaves a cluster
-    without a majority on purpose, it runs on ``chosen``. A set that is written for one cluster runs on a
-    cluster of five nodes, or more if it names them.
+    Returns it with a remark, which is empty if the size is ``chosen``.
+
+    A set *fits* a bank if the bank has all nodes that the set mentions, and the live nodes give every cluster
+    a majority. A set that does not fit ``chosen`` runs on the smallest bank that it fits, among those with
+    three or more clusters of three or five nodes. If it fits none of them, for example because it
+    deliberately leaves a cluster without a majority, it runs on ``chosen``.
+
+    A set that is written for one cluster runs on a cluster of five nodes, or more if it mentions more.
     """
-    named = max((*test_set.live, *(command.node for command in test_set.commands)), default=0)
+    highest_node = max((*test_set.live, *(command.node for command in test_set.commands)), default=0)
     if test_set.one_cluster:
-        if chosen.clusters == 1 and named <= chosen.nodes:
+        if chosen.clusters == 1 and highest_node <= chosen.nodes:
             return chosen, ""
-        found = BankSize(1, max(FIRST_PROJECT_NODES, named + 1 - named % 2))
-        if found.nodes > NODES_MAX:
+        best = BankSize(1, max(FIRST_PROJECT_NODES, highest_node + 1 - highest_node % 2))
+        if best.nodes > NODES_MAX:
             return chosen, ""
-        return found, f"runs on {found}, for which its file is written"
-    if _fits(test_set, named, chosen):
+        return best, f"runs on {best}, for which its file is written"
+    if _fits(test_set, highest_node, chosen):
         return chosen, ""
-    fitting = [size for size in _LARGER if _fits(test_set, named, size)]
+    fitting = [size for size in _LARGER if _fits(test_set, highest_node, size)]
     if not fitting:
         return chosen, ""
-    found = min(fitting, key=lambda size: (size.clusters * size.nodes, size.nodes != chosen.nodes))
-    return found, f"runs on {found}, because its live nodes do not fit {chosen}"
+    best = min(fitting, key=lambda size: (size.clusters * size.nodes, size.nodes != chosen.nodes))
+    return best, f"runs on {best}, because its live nodes do not fit {chosen}"
 
 
-def _fits(test_set: TestSet, named: int, size: BankSize) -> bool:
+def _fits(test_set: TestSet, highest_node: int, size: BankSize) -> bool:
     live = [0] * size.clusters
-    if named > size.clusters * size.nodes:
+    if highest_node > size.clusters * size.nodes:
         return False
     for node in test_set.live:
         live[(node - 1) // size.nodes] += 1

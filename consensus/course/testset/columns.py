@@ -1,4 +1,4 @@
-"""Finds the columns of a table that have the set numbers, the commands and the live nodes."""
+"""Finds which columns of a test set file hold the set numbers, the commands and the live nodes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _DOWN: Final = re.compile(
     rf"{_NODES}?(list)?"
 )
 """Names of a column that lists the nodes which are not live."""
-_RULE: Final = re.compile(r"[\s:=_-]*")
+_HORIZONTAL_RULE: Final = re.compile(r"[\s:=_-]*")
 _BYZANTINE: Final = re.compile("byzantine|malicious|attack")
 
 
@@ -52,7 +52,7 @@ class Columns(NamedTuple):
     """The columns of the test sets in a table.
 
     Attributes:
-        places: indexes of the columns that :data:`COLUMNS` names.
+        places: indexes of the set number, command and live node columns.
         named: the number of columns up to the last one with a name.
         first: index of the first row below the header.
     """
@@ -76,20 +76,20 @@ def find_columns(table: list[Row]) -> Columns:
         names = _names(row)
         if len(names) >= 2:
             _refuse_byzantine(row)
-            places = _completed(names, table[at + 1 :][:SAMPLE_ROWS], row)
+            places = _all_indexes(names, table[at + 1 :][:SAMPLE_ROWS], row)
             named = max(i for i, cell in enumerate(row, 1) if cell.text.strip() or i - 1 in places)
             return Columns(places, max(named, *(place + 1 for place in places)), at + 1)
         texts = [tidy(cell).text for cell in row]
         if any(_COMMAND.match(text) or _LIST.match(text) for text in texts):
-            places = _completed({}, table[at:][:SAMPLE_ROWS], top or row)
+            places = _all_indexes({}, table[at:][:SAMPLE_ROWS], top or row)
             return Columns(places, max(places) + 1, at)
         if top is None and any(texts):
             top = row
-    raise _lacks(NUMBER, top or table[0])
+    raise _missing_column_error(NUMBER, top or table[0])
 
 
 def is_list(text: str) -> bool:
-    """Whether an extra cell lists nodes: some files also name the leaders."""
+    """Whether a cell is a list of nodes. Some files have such an extra column for the leaders."""
     return text[:1] in ("[", "{") and _LIST.match(text) is not None
 
 
@@ -98,40 +98,44 @@ def is_no_set(row: Row) -> bool:
     first, *others = [text for cell in row if (text := tidy(cell).text)] or [""]
     return (
         (COMMENT.match(first) is not None and not any(_COMMAND.match(text) for text in others))
-        or all(_RULE.fullmatch(cell.text) for cell in row)
+        or all(_HORIZONTAL_RULE.fullmatch(cell.text) for cell in row)
         or len(_names(row)) == len(COLUMNS)
     )
 
 
 def _names(row: Row) -> dict[str, int]:
     """Map the column names in a row to indexes. The first match wins, but "Set" is preferred to "Index"."""
-    found: dict[str, int] = {}
+    indexes: dict[str, int] = {}
     for i, cell in enumerate(row):
-        name = _plain(cell.text)
+        name = _normalized(cell.text)
         for column, pattern in _NAMES.items():
             if name and pattern.fullmatch(name):
-                if column not in found or ("set" in name and "set" not in _plain(row[found[column]].text)):
-                    found[column] = i
+                if column not in indexes or (
+                    "set" in name and "set" not in _normalized(row[indexes[column]].text)
+                ):
+                    indexes[column] = i
                 break
-    return found
+    return indexes
 
 
-def _plain(name: str) -> str:
+def _normalized(name: str) -> str:
     return re.sub(r"\(.*?\)|[^a-z]", "", name.lower().replace("#", "number"))
 
 
-def _completed(names: dict[str, int], sample: list[Row], header: Row) -> tuple[int, int, int]:
-    """The indexes of all columns; those that ``names`` lacks are found by the content of the sample."""
+def _all_indexes(names: dict[str, int], sample: list[Row], header: Row) -> tuple[int, int, int]:
+    """The indexes of all three columns. A column missing from ``names`` is identified by its sample cells."""
     width = max(map(len, [header, *sample]))
     named = [i for i, cell in enumerate(header) if names and cell.text.strip()]
     texts = [[tidy(row[i]).text for row in sample if i < len(row)] for i in range(width)]
-    held = [[text for text in column if text] for column in texts]
-    free = [i for i in range(width) if i not in names.values() and held[i]]
+    values = [[text for text in column if text] for column in texts]
+    unassigned = [i for i in range(width) if i not in names.values() and values[i]]
     if COMMANDS not in names:
-        fitting = [i for i in free if sum(map(bool, map(_COMMAND.match, held[i]))) * 2 > len(held[i])]
-        names = names | {COMMANDS: _only(fitting, COMMANDS, header)}
-    down = [i for i, cell in enumerate(header) if names and _DOWN.fullmatch(_plain(cell.text))]
-    lists = [i for i in free if i not in (*names.values(), *down) and all(map(_LIST.match, held[i]))]
+        fitting = [
+            i for i in unassigned if sum(map(bool, map(_COMMAND.match, values[i]))) * 2 > len(values[i])
+        ]
+        names = names | {COMMANDS: _single_index(fitting, COMMANDS, header)}
+    down = [i for i, cell in enumerate(header) if names and _DOWN.fullmatch(_normalized(cell.text))]
+    lists = [i for i in unassigned if i not in (*names.values(), *down) and all(map(_LIST.match, values[i]))]
     if LIVE not in names:
         if down:
             cause = (
@@ -139,22 +143,22 @@ def _completed(names: dict[str, int], sample: list[Row], header: Row) -> tuple[i
             )
             raise fault(header[down[0]], f"{cause}: {HEADER}")
         if not lists:
-            raise _lacks(LIVE, header)
+            raise _missing_column_error(LIVE, header)
         # Of two lists of nodes, the shorter one names the leaders.
-        names = names | {LIVE: max(lists, key=lambda i: sum(map(len, held[i])))}
+        names = names | {LIVE: max(lists, key=lambda i: sum(map(len, values[i])))}
     others = [i for i in lists if i != names[LIVE] and i not in named]
-    if others and any(map(_LETTERS.match, held[names[COMMANDS]])):
+    if others and any(map(_LETTERS.match, values[names[COMMANDS]])):
         raise _byzantine(sample[0])
     if NUMBER not in names:
-        taken = names.values()
-        numbers = [i for i in free if i not in taken and whole_number(held[i][0]) is not None]
-        names = names | {NUMBER: _only(numbers, NUMBER, header)}
+        assigned = names.values()
+        numbers = [i for i in unassigned if i not in assigned and whole_number(values[i][0]) is not None]
+        names = names | {NUMBER: _single_index(numbers, NUMBER, header)}
     return names[NUMBER], names[COMMANDS], names[LIVE]
 
 
-def _only(places: list[int], column: str, header: Row) -> int:
+def _single_index(places: list[int], column: str, header: Row) -> int:
     if not places:
-        raise _lacks(column, header)
+        raise _missing_column_error(column, header)
     if len(places) > 1:
         numbers = " and ".join(str(place + 1) for place in places[:2])
         cause = f"columns {numbers} may both be the {column!r}; name the columns in a first line {HEADER}"
@@ -162,7 +166,7 @@ def _only(places: list[int], column: str, header: Row) -> int:
     return places[0]
 
 
-def _lacks(column: str, header: Row) -> FaultError:
+def _missing_column_error(column: str, header: Row) -> FaultError:
     found = ", ".join(cell.text.strip() for cell in header)
     cause = f"the header lacks the column {column!r}; this line has {found!r:.60}; the columns are {HEADER}"
     return FaultError(header[0].line, 1, cause)

@@ -1,9 +1,9 @@
 """Parses the commands of test sets.
 
-* ``(s, r, amt)``: a transfer; ``(s)`` or ``(s,)``: the balance of an account. Both take a consistency level
+* ``(s, r, amt)``: a transfer; ``(s)`` or ``(s,)``: the balance of an account. Both accept a consistency level
   as a last field: ``(s, eventual)``.
 * ``-1002``: the balance of 1002, because spreadsheets change ``(1002)`` to that.
-* ``F(n3)``, ``R(n3)``: node 3 fails, recovers. ``LF``: the leader fails
+* ``F(n3)``, ``R(n3)``: node 3 fails or recovers. ``LF``: the leader fails
   (:mod:`~consensus.course.testset.failures`).
 
 Accounts are numbers, or the letters A to J for the first ten. ``#`` and ``//`` begin a comment.
@@ -37,10 +37,10 @@ _LEVELS: Final = LEVELS | {name: level for level, names in _OTHER_LEVELS.items()
 KNOWN: Final = "(s, r, amt), (s), F(n3), R(n3), LF"
 
 USUAL: Final = r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *(?:, *([a-z]+) *)?\)"
-"""The usual form of a transfer or a read; others take longer to parse."""
+"""Matches the common form of a transfer or a read, for the fast path. Other forms take longer to parse."""
 _USUAL: Final = re.compile(USUAL)
 _USUAL_FAILURE: Final = re.compile(r"([FR])\(n([1-9]\d?)\)")
-_ONE: Final = re.compile(
+_ONE_COMMAND: Final = re.compile(
     rf"{FAILURE}|(?:[a-z]+\s*)?\([^()]*\)|-\s*\d+(?:[.,]\d+)*(?:E\+?\d+)?", re.IGNORECASE
 )
 _NAMED: Final = re.compile(r"(?:(transfer|send|pay|tx|t)|balance|getbalance|read|b)\s*(?=\()", re.IGNORECASE)
@@ -80,12 +80,15 @@ class Command(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_fault(self) -> bool:
-        """Whether a node fails or recovers; no other command runs at the same time."""
+        """Whether the command fails or recovers a node.
+
+        Such a command never runs concurrently with another.
+        """
         return self.kind in ("fail", "recover")
 
     @property
     def one_cluster(self) -> bool:
-        """Whether the command is written for a bank of one cluster: LF, or accounts that are letters."""
+        """Whether the command implies a bank of one cluster: it is LF, or its accounts are letters."""
         if self.is_fault:
             return not self.node
         return not self.text[1:2].isdecimal() and _LETTERED.match(self.text) is not None
@@ -112,14 +115,14 @@ def read_commands(cell: Cell) -> list[Command]:
     if _NOTHING.fullmatch(text):
         return []
     if _BARE.fullmatch(text):
-        return [_of_accounts(cell)]
-    at, end = (1, len(text) - 1) if text[:1] + text[-1:] in ("[]", "{}") else (0, len(text))
-    found: list[Command] = []
-    while (at := _skipped(text, at, end)) < end:
-        one = _ONE.match(text, at, end)
-        found += _commands(part(cell, at, one.end() if one else end))
-        at = one.end() if one else end
-    return found
+        return [_transfer_or_read(cell)]
+    offset, end = (1, len(text) - 1) if text[:1] + text[-1:] in ("[]", "{}") else (0, len(text))
+    commands: list[Command] = []
+    while (offset := _skip_separators(text, offset, end)) < end:
+        command_match = _ONE_COMMAND.match(text, offset, end)
+        commands += _commands(part(cell, offset, command_match.end() if command_match else end))
+        offset = command_match.end() if command_match else end
+    return commands
 
 
 def usual_command(
@@ -134,7 +137,7 @@ def usual_command(
     return Command(text, "transfer", line, column, (int(first), int(second)), int(amount), level=level)
 
 
-def _skipped(text: str, at: int, end: int) -> int:
+def _skip_separators(text: str, at: int, end: int) -> int:
     match = _BETWEEN.match(text, at, end)
     return at if match is None else match.end()
 
@@ -145,22 +148,22 @@ def parse_command(cell: Cell) -> Command:
     Raises:
         FaultError: the cell has no command, or several; the column is that of the wrong field.
     """
-    found = _commands(cell)
-    if len(found) != 1:
+    commands = _commands(cell)
+    if len(commands) != 1:
         raise fault(cell, f"{cell.text!r:.40} is more than one command")
-    return found[0]
+    return commands[0]
 
 
 def _commands(cell: Cell) -> list[Command]:
     """Parse text without separators; ``F(n1, n2)`` is one command for each node."""
     text, line, column = cell
-    about_nodes = failures(cell)
-    if about_nodes is None:
-        return [_of_accounts(cell)]
-    return [Command(text, kind, line, column, node=node) for kind, node in about_nodes]
+    node_commands = failures(cell)
+    if node_commands is None:
+        return [_transfer_or_read(cell)]
+    return [Command(text, kind, line, column, node=node) for kind, node in node_commands]
 
 
-def _of_accounts(cell: Cell) -> Command:
+def _transfer_or_read(cell: Cell) -> Command:
     """Parse a transfer or a read."""
     text, line, column = cell
     if text.startswith("-"):
@@ -173,7 +176,7 @@ def _of_accounts(cell: Cell) -> Command:
     named = _NAMED.match(text)
     inner = part(cell, named.end() if named else 0, len(text))
     if not (_BARE.fullmatch(text) or (inner.text.startswith("(") and inner.text.endswith(")"))):
-        raise fault(cell, f"not a command: {text!r:.40}; known are {KNOWN}")
+        raise fault(cell, f"not a command: {text!r:.40}; the commands are {KNOWN}")
     fields = _fields(inner)
     level = _level(fields)
     if len(fields) not in (1, 3) or (named and (len(fields) == 3) != bool(named[1])):
@@ -202,7 +205,7 @@ def _fields(cell: Cell) -> list[Cell]:
 
 
 def _level(fields: list[Cell]) -> Level:
-    """Remove the last field if it names a level, and return that level; without one, the strongest."""
+    """Remove the last field if it is a consistency level, and return that level (default: linearizable)."""
     last = fields[-1]
     words = _WORDS.fullmatch(last.text)
     if len(fields) == 1 or words is None:

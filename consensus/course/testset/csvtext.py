@@ -26,7 +26,7 @@ class Table:
 
     Attributes:
         text: the text with LF line ends.
-        at, line: offset and line of the next row; set them after reading rows in another way.
+        at, line: offset and line of the next row. Code that reads ``text`` directly must update them.
     """
 
     def __init__(self, text: str) -> None:
@@ -62,10 +62,10 @@ class Table:
 
 def _pattern(separator: str) -> re.Pattern[str]:
     """Matches one cell, with or without quotes, and the separator or line end after it."""
-    mark, blank = re.escape(separator), " \t".replace(separator, "")
+    escaped, blank = re.escape(separator), " \t".replace(separator, "")
     return re.compile(
-        rf'(?:[{blank}]*+"([^"]*+(?:""[^"]*+)*+)"[{blank}]*+(?=[{mark}\n]|\Z)'
-        rf'|((?:[^{mark}\n(\[]++|\([^()\n"]*+\)|\[[^\[\]\n"]*+\]|[(\[])*+))([{mark}\n]|\Z)'
+        rf'(?:[{blank}]*+"([^"]*+(?:""[^"]*+)*+)"[{blank}]*+(?=[{escaped}\n]|\Z)'
+        rf'|((?:[^{escaped}\n(\[]++|\([^()\n"]*+\)|\[[^\[\]\n"]*+\]|[(\[])*+))([{escaped}\n]|\Z)'
     )
 
 

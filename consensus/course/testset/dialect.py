@@ -1,4 +1,4 @@
-"""Finds the separator of a table's cells."""
+"""Detects the character that separates the cells of a CSV or Markdown table."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _HIDDEN: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
 def dialect_of(text: str) -> tuple[str, int]:
     """The separator, and the offset of the first row: after a line like ``sep=;``, otherwise 0.
 
-    The separator is the one that gives most lines three cells or more.
+    Unless the file states it, the separator is the one that splits the most lines into three or more cells.
     """
     sample = text[:SAMPLE_CHARACTERS]
     first = sample.partition("\n")[0]

@@ -1,4 +1,4 @@
-"""Cells with their position in the file, and the error that names a position."""
+"""The cells of a test set file with their positions, and the parse error that reports a position."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def part(cell: Cell, start: int, end: int) -> Cell:
 
 
 def fault(cell: Cell, cause: str) -> FaultError:
-    """Build the error for a cell; if one of its bytes could not be decoded, that is the cause."""
+    """Build the error for a cell. If the cell has an undecodable byte, report that instead of ``cause``."""
     undecoded = _UNDECODED.search(cell.text)
     if undecoded is not None:
         cell, cause = part(cell, *undecoded.span()), "not UTF-8 text; save the file as CSV in UTF-8"

@@ -25,7 +25,9 @@ _ABOUT_NODES: Final = re.compile(rf"(?:({_FAIL})|{_RECOVER})\s*:?\s*(?=[(\[{{]|{
 
 
 def failures(cell: Cell) -> list[tuple[str, NodeId]] | None:
-    """Kind and node of each failure or recovery, with node 0 for the leader; None for other commands.
+    """Parse a command into pairs of ("fail" or "recover", node), where node 0 means the leader.
+
+    Returns None if the cell holds another kind of command.
 
     Raises:
         FaultError: its arguments are not nodes.

@@ -9,13 +9,16 @@ from consensus.course.testset.errors import Cell, fault, part
 from consensus.protocol.types import NodeId
 
 NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,4})(?![^\W_])"
-"""One node, for patterns that ignore letter case; the group is its number, from 1."""
+"""Matches one node name, if compiled with ``re.IGNORECASE``. The group is the node's number, from 1."""
 
 _NODE: Final = re.compile(NODE, re.IGNORECASE)
 _TO: Final = re.compile(rf"\s*(?:-|\.\.\.?|to\b)\s*{NODE}", re.IGNORECASE)
 RANGE_MAX: Final = 1_000
 BARE_MAX: Final = 99
-"""A larger number without an "n" is an account, or several nodes written without separators."""
+"""A number above this without a prefix such as "n" is rejected.
+
+It is probably an account, or several nodes written without separators.
+"""
 _BETWEEN: Final = re.compile(r"(?:[\s,;'\"|/+&\[\](){}]|and\b)*", re.IGNORECASE)
 _OTHER: Final = re.compile(r"[^,;)}\]]*")
 _BRACKETS: Final = ("[]", "{}", "()")
@@ -32,26 +35,28 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
         raise fault(cell, "the live nodes are missing; write them as [n1, n2, …]")
     if any(text.count(opening) != text.count(closing) for opening, closing in _BRACKETS):
         raise fault(cell, f"a bracket of {text!r:.40} is missing; live nodes are written [n1, n2, …]")
-    at, end = 0, len(text)
+    offset, end = 0, len(text)
     nodes: dict[NodeId, None] = {}
-    while (at := _end(_BETWEEN, text, at, end)) < end:
-        match = _NODE.match(text, at, end)
+    while (offset := _end(_BETWEEN, text, offset, end)) < end:
+        match = _NODE.match(text, offset, end)
         if match is None:
-            other = part(cell, at, max(_end(_OTHER, text, at, end), at + 1))
+            other = part(cell, offset, max(_end(_OTHER, text, offset, end), offset + 1))
             raise fault(other, f"not a node: {other.text!r:.40}; live nodes are written [n1, n2, …]")
         first = last = int(match[1])
         if to := _TO.match(text, match.end(), end):
             match, last = to, int(to[1])
-        named = part(cell, at, match.end())
-        if match.start(1) == at and last > BARE_MAX:
-            raise fault(named, f"{named.text!r:.40} is no node of a bank; nodes are written n1, n2, …")
+        cell_part = part(cell, offset, match.end())
+        if match.start(1) == offset and last > BARE_MAX:
+            raise fault(
+                cell_part, f"{cell_part.text!r:.40} is no node of a bank; nodes are written n1, n2, …"
+            )
         if not first <= last < first + RANGE_MAX:
-            raise fault(named, f"{named.text!r:.40} is no range of at most {RANGE_MAX} nodes")
+            raise fault(cell_part, f"{cell_part.text!r:.40} is no range of at most {RANGE_MAX} nodes")
         for node in range(first, last + 1):
             if node in nodes:
-                raise fault(named, f"node {node} occurs twice")
+                raise fault(cell_part, f"node {node} occurs twice")
             nodes[node] = None
-        at = match.end()
+        offset = match.end()
     return tuple(nodes)
 
 

@@ -41,16 +41,22 @@ class Oracle:
         return (account - 1) // self.range
 
     def run(self, live: Iterable[int], commands: Iterable[tuple[str, tuple[int, ...]]]) -> Expected:
-        """``commands``: ("transfer", (s, r, amount)), ("read", (s,)), ("fail", (n,)), ("recover", (n,))."""
+        """Predict the results of ``commands``, starting with the nodes ``live``.
+
+        A command is ("transfer", (sender, receiver, amount)), ("read", (account,)), ("fail", (node,)) or
+        ("recover", (node,)).
+        """
         up = set(live)
         expected = Expected()
-        held: dict[int, dict[int, int]] = {node: {} for nodes in self.members.values() for node in nodes}
-        named: set[int] = set()
+        node_balances: dict[int, dict[int, int]] = {
+            node: {} for nodes in self.members.values() for node in nodes
+        }
+        used_accounts: set[int] = set()
 
         def has_majority(cluster: int) -> bool:
             return 2 * sum(node in up for node in self.members[cluster]) > self.size
 
-        state: dict[int, dict[int, int]] = {cluster: {} for cluster in self.members}
+        cluster_balances: dict[int, dict[int, int]] = {cluster: {} for cluster in self.members}
         for kind, fields in commands:
             read: int | None = None
             if kind == "fail":
@@ -60,25 +66,29 @@ class Oracle:
                 up.add(fields[0])
                 outcome = "ok"
             else:
-                named.update(fields[:2] if kind == "transfer" else fields)
+                used_accounts.update(fields[:2] if kind == "transfer" else fields)
                 touched = [self.cluster(account) for account in (fields if kind == "read" else fields[:2])]
                 is_void = kind == "transfer" and (fields[2] < 1 or fields[0] == fields[1])
                 if is_void or not all(map(has_majority, touched)):
                     outcome = "none"
                 elif kind == "read":
-                    outcome, read = "ok", state[touched[0]].get(fields[0], self.balance)
+                    outcome, read = "ok", cluster_balances[touched[0]].get(fields[0], self.balance)
                 else:
-                    outcome = self._transfer(state[touched[0]], state[touched[1]], *fields)
+                    outcome = self._transfer(
+                        cluster_balances[touched[0]], cluster_balances[touched[1]], *fields
+                    )
             expected.outcomes.append(outcome)
             expected.reads.append(read)
             for cluster in self.members:
                 if has_majority(cluster):
                     for node in self.members[cluster]:
                         if node in up:
-                            held[node] = dict(state[cluster])
-        for account in sorted(named):
+                            node_balances[node] = dict(cluster_balances[cluster])
+        for account in sorted(used_accounts):
             nodes = self.members[self.cluster(account)]
-            expected.balances[account] = {node: held[node].get(account, self.balance) for node in nodes}
+            expected.balances[account] = {
+                node: node_balances[node].get(account, self.balance) for node in nodes
+            }
         return expected
 
     def _transfer(

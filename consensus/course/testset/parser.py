@@ -1,7 +1,8 @@
 """Parses test sets: tables with set numbers, commands and live nodes, under any column names.
 
-The number and the live nodes are in a set's first row or every row. :mod:`~consensus.course.testset.columns`
-finds the columns, :mod:`~consensus.course.testset.commands` reads the commands.
+A set's number and live nodes appear in its first row, and may be repeated in its other rows.
+:mod:`~consensus.course.testset.columns` finds the columns, and :mod:`~consensus.course.testset.commands`
+parses the commands.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ _BEFORE_NUMBER: Final = re.compile(r"(?:test)?\s*(?:set|case)?\s*#?\s*", re.IGNO
 class TestSet(msgspec.Struct, frozen=True):
     """Commands to run on a bank after a reset, at first with only the ``live`` nodes up.
 
-    ``one_cluster``: the file is written for a bank of one cluster.
+    ``line`` and ``live_column`` locate the list of live nodes in the file. ``one_cluster`` is true if the
+    file is written for a bank of one cluster.
     """
 
     __test__ = False  # for pytest: not a class of tests
@@ -58,8 +60,8 @@ def parse(data: bytes) -> list[TestSet]:
     table = Table(text)
     head = list(islice(table, HEAD_ROWS))
     if all(len(row) == 1 for row in head):
-        # After a program has opened a table with the wrong separator and saved it, each row is one quoted
-        # cell.
+        # If a spreadsheet opened the file with the wrong separator and saved it, each row is one quoted cell.
+        # Parse the contents of these cells as the real rows.
         above = "\n" * (head[0][0].line - 1)
         table = Table(above + "\n".join(row[0].text for row in chain(head, table)))
         head = list(islice(table, HEAD_ROWS))
@@ -72,12 +74,12 @@ def parse(data: bytes) -> list[TestSet]:
     for row in table:
         reader.read(row)
         reader.read_usual(usual)
-    return _of_one_kind(reader.sets)
+    return _mark_one_cluster(reader.sets)
 
 
-def _of_one_kind(sets: list[TestSet]) -> list[TestSet]:
+def _mark_one_cluster(sets: list[TestSet]) -> list[TestSet]:
     """Mark the sets if they are for one cluster, and check that accounts are all letters or all numbers."""
-    commands = [command for each in sets for command in each.commands]
+    commands = [command for test_set in sets for command in test_set.commands]
     marked = [command for command in commands if command.one_cluster]
     if not marked:
         return sets
@@ -86,7 +88,7 @@ def _of_one_kind(sets: list[TestSet]) -> list[TestSet]:
         if letters and command.accounts and not command.one_cluster:
             cause = f"account {command.accounts[0]} is a number, but other rows name accounts by letters"
             raise FaultError(command.line, command.column, cause)
-    return [msgspec.structs.replace(each, one_cluster=True) for each in sets]
+    return [msgspec.structs.replace(test_set, one_cluster=True) for test_set in sets]
 
 
 def _set_number(cell: Cell) -> int | None:
@@ -104,7 +106,10 @@ class _Reader:
         self._total = 0
         self._number_text = self._live_text = ""
         self._up: set[NodeId] | None = set()
-        """The nodes that are up after the last row; None after LF, since any node may have led."""
+        """The nodes that are up after the last row.
+
+        It is None after LF (the leader fails), because the parser cannot know which node that is.
+        """
 
     def read(self, row: Row) -> None:
         number, action, live = self._cells(row)
@@ -124,18 +129,18 @@ class _Reader:
             self.sets[-1].commands.extend(commands)
             for command in commands:
                 if command.kind == "fail" or command.kind == "recover":
-                    self._follow(command)
+                    self._track_live_nodes(command)
         if live.text and live.text != self._live_text:
-            self._compare(live, before)
+            self._check_live_nodes(live, before)
 
     def refuse_too_many(self, rows: UsualRows) -> None:
-        """Refuse a file with too many usual rows before parsing it, which takes much longer."""
+        """Reject a file with too many commands early, by counting its fast-path rows without parsing them."""
         place = rows.place_of(COMMANDS_MAX - self._total + 1)
         if place is not None:
             raise FaultError(*place, TOO_MANY)
 
     def read_usual(self, rows: UsualRows) -> None:
-        """Read rows as long as they have the usual form and belong to the same set."""
+        """Read rows on the fast path, for as long as they have the common form and belong to the same set."""
         if not self.sets:
             return
         commands = self.sets[-1].commands
@@ -173,14 +178,14 @@ class _Reader:
         self.sets.append(TestSet(number, nodes, [], live.line, live.column))
         self._live_text, self._up = live.text, set(nodes)
 
-    def _follow(self, command: Command) -> None:
+    def _track_live_nodes(self, command: Command) -> None:
         if self._up is not None and command.kind == "recover":
             self._up = self._up | {command.node}
         elif self._up is not None:
             self._up = self._up - {command.node} if command.node else None
 
-    def _compare(self, live: Cell, before: set[NodeId] | None) -> None:
-        """Check that a later row lists the nodes live at the set's start, or just before or after the row."""
+    def _check_live_nodes(self, live: Cell, before: set[NodeId] | None) -> None:
+        """Check that a row lists the nodes that are live at the set's start, or before or after the row."""
         nodes = set(node_list(live))
         if self._up is not None and nodes not in (set(self.sets[-1].live), before, self._up):
             cause = f"the live nodes of set {self.sets[-1].number} change here without F or R"

@@ -21,7 +21,10 @@ LENGTH_BYTES: Final = 4
 
 
 class Frame(msgspec.Struct, array_like=True):
-    """A part of a file: sets without commands, commands of the last set, or an error."""
+    """One piece of the result: new sets without commands, more commands of the last set, or an error.
+
+    ``fault`` is the error's (line, column, cause).
+    """
 
     sets: list[TestSet] = []
     commands: list[Command] = []

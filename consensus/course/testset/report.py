@@ -61,7 +61,10 @@ class SetReport(msgspec.Struct, frozen=True):
 
     @property
     def transactions(self) -> list[tuple[AccountId, ...]]:
-        """The accounts of each committed transfer, which PrintReshard partitions."""
+        """The accounts of each committed transfer.
+
+        PrintReshard uses them to decide which accounts to move.
+        """
         return [
             row.accounts
             for row in self.commands
@@ -86,7 +89,7 @@ def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
 
     Args:
         commands: the results of one set.
-        busy_s: the time during which transfers or reads were under way.
+        busy_s: the time during which transfers or reads were in progress.
     """
     answered = [command for command in commands if command.answered]
     done = sum(command.outcome in ("committed", "ok") for command in answered)

@@ -1,4 +1,8 @@
-"""Runs the course's test sets on a bank and reports results, balances, views and performance."""
+"""Runs the course's test sets on a bank and reports results, balances, views and performance.
+
+A test set lists transfers, reads, and the commands F (fail a node), R (recover a node) and LF (fail the
+leader). Its *live* nodes are those that are up at its start. A *view* is one leader's term.
+"""
 
 from __future__ import annotations
 
@@ -29,9 +33,12 @@ DEADLINE_S: Final = 5.0
 LOST_DEADLINE_S: Final = 0.5
 """The deadline for a read that needs a majority when its cluster has none, so no answer is expected."""
 LEADER_TIMEOUT_S: Final = 5.0
-"""How long a set waits, after its live nodes are set, until each cluster with a majority has a leader."""
+"""Timeout, at the start of a set, for each cluster with a majority to get its leader."""
 HOLD_S: Final = 60.0
-"""Elections are suspended until the first command, or for this long if the runner exits before that."""
+"""Elections are suspended from the reset to the first command.
+
+The suspension expires after this time, in case the runner exits before then.
+"""
 ACCOUNTS_MAX: Final = 5_000
 """The most accounts in one request to a node."""
 CONCURRENT_MAX: Final = 1_000
@@ -46,11 +53,13 @@ def check(sets: Iterable[TestSet], topology: Topology) -> None:
     Raises:
         FaultError: the first node that does not exist.
     """
-    for each in sets:
-        for node in each.live:
+    for test_set in sets:
+        for node in test_set.live:
             if node not in topology.nodes:
-                raise FaultError(each.line, each.live_column, f"there is no node n{node} in this topology")
-        for command in each.commands:
+                raise FaultError(
+                    test_set.line, test_set.live_column, f"there is no node n{node} in this topology"
+                )
+        for command in test_set.commands:
             if command.node and command.node not in topology.nodes:
                 raise FaultError(
                     command.line, command.column, f"there is no node n{command.node} in this topology"
@@ -85,18 +94,18 @@ class SetRunner:
         """Reset the bank, run one set and return its report. Nodes that the set failed stay failed.
 
         Raises:
-            OperatorError, TimeoutError, ConnectionError: a node does not answer its operator.
+            OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
         """
-        async with AdminClient(self.topology, self._secret) as fleet:
+        async with AdminClient(self.topology, self._secret) as admin:
             try:
-                await fleet.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=HOLD_S)
+                await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=HOLD_S)
                 client = BankClient(self.topology, self._secret, name=f"testset-{test_set.number}")
                 async with client:
-                    return await _Run(fleet, client, test_set, self._deadline_s, self._on_progress).run()
+                    return await _Run(admin, client, test_set, self._deadline_s, self._on_progress).run()
             except BaseException:
-                # Elections may still be suspended, and the live bank keeps running.
+                # The bank keeps running after this error, so lift the suspension of elections.
                 with suppress(OperatorError, SecretError):
-                    await fleet.hold(self.topology.nodes, 0)
+                    await admin.hold(self.topology.nodes, 0)
                 raise
 
 
@@ -105,16 +114,16 @@ class _Run:
 
     def __init__(
         self,
-        fleet: AdminClient,
+        admin: AdminClient,
         client: BankClient,
         test_set: TestSet,
         deadline_s: float,
         on_progress: Callable[[int], None] = lambda _: None,
     ) -> None:
         self._on_progress = on_progress
-        self._over = 0
-        self._topology = fleet.topology
-        self._fleet = fleet
+        self._finished_count = 0
+        self._topology = admin.topology
+        self._admin = admin
         self._client = client
         self._set = test_set
         self._deadline_s = deadline_s
@@ -125,7 +134,7 @@ class _Run:
         missing = [node for node in test_set.live if node not in self._topology.nodes]
         self._notes = [f"this bank has no {nodes_text(missing)}"] if missing else []
         self._seen = SeenVersions()
-        self._room = asyncio.Semaphore(CONCURRENT_MAX)
+        self._free_slots = asyncio.Semaphore(CONCURRENT_MAX)
 
     async def run(self) -> SetReport:
         await self._begin()
@@ -135,7 +144,7 @@ class _Run:
             first = segment[0]
             if first.is_fault:
                 results.append(await self._barrier(first))
-                self._count()
+                self._report_progress()
                 continue
             started = time.perf_counter()
             results += await self._concurrently(segment)
@@ -152,9 +161,9 @@ class _Run:
             notes=self._notes,
         )
 
-    def _count(self) -> None:
-        self._over += 1
-        self._on_progress(self._over)
+    def _report_progress(self) -> None:
+        self._finished_count += 1
+        self._on_progress(self._finished_count)
 
     # --- nodes ------------------------------------------------------------
 
@@ -166,19 +175,20 @@ class _Run:
         """
         await self._client.ready(LEADER_TIMEOUT_S)
         down = [node for node in self._topology.nodes if node not in self._live]
-        await asyncio.gather(*(self._fleet.call(node, "fail") for node in down))
+        await asyncio.gather(*(self._admin.call(node, "fail") for node in down))
         leaders = {
             cluster: min(self._live.intersection(self._topology.cluster_by_id[cluster].members))
             for cluster in self._clusters_with_majority()
         }
         first = {cluster.first_leader for cluster in self._topology.clusters}
-        await self._fleet.hold([node for node in leaders.values() if node not in first], 0)
+        # Lift the suspension only for the intended new leaders, so that they win the elections.
+        await self._admin.hold([node for node in leaders.values() if node not in first], 0)
         try:
-            await self._fleet.wait_led(leaders, LEADER_TIMEOUT_S)
+            await self._admin.wait_led(leaders, LEADER_TIMEOUT_S)
         except TimeoutError:
             nodes = nodes_text(sorted(leaders.values()))
             self._notes.append(f"{nodes} did not all lead {LEADER_TIMEOUT_S:g} s after the start")
-        await self._fleet.hold(self._topology.nodes, 0)
+        await self._admin.hold(self._topology.nodes, 0)
 
     def _clusters_with_majority(self) -> set[ClusterId]:
         return {
@@ -196,12 +206,13 @@ class _Run:
             cause = f"this bank has no n{node}" if node else "LF needs a bank of one cluster with a leader"
             return CommandResult(command.text, None, command.kind, REFUSED, reason=cause)
         if command.kind == "fail":
-            await self._fleet.call(node, "fail")
+            await self._admin.call(node, "fail")
             self._live.discard(node)
         else:
+            # Resolve first, or a transfer that is waiting for this node's cluster could still commit.
             if self._unresolved:
-                await self._resolve()  # else a transfer that still waits for this node's cluster could commit
-            await self._fleet.call(node, "recover")
+                await self._resolve()
+            await self._admin.call(node, "recover")
             self._live.add(node)
             await self._resolve()
         latency_ms = (time.perf_counter() - started) * 1e3
@@ -214,14 +225,16 @@ class _Run:
         """The leader of a bank of one cluster; 0 if there is none, or more than one."""
         if len(self._topology.clusters) > 1:
             return 0
-        leaders = leaders_in(await self._fleet.statuses())
+        leaders = leaders_in(await self._admin.statuses())
         return next(iter(leaders.values()), 0)
 
     async def _settle(self, before: str) -> None:
-        """Wait until every answered decision is applied on all live replicas of clusters with a majority."""
-        able = [self._topology.cluster_by_id[cluster] for cluster in sorted(self._clusters_with_majority())]
+        """Wait until the live replicas of clusters with a majority have applied all answered transactions."""
+        clusters = [
+            self._topology.cluster_by_id[cluster] for cluster in sorted(self._clusters_with_majority())
+        ]
         try:
-            await settle(self._fleet, able, self._live, self._answered, SETTLE_TIMEOUT_S)
+            await settle(self._admin, clusters, self._live, self._answered, SETTLE_TIMEOUT_S)
         except TimeoutError:
             self._notes.append(
                 f"before {before}: not every live replica applied all answered decisions within "
@@ -236,26 +249,28 @@ class _Run:
         tasks: list[asyncio.Task[CommandResult]] = []
         async with asyncio.TaskGroup() as group:
             for command in commands:
-                await self._room.acquire()
+                await self._free_slots.acquire()
                 before = {last[account] for account in command.accounts if account in last}
-                task = group.create_task(self._after(before, command))
+                task = group.create_task(self._execute_after(before, command))
                 for account in command.accounts:
                     last[account] = task
                 tasks.append(task)
         return [task.result() for task in tasks]
 
-    async def _after(self, before: set[asyncio.Task[CommandResult]], command: Command) -> CommandResult:
+    async def _execute_after(
+        self, before: set[asyncio.Task[CommandResult]], command: Command
+    ) -> CommandResult:
         try:
             if before:
                 await asyncio.wait(before)
-            lost = self._without_majority(command)
-            result = await self._execute(command, lost is not None)
-            if lost is not None and not result.answered:
-                result.reason = lost
-            self._count()
+            no_majority = self._without_majority(command)
+            result = await self._execute(command, no_majority is not None)
+            if no_majority is not None and not result.answered:
+                result.reason = no_majority
+            self._report_progress()
             return result
         finally:
-            self._room.release()
+            self._free_slots.release()
 
     def _without_majority(self, command: Command) -> str | None:
         """Name a cluster without a majority that the command touches; None if there is none."""
@@ -269,9 +284,9 @@ class _Run:
                 return f"cluster {cluster.id} has no majority ({nodes_text(live) or 'none'} of {members})"
         return None
 
-    async def _execute(self, command: Command, lost: bool) -> CommandResult:
+    async def _execute(self, command: Command, lacks_majority: bool) -> CommandResult:
         level = command.level.name.lower()
-        expects_no_answer = lost and command.level in (Level.LINEARIZABLE, Level.LEASE)
+        expects_no_answer = lacks_majority and command.level in (Level.LINEARIZABLE, Level.LEASE)
         try:
             if command.kind == "read":
                 values = await self._client.read(
@@ -297,7 +312,7 @@ class _Run:
         return self._transfer_result(command, level, result)
 
     def _transfer_result(self, command: Command, level: str, result: TxResult) -> CommandResult:
-        self._note(result)
+        self._note_if_final(result)
         row = CommandResult(
             command.text,
             level,
@@ -328,14 +343,16 @@ class _Run:
             accounts=command.accounts,
         )
 
-    def _note(self, result: TxResult) -> None:
+    def _note_if_final(self, result: TxResult) -> None:
         if result.final:
             self._answered.add(str(result.id))
 
     async def _resolve(self) -> None:
         """Resolve unknown transfers whose clusters have a majority; the others stay unknown."""
-        able = self._clusters_with_majority()
-        pending = [(row, result) for row, result in self._unresolved if result.clusters[0] in able]
+        majority_clusters = self._clusters_with_majority()
+        pending = [
+            (row, result) for row, result in self._unresolved if result.clusters[0] in majority_clusters
+        ]
         deadline_s = max(self._deadline_s, DEADLINE_S)
         answers = await asyncio.gather(
             *(self._client.resolve(result.id, deadline_s=deadline_s) for _, result in pending)
@@ -344,7 +361,7 @@ class _Run:
             if answer.final:
                 row.resolved = answer.outcome
                 row.reason = answer.reason
-                self._note(answer)
+                self._note_if_final(answer)
                 self._unresolved.remove((row, result))
         await self._settle("the balances")
 
@@ -352,25 +369,25 @@ class _Run:
 
     async def _balances(self) -> dict[str, dict[str, int]]:
         """Read every account of the set on every node of its cluster, including failed nodes."""
-        named = sorted({account for command in self._set.commands for account in command.accounts})
+        used = sorted({account for command in self._set.commands for account in command.accounts})
         by_cluster: dict[ClusterId, list[AccountId]] = {}
-        for account in named:
+        for account in used:
             cluster = self._client.directory.cluster_of(account)
             if cluster is not None:
                 by_cluster.setdefault(cluster, []).append(account)
-        found: dict[AccountId, dict[str, int]] = {}
+        balances: dict[AccountId, dict[str, int]] = {}
         for cluster, accounts in by_cluster.items():
             members = self._topology.cluster_by_id[cluster].members
             for first in range(0, len(accounts), ACCOUNTS_MAX):
                 ids = accounts[first : first + ACCOUNTS_MAX]
-                for node, body in (await self._fleet.ask(members, "accounts", ids=ids)).items():
+                for node, body in (await self._admin.ask(members, "accounts", ids=ids)).items():
                     for account, balance, *_ in body["accounts"]:
-                        found.setdefault(account, {})[str(node)] = balance
-        return {str(account): found[account] for account in sorted(found)}
+                        balances.setdefault(account, {})[str(node)] = balance
+        return {str(account): balances[account] for account in sorted(balances)}
 
     async def _views(self) -> list[dict[str, Any]]:
-        """Every NEW-VIEW since the set began, from the replica with the longest list in each cluster."""
-        bodies = await self._fleet.ask(self._topology.nodes, "views")
+        """The NEW-VIEW messages since the set began, from the replica in each cluster that has the most."""
+        bodies = await self._admin.ask(self._topology.nodes, "views")
         views: list[dict[str, Any]] = []
         for cluster in self._topology.clusters:
             lists = [bodies[node]["views"] for node in cluster.members if node in bodies]
@@ -383,15 +400,15 @@ class _Run:
 
 def segments(commands: Sequence[Command]) -> list[list[Command]]:
     """Split the commands at F and R, which run alone; those between may run at the same time."""
-    found: list[list[Command]] = []
+    groups: list[list[Command]] = []
     for command in commands:
-        if command.is_fault or not found or found[-1][0].is_fault:
-            found.append([command])
+        if command.is_fault or not groups or groups[-1][0].is_fault:
+            groups.append([command])
         else:
-            found[-1].append(command)
-    return found
+            groups[-1].append(command)
+    return groups
 
 
 def nodes_text(nodes: Iterable[NodeId]) -> str:
-    """``n1, n2``, as in the files."""
+    """Format nodes as test set files do: ``n1, n2``."""
     return ", ".join(f"n{node}" for node in nodes)

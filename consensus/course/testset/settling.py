@@ -11,7 +11,7 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import NodeId
 
 SETTLE_TIMEOUT_S: Final = 5.0
-"""The longest wait."""
+"""Timeout for the replicas to catch up."""
 ASK_TIMEOUT_S: Final = 1.0
 
 
@@ -20,12 +20,16 @@ async def settle(
 ) -> None:
     """Wait until each decision in ``answered`` is applied on all ``live`` replicas of ``clusters``.
 
-    The positions in an answer are not enough: for a participant they name the slot of its Prepare entry (P),
-    and only that cluster itself has the slot of the decision. Two observations in this order are enough.
+    The log positions in an answer are not enough for this. For a participant of two-phase commit they give
+    the slot of its Prepare entry, and only that cluster knows the slot of the decision. So two conditions are
+    checked, in this order.
+
     First, each cluster has an established leader with nothing in flight, and all its live replicas have
-    applied the same slots. Then each of them has applied the P of every answered transaction, because the
-    cluster voted after P was chosen, and an established leader has all chosen slots. Second, no replica holds
-    a lock of an answered transaction, because only the decision releases the locks of a prepared transaction.
+    applied the same slots. Then they have applied the Prepare of every answered transaction: the cluster
+    voted after its Prepare was chosen, and an established leader has all chosen slots.
+
+    Second, no replica holds a lock of an answered transaction. Only the decision releases the locks of a
+    prepared transaction, so the decision is applied too.
 
     Args:
         clusters: the clusters with a majority among ``live``.
@@ -51,10 +55,10 @@ def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool
     """Whether a leader among ``members`` has nothing in flight, and all have applied the same slots."""
     if not statuses.keys() >= set(members):
         return False
-    found = [statuses[node] for node in members]
+    member_statuses = [statuses[node] for node in members]
     leaders = [
         status
-        for status in found
+        for status in member_statuses
         if status["role"] == "leader"
         and status["established"]
         and status["proposed"] == status["watermark"] == status["applied"]
@@ -63,15 +67,15 @@ def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool
     return any(
         all(
             status["applied"] == leader["applied"] and status["ballot"] == leader["ballot"]
-            for status in found
+            for status in member_statuses
         )
         for leader in leaders
     )
 
 
-async def _holds_lock(fleet: AdminClient, nodes: list[NodeId], answered: set[str]) -> bool:
+async def _holds_lock(admin: AdminClient, nodes: list[NodeId], answered: set[str]) -> bool:
     """Whether a node holds a lock of an answered transaction, or does not answer."""
-    bodies = await fleet.ask(nodes, "locks", timeout_s=ASK_TIMEOUT_S)
+    bodies = await admin.ask(nodes, "locks", timeout_s=ASK_TIMEOUT_S)
     if len(bodies) < len(nodes):
         return True
     return any(lock["tx"] in answered for body in bodies.values() for lock in body["locks"])

@@ -1,4 +1,4 @@
-"""Fast path for large files: parses rows that hold one command of the usual form with a single regex."""
+"""Fast path for large test set files: parses a row with one plain transfer or read by a single regex."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ class UsualRows:
         )
 
     def take(self, number: str, live: str) -> Iterator[Command]:
-        """Parse the next rows, as long as they have the usual form and belong to the same set.
+        """Parse the next rows, as long as they have the common form and belong to the same set.
 
         Args:
             number: the set number in the set's first row; further rows repeat it or leave it empty.
-            live: the live nodes in the first row; likewise.
+            live: the live nodes in the first row; further rows repeat them or leave them empty.
         """
         numbers, lives = (None, "", number, f'"{number}"'), (None, "", live, f'"{live}"')
         table, match_row, groups = self._table, self._match, self._groups
@@ -64,14 +64,14 @@ class UsualRows:
 
 def _pattern(columns: Columns, separator: str) -> re.Pattern[str]:
     """Matches a whole row. Cells after the command may be missing; extra cells must be empty."""
-    mark = re.escape(separator)
-    plain = rf'[^{mark}"\n(\[]*'
+    escaped = re.escape(separator)
+    plain = rf'[^{escaped}"\n(\[]*'
     cells = [plain] * columns.named
     number, commands, live = columns.places
     cells[number] = rf'(?P<number>"?{plain}"?)'
     cells[commands] = rf'(?P<quote>")?(?P<command>{USUAL})(?(quote)")'
     cells[live] = rf'(?P<live>"[^"\n]*"|\[[^\[\]\n"]*\]|{plain})'
-    behind = ""
+    trailing = ""
     for cell in reversed(cells[commands + 1 :]):
-        behind = f"(?:{mark}{cell}{behind})?"
-    return re.compile(rf"{mark.join(cells[: commands + 1])}{behind}{mark}*(?:\n|\Z)")
+        trailing = f"(?:{escaped}{cell}{trailing})?"
+    return re.compile(rf"{escaped.join(cells[: commands + 1])}{trailing}{escaped}*(?:\n|\Z)")

@@ -1,12 +1,17 @@
-"""Lets the judge ask your bank: save this beside your bank.py, and judge 'python3 wrapper.py'.
+"""Connects your bank to the judge.
 
-bank.py has a function for each operation below; one that is missing counts as unsupported. They return
-* transfer: "committed", "funds" or "locked" (it never runs), or "unknown"; many threads call it, and balance
-* print_balance: what each node stores, {1: 8, 2: 8, 3: 10}
-* print_db: the accounts that have changed, {1: {21: 8, 700: 12}}
-* print_view: the elections, [{"cluster": 1, "ballot": 2, "leader": 2}]
-* reset: the process id of each node, or None.
-The function stop, if there is one, ends your processes.
+Save this file next to your bank.py, and judge 'python3 wrapper.py'.
+
+bank.py defines a function for each entry of OPERATIONS; a missing one counts as unsupported. The functions
+transfer and balance are called from many threads concurrently. The return values are:
+
+* transfer: "committed", "funds" or "locked" (aborted for that reason), or "unknown"
+* print_balance: the balance on each node, such as {1: 8, 2: 8, 3: 10}
+* print_db: the changed accounts on each node, such as {1: {21: 8, 700: 12}}
+* print_view: the elections, such as [{"cluster": 1, "ballot": 2, "leader": 2}]
+* reset: the process id of each node, or None
+
+If bank.py defines stop, it is called at the end and should terminate your processes.
 """
 
 import importlib
@@ -16,7 +21,7 @@ import threading
 import traceback
 from typing import Any
 
-OPERATIONS = {  # the arguments of each, and the name of its result
+OPERATIONS = {  # for each operation: its arguments, and the answer field that holds its result
     "reset": (["clusters", "nodes", "accounts", "balance", "live"], "pids"),
     "transfer": (["from", "to", "amount"], "result"),
     "balance": (["account"], "balance"),
@@ -46,8 +51,8 @@ def perform(bank: Any, request: dict[str, Any]) -> dict[str, Any]:
 
 def main() -> None:
     requests, answers = os.fdopen(os.dup(0)), os.dup(1)
-    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # processes of the bank shall not read requests
-    os.dup2(2, 1)  # for whatever the bank prints
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # the bank's processes must not read requests
+    os.dup2(2, 1)  # whatever the bank prints goes to standard error
     bank = importlib.import_module("bank")
 
     def answer(request: dict[str, Any]) -> None:

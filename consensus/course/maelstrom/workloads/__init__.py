@@ -1,1 +1,1 @@
-"""What clients ask, and how the answers are judged: a module for each kind of workload."""
+"""The workloads of a Maelstrom run. Each generates the clients' requests and judges the answers."""

@@ -13,7 +13,9 @@ from consensus.course.maelstrom.operations import Body, Findings, Operation
 
 
 class Workload(ABC):
-    """Makes the requests of a run and judges the answers, with memory in proportion to the requests.
+    """Generates the requests of a run and judges the answers.
+
+    ``draw`` is the run's random number generator. Memory use is proportional to the number of requests.
 
     Attributes:
         replies: the fields that the answer to each request must have.

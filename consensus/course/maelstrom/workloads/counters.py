@@ -1,4 +1,4 @@
-"""``g-counter`` and ``pn-counter``: in the end, every node returns the sum of what was added."""
+"""The workloads ``g-counter`` and ``pn-counter``: every node must eventually return the sum of all deltas."""
 
 from __future__ import annotations
 
@@ -62,8 +62,8 @@ class Counter(Workload):
             if read.outcome != "ok":
                 findings.add("no_last_read", f"{read.node} answered no read at the end", read)
                 continue
-            place = read.reply["value"] - self._sum - least
-            if place < 0 or not sums >> place & 1:
+            bit = read.reply["value"] - self._sum - least
+            if bit < 0 or not sums >> bit & 1:
                 text = f"{read.node} returned {read.reply['value']}; {self._sum} was acknowledged"
                 text += f", and {len(self._open)} additions have no outcome" if self._open else ""
                 findings.add("wrong_sum", text, read)

@@ -1,8 +1,8 @@
 """Finds the anomalies of transactions that append to lists and read them.
 
-A list shows every value that was appended to it before, in order, so the order of the writers of a key is
-known as far as it was read (Kingsbury, Alvaro: Elle, 2020). Each finding follows from the answers. If there
-are no findings, there may still be anomalies that no read has shown.
+A list shows every value that was appended to it, in order. So a read reveals the order of the key's writers
+up to that point (Kingsbury and Alvaro, Elle, 2020). Every reported anomaly is proved by the answers, but an
+anomaly that no read reveals is missed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ MODELS: Final = {
     "read-committed": Model(False, False),
 }
 REASONS: Final = {"real time": "it was answered before the next one began"}
-"""Texts for reasons that the graph names."""
+"""Fuller wording for the edge reasons that :class:`Graph` supplies itself."""
 
 
 class Link(NamedTuple):
@@ -63,7 +63,7 @@ class Read(NamedTuple):
 
 
 class Lists:
-    """What the transactions of a run say about each key."""
+    """The writers and the reads of each key, collected from the transactions of a run."""
 
     def __init__(self, operations: Sequence[Operation], model: Model, findings: Findings) -> None:
         self.findings = findings
@@ -81,19 +81,21 @@ class Lists:
     def _read(self, operation: Operation) -> None:
         """Collect the reads of a transaction, and compare them with each other and with its appends."""
         own: dict[Key, list[Element]] = {}
-        known: dict[Key, list[Element]] = {}
+        earlier_reads: dict[Key, list[Element]] = {}
         for function, key, value in operation.reply["txn"]:
             if function == "append":
                 own.setdefault(key, []).append(value)
                 continue
-            found, mine = value or [], own.get(key, [])
-            before = found[: max(0, len(found) - len(mine))]
-            if found[len(before) :] != mine or (key in known and known[key] != before):
+            values, own_appends = value or [], own.get(key, [])
+            before = values[: max(0, len(values) - len(own_appends))]
+            if values[len(before) :] != own_appends or (
+                key in earlier_reads and earlier_reads[key] != before
+            ):
                 if self.model.reads_before_writes:
-                    text = f"a transaction read {short(found)} from key {key}, against its own earlier steps"
+                    text = f"a transaction read {short(values)} from key {key}, against its own earlier steps"
                     self.findings.add("internal", text, operation)
-                before = [each for each in found if each not in mine]
-            known[key] = before
+                before = [element for element in values if element not in own_appends]
+            earlier_reads[key] = before
             self.reads.setdefault(key, []).append(Read(operation, before))
 
     def order(self, key: Key) -> list[Element] | None:
@@ -114,24 +116,24 @@ class Lists:
     def _is_possible(self, key: Key, read: Read, writers: dict[Element, Operation]) -> bool:
         """Whether every value of a read was appended once, by a transaction that was not refused."""
         total = self.findings.counts.total()
-        if any(isinstance(each, list | dict) or each not in writers for each in read.found):
+        if any(isinstance(element, list | dict) or element not in writers for element in read.found):
             text = f"a read of key {key} shows a value that nobody has appended: {short(read.found)}"
             self.findings.add("invented_value", text, read.operation)
             return False
         if len(set(read.found)) < len(read.found):
             text = f"a read of key {key} shows a value twice: {short(read.found)}"
             self.findings.add("duplicate_value", text, read.operation)
-        for each in read.found:
-            if writers[each].outcome == "fail":
-                text = f"a read of key {key} shows {each}, whose transaction was answered with an error"
-                self.findings.add("aborted_read", text, writers[each], read.operation)
+        for element in read.found:
+            if writers[element].outcome == "fail":
+                text = f"a read of key {key} shows {element}, whose transaction was answered with an error"
+                self.findings.add("aborted_read", text, writers[element], read.operation)
         return self.findings.counts.total() == total
 
 
 def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> None:
     """Add every anomaly that the answers prove under ``model``."""
     lists = Lists(operations, model, findings)
-    orders = {key: found for key in lists.writers if (found := lists.order(key)) is not None}
+    orders = {key: key_order for key in lists.writers if (key_order := lists.order(key)) is not None}
     committed = {id(operation) for operation in operations if operation.outcome == "ok"}
     committed |= {id(lists.writers[key][value]) for key, order in orders.items() for value in order}
     for key in orders:
@@ -139,7 +141,9 @@ def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> 
     graph = Graph([operation for operation in operations if id(operation) in committed])
     for key, order in orders.items():
         writers = lists.writers[key]
-        unread = [one for value, one in writers.items() if value not in order and id(one) in committed]
+        unread = [
+            writer for value, writer in writers.items() if value not in order and id(writer) in committed
+        ]
         _connect(graph, key, [writers[value] for value in order], unread, lists)
     if model.real_time:
         graph.real_time()
@@ -207,11 +211,12 @@ def _lose_an_update(one: Operation, other: Operation) -> bool:
 
     def updates(operation: Operation) -> list[tuple[Key, list[Element]]]:
         steps = operation.reply.get("txn", []) if operation.outcome == "ok" else []
-        appended = [(key, place) for place, (function, key, _) in enumerate(steps) if function == "append"]
+        appended = [(key, index) for index, (function, key, _) in enumerate(steps) if function == "append"]
         return [
             (key, value or [])
-            for place, (function, key, value) in enumerate(steps)
-            if function == "r" and any(same == key and later > place for same, later in appended)
+            for index, (function, key, value) in enumerate(steps)
+            if function == "r"
+            and any(other_key == key and later_index > index for other_key, later_index in appended)
         ]
 
     return any(update in updates(other) for update in updates(one))

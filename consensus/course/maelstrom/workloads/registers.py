@@ -1,4 +1,4 @@
-"""``lin-kv``: the operations on each key are linearizable."""
+"""The workload ``lin-kv``: the reads, writes and compare-and-sets on each key must be linearizable."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from consensus.verification.checker.search import explained
 VALUES: Final = 5
 OPERATIONS_MAX: Final = 60
 OPEN_MAX: Final = 4
-"""A key is replaced after ``OPERATIONS_MAX`` operations, or ``OPEN_MAX`` with unknown outcomes."""
+"""A key is retired after ``OPERATIONS_MAX`` operations, or after ``OPEN_MAX`` with unknown outcomes."""
 CLIENTS_PER_KEY: Final = 5
 STATES_MAX: Final = 200_000
 """The search for an order of a key's operations gives up after this many states."""
@@ -28,7 +28,7 @@ class Value(msgspec.Struct):
 
 
 class Key:
-    """A key that is in use."""
+    """A key in use. ``asked`` counts its operations, and ``open`` those with an unknown outcome."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -47,16 +47,16 @@ class Registers(Workload):
         super().__init__(draw, concurrency)
         count = max(2, -(-concurrency // CLIENTS_PER_KEY))
         self._keys = [Key(number) for number in range(count)]
-        self._made = count
+        self._keys_created = count
         self._operations: dict[int, list[Operation]] = {}
         self._undecided = 0
 
     def request(self) -> Body:
-        place = self.draw.randrange(len(self._keys))
-        key = self._keys[place]
+        index = self.draw.randrange(len(self._keys))
+        key = self._keys[index]
         if key.asked >= OPERATIONS_MAX or key.open >= OPEN_MAX:
-            key = self._keys[place] = Key(self._made)
-            self._made += 1
+            key = self._keys[index] = Key(self._keys_created)
+            self._keys_created += 1
         key.asked += 1
         chance, value = self.draw.random(), self.draw.randrange(VALUES)
         if chance < 0.5 and key.asked > 1:
@@ -78,7 +78,7 @@ class Registers(Workload):
     def unanswered(self, operation: Operation) -> None:
         if operation.kind == "read":
             if operation.reply.get("code") == MISSING:
-                self._remember(operation)  # it has seen that the key does not exist
+                self._remember(operation)  # the read observed that the key does not exist
         elif operation.outcome == "info":
             self._remember(operation)
             key = self._in_use(operation)
@@ -93,31 +93,31 @@ class Registers(Workload):
 
     def check(self) -> None:
         for key, operations in sorted(self._operations.items()):
-            right = linearizable(operations)
-            self._undecided += right is None
-            if right is False:
-                part = shortened(operations)
+            is_linearizable = linearizable(operations)
+            self._undecided += is_linearizable is None
+            if is_linearizable is False:
+                prefix = shortened(operations)
                 text = f"no order of the operations on key {key} explains all answers and keeps to real time"
-                self.findings.add("not_linearizable", text, *part[-EVIDENCE_MAX:])
+                self.findings.add("not_linearizable", text, *prefix[-EVIDENCE_MAX:])
 
     def figures(self) -> dict[str, str]:
-        found = {"keys judged": f"{len(self._operations) - self._undecided:,}"}
+        figures = {"keys judged": f"{len(self._operations) - self._undecided:,}"}
         if self._undecided:
-            found["keys with too many operations at a time to judge"] = f"{self._undecided:,}"
-        return found
+            figures["keys with too many operations at a time to judge"] = f"{self._undecided:,}"
+        return figures
 
 
 def linearizable(operations: Sequence[Operation]) -> bool | None:
     """Whether operations on one register are linearizable; None if the search takes too long."""
-    return explained(operations, _has_run, (None,), _after, lambda state: state, STATES_MAX)
+    return explained(operations, _has_outcome, (None,), _apply, lambda state: state, STATES_MAX)
 
 
-def _has_run(operation: Operation) -> bool:
+def _has_outcome(operation: Operation) -> bool:
     return operation.outcome != "info"
 
 
-def _after(operation: Operation, state: tuple[Any]) -> tuple[Any] | None:
-    """The value after an operation, None when its answer contradicts the value before it."""
+def _apply(operation: Operation, state: tuple[Any]) -> tuple[Any] | None:
+    """The register's state after an operation; None if the operation's answer contradicts ``state``."""
     request = operation.request
     if operation.kind == "read":
         return state if state == (operation.reply.get("value"),) else None
@@ -129,9 +129,9 @@ def _after(operation: Operation, state: tuple[Any]) -> tuple[Any] | None:
 def shortened(operations: Sequence[Operation]) -> list[Operation]:
     """The shortest prefix of the history that no order explains, without the reads that do not matter."""
     part = list(operations)
-    for end_ns in sorted(operation.end_ns for operation in operations if _has_run(operation)):
+    for end_ns in sorted(operation.end_ns for operation in operations if _has_outcome(operation)):
         part = [_until(operation, end_ns) for operation in operations if operation.begin_ns <= end_ns]
-        part = [operation for operation in part if operation.kind != "read" or _has_run(operation)]
+        part = [operation for operation in part if operation.kind != "read" or _has_outcome(operation)]
         if linearizable(part) is False:
             break
     for read in [operation for operation in part if operation.kind == "read"]:

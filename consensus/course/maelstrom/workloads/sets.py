@@ -1,4 +1,4 @@
-"""``broadcast`` and ``g-set``: each value that was added is in the set of every node in the end."""
+"""The workloads ``broadcast`` and ``g-set``: every added value must eventually be in every node's set."""
 
 from __future__ import annotations
 
@@ -59,24 +59,24 @@ class GrowOnlySet(Workload):
             self._known.setdefault(operation.request[self.value], operation.end_ns)
             return
         listed = operation.reply[self.values]
-        found = self._found(operation)
-        invented = [each for each in listed if type(each) is not int or not 0 <= each < self._next]
+        valid = self._valid_values(operation)
+        invented = [value for value in listed if type(value) is not int or not 0 <= value < self._next]
         for kind, wrong, what in (
             ("invented_value", invented, "which nobody has sent"),
-            ("refused_value", sorted(found & self._refused), "whose request was answered with an error"),
+            ("refused_value", sorted(valid & self._refused), "whose request was answered with an error"),
         ):
             if wrong:
-                self.findings.add(kind, f"{operation.node} returned {_named(wrong)}, {what}")
-        if len(listed) > len(found) + len(invented):
+                self.findings.add(kind, f"{operation.node} returned {_values_text(wrong)}, {what}")
+        if len(listed) > len(valid) + len(invented):
             self.findings.add("duplicate_value", f"{operation.node} returned a value twice", operation)
-        for each in found - self._known.keys():
-            self._known[each] = operation.end_ns
-        for each in self._known.keys() - found:
-            if self._known[each] < operation.begin_ns:
-                self._absent[each] = max(operation.begin_ns, self._absent.get(each, 0))
+        for value in valid - self._known.keys():
+            self._known[value] = operation.end_ns
+        for value in self._known.keys() - valid:
+            if self._known[value] < operation.begin_ns:
+                self._absent[value] = max(operation.begin_ns, self._absent.get(value, 0))
 
-    def _found(self, read: Operation) -> set[int]:
-        return {each for each in read.reply[self.values] if type(each) is int and 0 <= each < self._next}
+    def _valid_values(self, read: Operation) -> set[int]:
+        return {value for value in read.reply[self.values] if type(value) is int and 0 <= value < self._next}
 
     def settle(self, reads: Sequence[Operation]) -> Findings:
         findings = Findings()
@@ -84,18 +84,18 @@ class GrowOnlySet(Workload):
             if read.outcome != "ok":
                 findings.add("no_last_read", f"{read.node} answered no read at the end", read)
                 continue
-            lost = sorted(self._known.keys() - self._found(read))
+            lost = sorted(self._known.keys() - self._valid_values(read))
             if lost:
-                text = f"{read.node} lacks {len(lost):,} of {len(self._known):,} values: {_named(lost)}"
+                text = f"{read.node} lacks {len(lost):,} of {len(self._known):,} values: {_values_text(lost)}"
                 findings.add("lost_value", text)
         return findings
 
     def figures(self) -> dict[str, str]:
         if not self._known:
             return {}
-        late = sorted(max(0, self._absent.get(each, 0) - since) for each, since in self._known.items())
-        middle, most = late[len(late) // 2] / 1e6, late[-1] / 1e6
-        return {"returned by every read after": f"{middle:.0f} ms (median), {most:.0f} ms (longest)"}
+        delays = sorted(max(0, self._absent.get(value, 0) - since) for value, since in self._known.items())
+        median_ms, longest_ms = delays[len(delays) // 2] / 1e6, delays[-1] / 1e6
+        return {"returned by every read after": f"{median_ms:.0f} ms (median), {longest_ms:.0f} ms (longest)"}
 
 
 class Broadcast(GrowOnlySet):
@@ -105,6 +105,6 @@ class Broadcast(GrowOnlySet):
     add, value, values = "broadcast", "message", "messages"
 
 
-def _named(values: Sequence[Any]) -> str:
+def _values_text(values: Sequence[Any]) -> str:
     more = f" and {len(values) - NAMED_MAX:,} more" if len(values) > NAMED_MAX else ""
-    return ", ".join(msgspec.json.encode(each).decode()[:40] for each in values[:NAMED_MAX]) + more
+    return ", ".join(msgspec.json.encode(value).decode()[:40] for value in values[:NAMED_MAX]) + more

@@ -1,4 +1,4 @@
-"""``echo`` and ``unique-ids``: each answer is judged by itself, or against the set of all others."""
+"""The workloads ``echo`` and ``unique-ids``, whose answers can be judged as soon as they arrive."""
 
 from __future__ import annotations
 

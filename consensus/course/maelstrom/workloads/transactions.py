@@ -1,4 +1,4 @@
-"""``txn-list-append``: transactions that read lists and append to them."""
+"""The workload ``txn-list-append``: transactions that read lists and append to them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Transactions(Workload):
     def __init__(self, draw: random.Random, concurrency: int) -> None:
         super().__init__(draw, concurrency)
         self._keys = list(range(KEYS))
-        self._made = KEYS
+        self._keys_created = KEYS
         self._appends = dict.fromkeys(self._keys, 0)
         self._operations: list[Operation] = []
 
@@ -38,17 +38,17 @@ class Transactions(Workload):
         return {"type": "txn", "txn": [self._step() for _ in range(self.draw.randint(1, STEPS_MAX))]}
 
     def _step(self) -> list[Any]:
-        place = self.draw.randrange(KEYS)
-        key = self._keys[place]
+        index = self.draw.randrange(KEYS)
+        key = self._keys[index]
         if self.draw.random() < 0.5:
             return ["r", key, None]
         self._appends[key] += 1
         step = ["append", key, self._appends[key]]
         if self._appends[key] == APPENDS_MAX:
             del self._appends[key]
-            self._keys[place] = self._made
-            self._appends[self._made] = 0
-            self._made += 1
+            self._keys[index] = self._keys_created
+            self._appends[self._keys_created] = 0
+            self._keys_created += 1
         return step
 
     def answered(self, operation: Operation) -> None:
@@ -72,11 +72,15 @@ def _is_completed(operation: Operation) -> bool:
     requested, replied = operation.request["txn"], operation.reply["txn"]
     if len(requested) != len(replied):
         return False
-    for (function, key, value), (returned_function, returned_key, found) in zip(
+    for (function, key, value), (returned_function, returned_key, returned_value) in zip(
         requested, replied, strict=True
     ):
         if (function, key) != (returned_function, returned_key):
             return False
-        if not (found is None or isinstance(found, list) if function == "r" else found == value):
+        if not (
+            returned_value is None or isinstance(returned_value, list)
+            if function == "r"
+            else returned_value == value
+        ):
             return False
     return True
