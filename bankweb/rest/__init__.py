@@ -1,1 +1,1 @@
-"""The base of all REST endpoints: problem documents, strict bodies and queries, cursors, the schema."""
+"""Shared code of the REST API: errors, validation of bodies and queries, pagination, the OpenAPI schema."""

@@ -1,4 +1,4 @@
-"""REST bodies as msgspec structs: one definition for checks, for JSON and for the OpenAPI document.
+"""REST bodies as msgspec structs, which define validation, JSON encoding and the OpenAPI schema.
 
 Each app has its structs in ``schemas.py``. :func:`read_body` reads and checks a request body.
 :func:`bankweb.rest.views.answer` encodes a response. :func:`bankweb.rest.schema.documented` describes both.
@@ -29,7 +29,9 @@ BY_NAME: Final[dict[str, type[Body]]] = {}
 """All structs by name; the OpenAPI document uses the same names."""
 
 _PATH: Final = re.compile(r" - at `\$([^`]*)`\Z")
-_STEP: Final = re.compile(r"\.(\w+)|\[(\d+)\]", re.ASCII)
+"""Matches the path at the end of a msgspec error message, such as ``.items[3].sender``."""
+_PATH_PART: Final = re.compile(r"\.(\w+)|\[(\d+)\]", re.ASCII)
+"""Matches one part of that path: a member name or a list index."""
 
 
 class Body(Struct, kw_only=True):
@@ -49,8 +51,8 @@ class RequestBody(Body, kw_only=True, forbid_unknown_fields=True):
 class OneOf:
     """A request body of several possible kinds, told apart by their first field.
 
-    The last kind whose first field is present is used; by default, the first kind. ``name`` is the name in
-    the OpenAPI document.
+    A body is read as the last of ``kinds`` whose first field it contains, or as the first kind if none
+    matches. ``name`` is the name of this union in the OpenAPI document.
     """
 
     def __init__(self, name: str, *kinds: type[RequestBody]) -> None:
@@ -78,14 +80,14 @@ def example(value: Any) -> Meta:
 
 
 def words(values: Iterable[str]) -> Meta:
-    """The possible values of a string in a response, if they are defined elsewhere."""
+    """Annotate a string in a response with its allowed values, for the ``enum`` of the OpenAPI document."""
     return Meta(extra_json_schema={"enum": list(values)})
 
 
 def page_of(item: type[Body]) -> Any:
-    """The body of a page of ``item``, see :mod:`bankweb.rest.cursors`."""
-    following = Annotated[str | None, about("Address of the next page; null at the end.")]
-    fields: Any = [("results", list.__class_getitem__(item)), ("next", following)]
+    """Create the struct for a page of ``item`` results (see :mod:`bankweb.rest.cursors`)."""
+    next_url = Annotated[str | None, about("Address of the next page; null at the end.")]
+    fields: Any = [("results", list.__class_getitem__(item)), ("next", next_url)]
     return msgspec.defstruct(f"{item.__name__}Page", fields, bases=(Body,), module=item.__module__)
 
 
@@ -100,12 +102,14 @@ def read_body(request: HttpRequest, kind: type[Kind]) -> Kind:
 
 def members(body: Body) -> dict[str, Any]:
     """The members of a body that are set, by name."""
-    found: dict[str, Any] = msgspec.to_builtins(body)
-    return found
+    by_name: dict[str, Any] = msgspec.to_builtins(body)
+    return by_name
 
 
 def checked(value: Any, kind: type[Kind], where: str = "") -> Kind:
-    """Check plain data. ``where`` is the field that has ``value``, "" for the whole body.
+    """Validate decoded JSON and convert it to ``kind``.
+
+    ``where`` is the path of ``value`` in the request, for error messages. It is "" for the whole body.
 
     Raises:
         Problem: a field is wrong, missing or unknown (400).
@@ -117,16 +121,16 @@ def checked(value: Any, kind: type[Kind], where: str = "") -> Kind:
 
 
 def _problem(message: str, value: Any, kind: Any, where: str) -> Problem:
-    """The problem document for an error of msgspec, whose ``message`` ends with the path of the value."""
-    found = _PATH.search(message)
-    path = found[1] if found else ""
-    expected = _bare(inspect.type_info(kind))
-    for name, index in _STEP.findall(path):
+    """Convert a msgspec error to a problem. The error's ``message`` ends with the path of the bad value."""
+    path_match = _PATH.search(message)
+    path = path_match[1] if path_match else ""
+    expected = _unwrapped(inspect.type_info(kind))
+    for name, index in _PATH_PART.findall(path):
         value = value[name or int(index)]
-        expected = _bare(_member(expected, name))
+        expected = _unwrapped(_member_type(expected, name))
     field = f"{where}{path}" if where else path.removeprefix(".")
     if not isinstance(expected, inspect.StructType) or type(value) is not dict:
-        return invalid(field or "body", f"must be {_described(expected)}, not {brief(value)}")
+        return invalid(field or "body", f"must be {_describe_type(expected)}, not {brief(value)}")
     prefix = f"{field}." if field else ""
     members = {member.encode_name: member for member in expected.fields}
     if unknown := value.keys() - members.keys():
@@ -136,7 +140,7 @@ def _problem(message: str, value: Any, kind: Any, where: str) -> Problem:
     return invalid(f"{prefix}{name}", "is missing")
 
 
-def _member(kind: inspect.Type, name: str) -> inspect.Type:
+def _member_type(kind: inspect.Type, name: str) -> inspect.Type:
     """The type of the member ``name`` of a struct, or of the items of a list."""
     if isinstance(kind, inspect.StructType):
         return next(member.type for member in kind.fields if member.encode_name == name)
@@ -144,22 +148,22 @@ def _member(kind: inspect.Type, name: str) -> inspect.Type:
     return kind.item_type
 
 
-def _bare(kind: inspect.Type) -> inspect.Type:
-    """``kind`` without its description, and without null."""
+def _unwrapped(kind: inspect.Type) -> inspect.Type:
+    """Strip the metadata from a type, and the null from an optional type."""
     if isinstance(kind, inspect.Metadata):
-        return _bare(kind.type)
+        return _unwrapped(kind.type)
     if isinstance(kind, inspect.UnionType):
-        return _bare(next(each for each in kind.types if not isinstance(each, inspect.NoneType)))
+        return _unwrapped(next(option for option in kind.types if not isinstance(option, inspect.NoneType)))
     return kind
 
 
-def _described(kind: inspect.Type) -> str:
-    """The values of ``kind`` in words, for an error message."""
+def _describe_type(kind: inspect.Type) -> str:
+    """Describe the values that ``kind`` allows, for an error message."""
     match kind:
         case inspect.IntType():
-            return f"an integer{_range(kind.ge, kind.le)}"
+            return f"an integer{_range_text(kind.ge, kind.le)}"
         case inspect.FloatType():
-            return f"a number{_range(kind.ge, kind.le)}"
+            return f"a number{_range_text(kind.ge, kind.le)}"
         case inspect.BoolType():
             return "true or false"
         case inspect.StrType():
@@ -169,11 +173,11 @@ def _described(kind: inspect.Type) -> str:
         case inspect.ListType(min_length=None, max_length=None):
             return "a list"
         case inspect.ListType():
-            return f"a list of{_range(kind.min_length or 0, kind.max_length)} items"
+            return f"a list of{_range_text(kind.min_length or 0, kind.max_length)} items"
     return "an object"
 
 
-def _range(least: float | None, most: float | None) -> str:
+def _range_text(least: float | None, most: float | None) -> str:
     if least is None:
         return ""
     return f" of at least {least}" if most is None else f" {least}..{most}"

@@ -1,8 +1,8 @@
 """Limits the size of request bodies; larger ones are refused while they arrive.
 
-:class:`BodyLimit` wraps the ASGI application and passes it oversized requests without their body. A server
-that reads the whole body before it calls the application needs another limit; for Daphne, that is
-:mod:`bankweb.rest.daphne_http`.
+:class:`BodyLimit` wraps the ASGI application and passes oversized requests on without their body. A server
+that reads the whole body before it calls the application needs a limit in the server as well.
+:mod:`bankweb.rest.daphne_http` adds one to Daphne.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ View = TypeVar("View", bound=Callable[..., Any])
 Receive = Callable[[], Awaitable[dict[str, Any]]]
 SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
-STRANGER_BYTES_MAX: Final = 64 << 10
-"""The largest body of a client that has not signed in: enough for the sign-in form, but not for files."""
+ANONYMOUS_BYTES_MAX: Final = 64 << 10
+"""The body limit for a client that has not signed in. It fits the sign-in form, but not file uploads."""
 CUT_HEADER: Final = b"x-body-cut"
-"""Marks a request whose body the server has refused; its value is the limit."""
+"""Set by ``daphne_http`` on a request whose body it has refused. The value is the exceeded limit."""
 
 
 class _TooLargeError(Exception):
@@ -45,21 +45,21 @@ def bytes_max(path: str) -> int:
 class BodyLimit:
     """Refuses bodies over the limit before Django stores them, including chunked ones.
 
-    The application still gets the request, with an empty body and ``scope["body_max"]``: clients that have
-    not signed in are asked to do so, others get :func:`refusal`.
+    The application still gets the request, with an empty body and with the limit in ``scope["body_max"]``. A
+    client that has not signed in is then asked to sign in. Other clients get the response of :func:`refusal`.
     """
 
     def __init__(self, app: Any) -> None:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
-        most = bytes_max(scope["path"])
+        limit = bytes_max(scope["path"])
         headers = dict(scope["headers"])
         if CUT_HEADER in headers:
             await self._refuse(_number(headers[CUT_HEADER]), scope, receive, send)
             return
-        if _number(headers.get(b"content-length", b"")) > most:
-            await self._refuse(most, scope, receive, send)
+        if _number(headers.get(b"content-length", b"")) > limit:
+            await self._refuse(limit, scope, receive, send)
             return
         seen = 0
 
@@ -67,17 +67,17 @@ class BodyLimit:
             nonlocal seen
             message = await receive()
             seen += len(message.get("body", b""))
-            if seen > most:
+            if seen > limit:
                 raise _TooLargeError
             return message
 
         try:
             await self._app(scope, counted, send)
         except _TooLargeError:
-            await self._refuse(most, scope, receive, send)
+            await self._refuse(limit, scope, receive, send)
 
-    async def _refuse(self, most: int, scope: Scope, receive: Receive, send: SendMessage) -> None:
-        await self._app({**scope, "body_max": most}, _without_body(receive), send)
+    async def _refuse(self, limit: int, scope: Scope, receive: Receive, send: SendMessage) -> None:
+        await self._app({**scope, "body_max": limit}, _without_body(receive), send)
 
 
 def _number(text: bytes) -> int:
@@ -85,7 +85,7 @@ def _number(text: bytes) -> int:
 
 
 def _without_body(receive: Receive) -> Receive:
-    """The rest of a request as if it had no body; further calls wait until the client disconnects."""
+    """Wrap ``receive`` so that it returns an empty body. Later calls wait until the client disconnects."""
     is_first = True
 
     async def received() -> dict[str, Any]:
@@ -102,8 +102,8 @@ def _without_body(receive: Receive) -> Receive:
 
 def refused_at(request: HttpRequest) -> int | None:
     """The limit that a refused body has exceeded; None if the body was not refused."""
-    most: int | None = getattr(request, "scope", {}).get("body_max")
-    return most
+    limit: int | None = getattr(request, "scope", {}).get("body_max")
+    return limit
 
 
 def shows_refusal(view: View) -> View:
@@ -113,10 +113,13 @@ def shows_refusal(view: View) -> View:
 
 
 def refusal(request: HttpRequest, view: Any = None) -> HttpResponse | None:
-    """The response if the body was refused; None otherwise, or if ``view`` handles that itself."""
-    most = refused_at(request)
-    if most is None or getattr(view, "shows_refusal", False):
+    """The 413 response for a refused body.
+
+    Returns None if the body was accepted, or if ``view`` handles refused bodies itself.
+    """
+    limit = refused_at(request)
+    if limit is None or getattr(view, "shows_refusal", False):
         return None
     if request.path_info.startswith("/api/"):
-        return to_response(too_large(most))
-    return render(request, "413.html", {"bytes_max": most}, status=413)
+        return to_response(too_large(limit))
+    return render(request, "413.html", {"bytes_max": limit}, status=413)

@@ -15,12 +15,12 @@ Row = TypeVar("Row", bound=Model)
 PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1_000
 
-CURSOR: Final = Param("cursor", "int", "Start of the page, from `next` of the page before.")
-LIMIT: Final = Param("limit", "int", "Entries of a page.", PAGE_DEFAULT, 1, PAGE_MAX)
+CURSOR: Final = Param("cursor", "int", "Start of the page, taken from `next` of the previous page.")
+LIMIT: Final = Param("limit", "int", "Maximum number of entries on a page.", PAGE_DEFAULT, 1, PAGE_MAX)
 
 
 def listed(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
-    """The body of a page. ``cursor`` None: it is the last page."""
+    """The body of a page. ``cursor`` is the start of the next page, or None on the last page."""
     if cursor is None:
         return {"results": results, "next": None}
     query = request.GET.copy()
@@ -33,11 +33,11 @@ async def newest_page(
     newest: Callable[[int, int | None], Awaitable[Sequence[Row]]],
     shown: Callable[[Row], dict[str, Any]],
 ) -> dict[str, Any]:
-    """A page of rows, newest first, from ``cursor`` and ``limit`` in the query of ``request``.
+    """The page of rows that ``cursor`` and ``limit`` in the query string select, newest first.
 
     Args:
-        newest: reads up to a number of rows with keys below the cursor.
-        shown: converts a row for REST.
+        newest: called with a count and the cursor; returns up to that many rows with keys below the cursor.
+        shown: converts a row to its REST body.
     """
     query = read_query(request, CURSOR, LIMIT)
     limit = query["limit"]

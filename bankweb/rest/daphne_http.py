@@ -1,17 +1,19 @@
 """Limits the size of requests and of buffered responses under Daphne.
 
 Daphne reads the whole body of a request (spooling a long one to a file) before it calls the application. It
-buffers everything that the application sends in memory, even if the client reads slowly. With this module
+buffers everything that the application sends in memory, even if the client reads slowly. This module patches
+Daphne as follows:
 
-* an oversized body is refused as early as possible: by its Content-Length after the headers, else while it
-  arrives;
-* a client that has not signed in may send :data:`~bankweb.rest.body_limit.STRANGER_BYTES_MAX`, and nothing to
-  a path that takes uploads;
-* an application that streams its response waits until the client has read most of it, and a client that reads
-  nothing for :data:`STALLED_S` is disconnected.
+* An oversized body is refused as early as possible: right after the headers if its Content-Length is too
+  large, otherwise while it arrives.
+* A client that has not signed in may send at most :data:`~bankweb.rest.body_limit.ANONYMOUS_BYTES_MAX`
+  bytes, and no body at all to an upload path.
+* An application that streams its response waits until the client has read most of what was sent. A client
+  that reads nothing for :data:`STALLED_S` is disconnected.
 
-A refused request goes to the application at once, without its body (:mod:`bankweb.rest.body_limit`). The rest
-of the body is read and discarded for a moment, since closing the connection could lose the response.
+A refused request is passed to the application immediately, without its body (see
+:mod:`bankweb.rest.body_limit`). After the response, the rest of the body is read and discarded for a short
+time (a lingering close), because the client could lose the response if the connection closed right away.
 """
 
 from __future__ import annotations
@@ -30,16 +32,18 @@ from django.conf import settings
 from django.http import parse_cookie
 
 from bankweb.identity import sign_in, tokens
-from bankweb.rest.body_limit import CUT_HEADER, STRANGER_BYTES_MAX, bytes_max, is_upload
+from bankweb.rest.body_limit import ANONYMOUS_BYTES_MAX, CUT_HEADER, bytes_max, is_upload
 
 _log = logging.getLogger(__name__)
 
 STALLED_S: Final = 60.0
 """The time after which a client that does not read its response is disconnected."""
 LINGER_S: Final = 5.0
+"""The longest time for which the rest of a refused body is read and discarded."""
 LINGER_BYTES: Final = 128 << 20
 """Maximum bytes to discard after a refusal: a browser sends its whole form before it reads the response."""
-LINGER_STRANGER_BYTES: Final = 1 << 20
+LINGER_ANONYMOUS_BYTES: Final = 1 << 20
+"""Replaces :data:`LINGER_BYTES` for a client that has not signed in."""
 
 _send: Final = server.Server.handle_reply
 
@@ -51,45 +55,45 @@ def install() -> None:
 
 
 async def _handle_reply(daphne: Any, protocol: Any, message: dict[str, Any]) -> None:
-    """``send`` of an application; returns once there is room for more."""
+    """Replaces Daphne's ASGI ``send``. For a streamed response, it waits until the client can take more."""
     await _send(daphne, protocol, message)
     if message.get("more_body") and isinstance(protocol, BoundedRequest):
         await protocol.has_room()
 
 
 class Room:
-    """Whether a client has read enough to get more: a Twisted push producer."""
+    """Flow control for a response: a Twisted push producer, paused while the send buffer is full."""
 
     def __init__(self, transport: Any) -> None:
         self._transport = transport
-        self._free = asyncio.Event()
-        self._free.set()
+        self._writable = asyncio.Event()
+        self._writable.set()
 
     def pauseProducing(self) -> None:
-        self._free.clear()
+        self._writable.clear()
 
     def resumeProducing(self) -> None:
-        self._free.set()
+        self._writable.set()
 
     stopProducing = resumeProducing
 
     async def wait(self) -> None:
-        """Return once there is room.
+        """Wait until the send buffer has room.
 
         Raises:
             TimeoutError: the client has read nothing for :data:`STALLED_S`.
         """
-        while not self._free.is_set():
+        while not self._writable.is_set():
             unread = self._unread()
             try:
                 async with asyncio.timeout(STALLED_S):
-                    await self._free.wait()
+                    await self._writable.wait()
             except TimeoutError:
                 if self._unread() == unread:
                     raise
 
     def _unread(self) -> int:
-        """Bytes that the system has buffered for the client, up to megabytes; 0 if that is unknown."""
+        """The number of bytes in the kernel's send buffer, which can hold megabytes; 0 if it is unknown."""
         tcp = getattr(self._transport, "transport", self._transport)  # TLS wraps the TCP transport
         try:
             buffered = fcntl.ioctl(tcp.getHandle().fileno(), termios.TIOCOUTQ, bytes(4))
@@ -102,16 +106,16 @@ class BoundedRequest(http_protocol.WebRequest):
     """One request. Twisted calls the methods in camel case as the request arrives."""
 
     content: Any
-    _most = 0
-    _free = 0
-    """Bytes that are accepted before the sender is known."""
+    _bytes_max = 0
+    _anonymous_bytes_max = 0
+    """The number of bytes that are accepted without checking that the sender has signed in."""
     _auth_started = False
     """Whether the lookup of the request's user has started."""
     _length: int | None = 0
-    _taken = 0
-    _is_cut = False
-    _is_whole = False
-    _left = 0
+    _bytes_received = 0
+    _is_refused = False
+    _is_body_complete = False
+    _bytes_to_discard = 0
     """Bytes that are still discarded before the connection is closed."""
     _room: Room | None = None
 
@@ -124,29 +128,29 @@ class BoundedRequest(http_protocol.WebRequest):
             return
         path = unquote(self.channel._path.partition(b"?")[0].decode("latin-1"))
         self._length = length
-        self._most = bytes_max(path)
-        self._free = 0 if is_upload(path) else STRANGER_BYTES_MAX
-        if length is not None and length > self._most:
-            self._cut(self._most, LINGER_BYTES)
-        elif not self._free or (length or 0) > self._free:
+        self._bytes_max = bytes_max(path)
+        self._anonymous_bytes_max = 0 if is_upload(path) else ANONYMOUS_BYTES_MAX
+        if length is not None and length > self._bytes_max:
+            self._refuse_body(self._bytes_max, LINGER_BYTES)
+        elif not self._anonymous_bytes_max or (length or 0) > self._anonymous_bytes_max:
             self._authenticate_sender()
-        super().gotLength(0 if self._is_cut else length)
+        super().gotLength(0 if self._is_refused else length)
 
     def handleContentChunk(self, data: bytes) -> None:
-        self._taken += len(data)
-        if self._is_cut:
+        self._bytes_received += len(data)
+        if self._is_refused:
             return
-        if self._taken > self._most:
-            self._cut(self._most, LINGER_BYTES)
+        if self._bytes_received > self._bytes_max:
+            self._refuse_body(self._bytes_max, LINGER_BYTES)
             return
-        if self._taken > self._free and not self._auth_started:
+        if self._bytes_received > self._anonymous_bytes_max and not self._auth_started:
             self._authenticate_sender()
         super().handleContentChunk(data)
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
-        """The body has ended, or its rest is discarded."""
-        self._is_whole = True
-        if self._is_cut:
+        """Called when the body is complete, or when the rest of it has been refused."""
+        self._is_body_complete = True
+        if self._is_refused:
             self.content.close()
             self.content = io.BytesIO()
         super().requestReceived(command, path, version)
@@ -154,20 +158,20 @@ class BoundedRequest(http_protocol.WebRequest):
     def _authenticate_sender(self) -> None:
         """Refuse the body unless its sender has signed in; reading pauses until that is known."""
         self._auth_started = True
-        token = tokens.from_header(" ".join(self._texts(b"authorization")))
-        cookies = parse_cookie("; ".join(self._texts(b"cookie")))
+        token = tokens.from_header(" ".join(self._header_values(b"authorization")))
+        cookies = parse_cookie("; ".join(self._header_values(b"cookie")))
         if token is not None and tokens.is_token(token):
             return
         if token is None and settings.SESSION_COOKIE_NAME not in cookies:
-            self._cut(self._free, LINGER_STRANGER_BYTES)
+            self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
             return
         self.transport.pauseProducing()
-        self._looking = asyncio.ensure_future(self._look_up(token, cookies))
+        self._auth_task = asyncio.ensure_future(self._check_credentials(token, cookies))
 
-    def _texts(self, header: bytes) -> list[str]:
+    def _header_values(self, header: bytes) -> list[str]:
         return [value.decode("latin-1") for value in self.requestHeaders.getRawHeaders(header, [])]
 
-    async def _look_up(self, token: str | None, cookies: dict[str, str]) -> None:
+    async def _check_credentials(self, token: str | None, cookies: dict[str, str]) -> None:
         try:
             if token is not None:
                 is_known = await sign_in.holder_of(token) is not None
@@ -177,44 +181,44 @@ class BoundedRequest(http_protocol.WebRequest):
             # The application will hit the same error and report it to the client.
             _log.exception("the sender of a body cannot be identified")
             is_known = False
-        if self._is_whole or self._is_cut or self._disconnected:
+        if self._is_body_complete or self._is_refused or self._disconnected:
             return
         if not is_known:
-            self._cut(self._free, LINGER_STRANGER_BYTES)
+            self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
         self.transport.resumeProducing()
 
-    def _cut(self, most: int, linger: int) -> None:
+    def _refuse_body(self, limit: int, linger_bytes: int) -> None:
         """Refuse the rest of the body, and let the application answer without it."""
-        self._is_cut = True
+        self._is_refused = True
         self.requestHeaders.removeHeader(b"expect")  # there will be no "100 Continue"
-        self.requestHeaders.setRawHeaders(CUT_HEADER, [b"%d" % most])
+        self.requestHeaders.setRawHeaders(CUT_HEADER, [b"%d" % limit])
         self.responseHeaders.setRawHeaders(b"connection", [b"close"])
         self.channel.persistent = False
-        # Twisted closes the connection after the response, as it is the last one.
+        # Twisted closes a non-persistent connection after the response. Linger before it does.
         close, self.channel.loseConnection = self.channel.loseConnection, self._linger
-        self._close, self._left = close, linger
-        # Twisted may be processing a part of the body.
+        self._close, self._bytes_to_discard = close, linger_bytes
+        # Deferred, because Twisted may be in the middle of processing a chunk of the body.
         asyncio.get_running_loop().call_soon(self._end_body)
 
     def _end_body(self) -> None:
-        if not self._is_whole and not self._disconnected:
+        if not self._is_body_complete and not self._disconnected:
             self.channel.allContentReceived()
 
     def _linger(self) -> None:
         """After responding, read until the client has sent everything, sends too much, or the time is up."""
-        taken = self._taken + sum(map(len, self.channel._dataBuffer))
+        received = self._bytes_received + sum(map(len, self.channel._dataBuffer))
         if self._length is not None:
-            self._left = min(self._left, self._length - taken)
+            self._bytes_to_discard = min(self._bytes_to_discard, self._length - received)
         self.channel.setTimeout(None)
-        self.channel.dataReceived = self._throw_away
-        if self._left > 0:
+        self.channel.dataReceived = self._discard
+        if self._bytes_to_discard > 0:
             asyncio.get_running_loop().call_later(LINGER_S, self._close)
         else:
             self._close()
 
-    def _throw_away(self, data: bytes) -> None:
-        self._left -= len(data)
-        if self._left <= 0:
+    def _discard(self, data: bytes) -> None:
+        self._bytes_to_discard -= len(data)
+        if self._bytes_to_discard <= 0:
             self._close()
 
     # --- the answer ----------------------------------------------------------------
@@ -234,7 +238,8 @@ class BoundedRequest(http_protocol.WebRequest):
         """Return once the client has read enough.
 
         Raises:
-            CancelledError: the client has disconnected, or is disconnected now, so the rest is not needed.
+            CancelledError: the client has disconnected, or has stalled and is being disconnected. The rest of
+                the response is not needed.
         """
         if self._room is not None and not self._disconnected:
             try:

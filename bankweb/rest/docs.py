@@ -20,7 +20,7 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 
 
-class _AnyAnswer(DefaultContentNegotiation):
+class _YamlFallback(DefaultContentNegotiation):
     """A client that accepts neither JSON nor YAML gets YAML."""
 
     def select_renderer(self, request: Request, renderers: Any, format_suffix: Any = None) -> Any:
@@ -39,7 +39,7 @@ class Schema(SpectacularAPIView):
         OpenApiJsonRenderer,
         OpenApiJsonRenderer2,
     ]
-    content_negotiation_class = _AnyAnswer
+    content_negotiation_class = _YamlFallback
 
     def _get_schema_response(self, request: Request) -> Response:
         return Response(_document())
@@ -53,7 +53,10 @@ def _document() -> dict[str, Any]:
 
 
 class Docs(SpectacularSwaggerSplitView):
-    """Swagger UI, from this site's files. It sets styles by script, which this page allows."""
+    """Swagger UI, served from this site's static files.
+
+    Its content security policy allows inline styles, because Swagger UI sets styles from its script.
+    """
 
     url_name = "api-schema"
 

@@ -22,8 +22,9 @@ INT64_MAX: Final = 2**63 - 1
 class Param(NamedTuple):
     """A query parameter: an integer, a flag, one or some of ``choices``, or text of up to 200 characters.
 
-    ``default`` None: it may be left out and is then None. ``kind``: ``int``, ``bool``, ``str``, ``list``
-    (some of ``choices``, separated by commas; it is read as a list).
+    If ``default`` is None, the value of an omitted parameter is None. ``kind`` is ``int``, ``bool``, ``str``
+    or ``list``. A ``list`` is a comma-separated selection of ``choices``. ``text`` is the description in the
+    OpenAPI document. ``least`` and ``most`` are the inclusive bounds of an integer.
     """
 
     name: str
@@ -68,14 +69,14 @@ class Param(NamedTuple):
                 raise invalid(self.name, f"must be true or false, not {brief(text)}")
             return _BOOLEANS[text]
         if self.kind == "list":
-            return [self._one(part) for part in text.split(",")]
+            return [self._read_choice(part) for part in text.split(",")]
         if self.choices:
-            return self._one(text)
+            return self._read_choice(text)
         if len(text) > TEXT_MAX or "\x00" in text:
             raise invalid(self.name, f"must be text of up to {TEXT_MAX} characters without NUL")
         return text
 
-    def _one(self, text: str) -> str:
+    def _read_choice(self, text: str) -> str:
         if text not in self.choices:
             raise invalid(self.name, f"must be one of {', '.join(self.choices)}, not {brief(text)}")
         return text
@@ -107,7 +108,7 @@ def no_body(request: HttpRequest, data: bytes) -> None:
     """Refuse a body if none is expected; ``{}`` is accepted.
 
     Raises:
-        Problem: there is one (400).
+        Problem: the request has a body (400).
     """
     if data.strip() not in (b"", b"{}"):
         raise Problem("invalid", "body: this address takes none", "body")

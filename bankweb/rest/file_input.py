@@ -16,16 +16,19 @@ FORM_BYTES: Final = 16 << 10
 
 
 class LimitedFileInput(forms.FileInput):
-    """Django's ``FileInput`` with the limit beside it. Without scripts, the site refuses a larger file."""
+    """Django's ``FileInput`` with the limit beside it.
+
+    Without JavaScript, the server refuses an oversized file after it is sent.
+    """
 
     def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:
-        most = settings.BODY_BYTES_MAX - FORM_BYTES
-        hint = f"{(attrs or {}).get('id', f'id_{name}')}_most"
-        attributes = {**(attrs or {}), "data-bytes-max": most, "aria-describedby": hint}
+        file_bytes_max = settings.BODY_BYTES_MAX - FORM_BYTES
+        hint_id = f"{(attrs or {}).get('id', f'id_{name}')}_most"
+        attributes = {**(attrs or {}), "data-bytes-max": file_bytes_max, "aria-describedby": hint_id}
         return format_html(
             '<small class="muted" id="{}">At most {}</small>{}<script type="module" src="{}"></script>',
-            hint,
-            filesizeformat(most),
+            hint_id,
+            filesizeformat(file_bytes_max),
             super().render(name, value, attributes, renderer),
             static("js/parts/filesize.js"),
         )

@@ -18,6 +18,7 @@ from bankweb.rest.problems import Problem
 
 MEDIA_TYPE = "application/json"
 DIGITS_MAX: Final = 400
+"""Integers with this many digits or more are decoded as infinity, which no field accepts."""
 
 
 def read_json(request: HttpRequest) -> Any:
@@ -53,7 +54,7 @@ def too_large(most: int) -> Problem:
 
 
 class _Body(io.RawIOBase):
-    """The body of a request as a file. A large one is on the disk, and never in memory as a whole."""
+    """The body of a request as a file. A large body stays on disk and is never in memory as a whole."""
 
     def __init__(self, request: HttpRequest) -> None:
         self._request = request
@@ -81,7 +82,8 @@ def decode(data: bytes) -> Any:
     try:
         return msgspec.json.decode(data)
     except msgspec.ValidationError:
-        # Valid JSON with a number out of range: decoded again, so that the check of the body names its field.
+        # The JSON is valid, but a number is out of range. Decode it with the standard library, so that
+        # validation can name the field that holds the number.
         return json.loads(data, parse_int=_integer, parse_constant=_constant)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Problem("malformed", f"the body is not JSON: {error}") from error

@@ -102,7 +102,7 @@ def invalid(field: str, detail: str) -> Problem:
 
 
 def brief(value: Any) -> str:
-    """A value of a request, shortened and in ASCII, for an error message."""
+    """Format a value from a request for an error message: shortened, and in ASCII."""
     try:
         text = ascii(value)
     except (RecursionError, ValueError):
@@ -123,7 +123,7 @@ def to_response(problem: Problem) -> HttpResponse:
 
 
 def from_exception(error: Exception) -> Problem:
-    """The problem for an exception; ``internal``, with a log entry, for an unexpected one."""
+    """Convert an exception to a problem. An unexpected exception is logged and becomes ``internal``."""
     match error:
         case Problem():
             return error
@@ -146,7 +146,7 @@ def from_exception(error: Exception) -> Problem:
         case DatabaseError():
             _log.error("the site's database: %s", error)
             return Problem("unavailable", f"the site's database does not answer: {described(error)}")
-    _log.error("unforeseen", exc_info=error)
+    _log.error("unforeseen error in a REST view", exc_info=error)
     return Problem("internal", "the site's log has the reason; whether it was done is unknown")
 
 

@@ -26,17 +26,18 @@ class ProblemDocument(Body):
 
     type: Annotated[str, about("Address of its explanation on the help page.")]
     code: Annotated[
-        str, msgspec.Meta(description="What it is, for programs.", extra_json_schema={"enum": sorted(KINDS)})
+        str,
+        msgspec.Meta(description="Machine-readable error code.", extra_json_schema={"enum": sorted(KINDS)}),
     ]
     title: Annotated[str, about("The meaning of the code.")]
     status: int
     detail: Annotated[str, about("The error of this request, and the remedy.")]
-    field: Annotated[str, about("The wrong field.")] | UnsetType = UNSET
+    field: Annotated[str, about("The field that has the error.")] | UnsetType = UNSET
     reason: Annotated[str, about("Why the bank refused.")] | UnsetType = UNSET
 
 
-# Possible at every endpoint: a malformed query or header, no token.
-_ALWAYS: Final = (400, 401, 403)
+# Statuses that every endpoint can return: a malformed query or header, no token, no permission.
+_COMMON_ERRORS: Final = (400, 401, 403)
 
 
 class BankSchema(AutoSchema):
@@ -65,7 +66,7 @@ class _BodyExtension(OpenApiSerializerExtension):
         _, schemas = msgspec.json.schema_components([self.target], ref_template=template)
         for name in schemas.keys() - {self.target.__name__}:
             auto_schema.resolve_serializer(BY_NAME[name], direction)
-        schema: dict[str, Any] = _openapi(schemas[self.target.__name__])
+        schema: dict[str, Any] = _to_openapi(schemas[self.target.__name__])
         return schema
 
 
@@ -79,21 +80,21 @@ class _OneOfExtension(OpenApiSerializerExtension):
         return {"oneOf": [auto_schema.resolve_serializer(kind, direction).ref for kind in self.target.kinds]}
 
 
-def _openapi(schema: dict[str, Any]) -> dict[str, Any]:
+def _to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
     """Convert a JSON schema of msgspec to OpenAPI 3.0, which has no type "null"."""
     # The title repeats the name, and a default of null means the same as nullable.
     schema = {name: part for name, part in schema.items() if name != "title" and part is not None}
     if "properties" in schema:
-        schema["properties"] = {name: _openapi(part) for name, part in schema["properties"].items()}
+        schema["properties"] = {name: _to_openapi(part) for name, part in schema["properties"].items()}
     for name in ("items", "additionalProperties"):
         if isinstance(schema.get(name), dict):
-            schema[name] = _openapi(schema[name])
+            schema[name] = _to_openapi(schema[name])
     if "enum" in schema:
         schema.setdefault("type", "string")
     if "$ref" in schema and len(schema) > 1:
         schema["allOf"] = [{"$ref": schema.pop("$ref")}]
     if "anyOf" in schema:
-        (other,) = (_openapi(part) for part in schema.pop("anyOf") if part != {"type": "null"})
+        (other,) = (_to_openapi(part) for part in schema.pop("anyOf") if part != {"type": "null"})
         other = {"allOf": [other]} if "$ref" in other else other
         schema = {"nullable": True, **other, **schema}
         if "enum" in schema:
@@ -105,7 +106,7 @@ ACCOUNT: Final = "x-account"
 """Marks an integer that is an account; :func:`finish` adds its upper bound."""
 
 
-_MARKS: Final = (ACCOUNT, "x-spec-enum-id")
+_INTERNAL_KEYS: Final = (ACCOUNT, "x-spec-enum-id")
 
 
 def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
@@ -114,16 +115,19 @@ def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
         for operation in operations.values():
             if "requestBody" in operation:
                 operation["requestBody"]["required"] = True
-    finished: dict[str, Any] = _bounded(result)
+    finished: dict[str, Any] = _with_account_bounds(result)
     return finished
 
 
-def _bounded(part: Any) -> Any:
+def _with_account_bounds(part: Any) -> Any:
+    """Copy a part of the document, adding the maximum to account numbers and dropping internal keys."""
     if isinstance(part, list):
-        return [_bounded(item) for item in part]
+        return [_with_account_bounds(item) for item in part]
     if not isinstance(part, dict):
         return part
-    bounded = {name: _bounded(value) for name, value in part.items() if name not in _MARKS}
+    bounded = {
+        name: _with_account_bounds(value) for name, value in part.items() if name not in _INTERNAL_KEYS
+    }
     return {**bounded, "maximum": topology().accounts} if ACCOUNT in part else bounded
 
 
@@ -146,7 +150,7 @@ def documented(
         errors: statuses of problem documents besides 400, 401 and 403.
         more: other non-error responses, by status.
     """
-    statuses = {*_ALWAYS, *errors, *((413, 415) if body is not None else ())}
+    statuses = {*_COMMON_ERRORS, *errors, *((413, 415) if body is not None else ())}
     responses: dict[Any, Any] = {**(ok if isinstance(ok, dict) else {200: ok}), **(more or {})}
     for status in sorted(statuses):
         titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)

@@ -12,7 +12,7 @@ from django.urls import reverse
 def posting(request: HttpRequest, view: str, body: dict[str, Any]) -> dict[str, str]:
     """``{"curl", "python"}`` that POST ``body`` to the URL of ``view`` on the request's host.
 
-    The code has a variable instead of the token, since users paste it elsewhere.
+    The code reads the token from an environment variable, because users paste it elsewhere.
     """
     url = request.build_absolute_uri(reverse(view))
     # A quote inside a quoted word of the shell: close the quotes, add an escaped quote, reopen them.

@@ -17,9 +17,9 @@ _encoder = msgspec.json.Encoder()
 class BankView(APIView):
     """Handlers are coroutines that take the request and return :func:`answer`.
 
-    Unlike ``adrf.views.APIView``, it uses no threads, converts each error to a problem document, and requires
-    a CSRF token for requests with a session, as for forms (DRF exempts its views; here,
-    :mod:`bankweb.identity.gate` exempts requests with the bank's token).
+    Unlike ``adrf.views.APIView``, it uses no threads and converts every error to a problem document. DRF
+    exempts its views from CSRF checks, but here a request with a session needs a CSRF token, like a form.
+    :mod:`bankweb.identity.gate` exempts requests that carry the bank's token.
     """
 
     @classmethod
@@ -56,5 +56,5 @@ def raw_answer(body: bytes, status: int = 200, headers: dict[str, str] | None = 
 
 def _method_not_allowed(request: HttpRequest, allowed: list[str]) -> Problem:
     names = ", ".join(name for name in allowed if name != "OPTIONS")
-    detail = f"{request.method} is not taken here; {names} is"
+    detail = f"{request.method} is not allowed here; use {names}"
     return Problem("method_not_allowed", detail, headers={"Allow": names})
