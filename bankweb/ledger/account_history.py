@@ -1,8 +1,8 @@
 """The history of an account's balance, from the transactions that this site has stored.
 
-Each committed transaction has the account's balance and version after it. Versions count all changes of an
-account, so the site can count the changes that it has not stored: those made by benchmarks, batches, test
-sets and its own traffic.
+Each committed transaction records the account's balance and version after it. The version counts every change
+of the account, so the site can tell how many changes it has not stored. Those come from benchmarks, batches,
+test sets and the site's own background traffic.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from consensus.protocol.types import AccountId
 from consensus.trace.words import in_words
 
 ROWS: Final = 200
-"""The chart is made of this many of the newest transactions."""
+"""The number of most recent transactions that the chart is drawn from."""
 
 
 class Change(NamedTuple):
@@ -35,11 +35,11 @@ class History(NamedTuple):
     """The stored transactions of an account.
 
     Attributes:
-        rows: newest first, each as :func:`seen_from` gives it, and with ``reset_follows``: the bank was reset
-            after it and before the next newer one.
+        rows: the transactions, newest first, in the form of :func:`seen_from`. Each also has
+            ``reset_follows``, which is true if the bank was reset between this row and the next newer one.
         next: the cursor for older rows, "" at the end.
-        changes: the committed changes in the bank's present incarnation, oldest first.
-        oldest: when the oldest stored transaction of any account was answered; None without one.
+        changes: the committed changes since the bank was last reset, oldest first.
+        oldest: when the oldest stored transaction of any account was answered; None if none is stored.
     """
 
     rows: list[dict[str, Any]]
@@ -48,7 +48,7 @@ class History(NamedTuple):
     oldest: datetime.datetime | None
 
     def unlisted(self, version: int | None) -> int:
-        """How many of the account's ``version`` changes are missing from ``changes``."""
+        """How many changes are missing from ``changes``, given the account's current ``version``."""
         return max(0, (version or 0) - len({change.version for change in self.changes}))
 
 
@@ -61,36 +61,40 @@ async def history_of(account: AccountId) -> History:
 
 
 def seen_from(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
-    """A stored transaction (:func:`bankweb.ledger.history.describe`) from the view of one account.
+    """Add one account's view to a stored transaction (see :func:`bankweb.ledger.history.describe`).
 
-    Further keys: ``why`` it did not commit, in words, or ""; ``delta``; ``others``, the other accounts;
-    ``balance`` and ``version`` after it, None unless it committed.
+    ``why`` is the reason why it did not commit, or "". ``delta`` is the change to this account, and
+    ``others`` lists the other accounts. ``balance`` and ``version`` are the account's values after the
+    transaction, or None if it did not commit.
     """
-    seen = row["accounts"].get(str(account)) if row["outcome"] == COMMITTED else None
+    after = row["accounts"].get(str(account)) if row["outcome"] == COMMITTED else None
     return {
         **row,
         "why": in_words(row["reason"]) if row["reason"] else "",
         "delta": sum(delta for leg, delta in row["legs"] if leg == account),
         "others": [leg for leg, _ in row["legs"] if leg != account],
-        "balance": None if seen is None else seen["balance"],
-        "version": None if seen is None else seen["version"],
+        "balance": None if after is None else after["balance"],
+        "version": None if after is None else after["version"],
     }
 
 
 def _mark_resets(rows: list[dict[str, Any]]) -> None:
-    later = incarnation()
+    newer_incarnation = incarnation()
     for row in rows:
-        own = row["incarnation"] or later  # missing in rows of older releases
-        row["reset_follows"] = own < later
-        later = own
+        row_incarnation = row["incarnation"] or newer_incarnation  # missing in rows of older releases
+        row["reset_follows"] = row_incarnation < newer_incarnation
+        newer_incarnation = row_incarnation
 
 
 def _changes(rows: list[dict[str, Any]]) -> list[Change]:
-    """Changes of the present incarnation, by version: rows that are stored together may be in any order."""
-    now = incarnation()
-    found = {
+    """The changes since the last reset, sorted by version.
+
+    Rows that were stored together may be in any order, so the order of ``rows`` cannot be used.
+    """
+    current = incarnation()
+    by_version = {
         row["version"]: Change(row["created"], row["delta"], row["balance"], row["version"], row["url"])
         for row in rows
-        if row["version"] is not None and row["incarnation"] == now
+        if row["version"] is not None and row["incarnation"] == current
     }
-    return [found[version] for version in sorted(found)]
+    return [by_version[version] for version in sorted(by_version)]

@@ -28,9 +28,9 @@ MISSED_MAX: Final = 3
 @require_safe
 async def find_account(request: HttpRequest) -> HttpResponse:
     """``/accounts/?account=7``: redirects to the account's page; with no number, to the transfer form."""
-    asked = request.GET.get("account", "").strip()
-    if asked.isascii() and asked.isdecimal() and len(asked) < 19:
-        return redirect("account", int(asked))
+    number = request.GET.get("account", "").strip()
+    if number.isascii() and number.isdecimal() and len(number) < 19:
+        return redirect("account", int(number))
     return redirect("transactions")
 
 
@@ -40,24 +40,28 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
 
     Context:
         account: its number.
-        now: as :func:`bankweb.ledger.replicas.replicas_of`; each replica also has ``missed``, changes that it
-            has not applied.
-        seen: digest of ``now``; a request with ``?seen=`` is answered only if the digest has changed.
+        now: the result of :func:`bankweb.ledger.replicas.replicas_of`. Each replica also has ``missed``, the
+            changes that it has not applied.
+        seen: a digest of ``now``. The page sends it back as ``?seen=`` when it polls for changes.
         history: :class:`bankweb.ledger.account_history.History`; ``rows``, its first rows.
         chart: :class:`bankweb.ledger.balance_chart.Chart` or None.
-        unlisted: how many of its changes ``history`` lacks.
-        is_whole: whether ``history`` has all kept transactions of the account.
+        unlisted: how many changes of the account are missing from ``history``.
+        is_whole: whether ``history`` has all stored transactions of the account.
         more: whether there are more transactions than ``rows``.
-        kept_max: as on the page of transactions.
-        run: id of this site's recording.
-        moves: as :func:`bankweb.redistribution.account_moves.moves_of`.
+        kept_max: the maximum number of transactions that the site stores.
+        run: the id of the site's current recording.
+        moves: the result of :func:`bankweb.redistribution.account_moves.moves_of`.
 
-    ``HX-Request``: ``partials/account_now.html`` with ``HX-Trigger: account-changed``, or 204 if nothing has
-    changed. ``?part=history``: ``partials/account_history.html``, which the page loads after that trigger.
-    ``?part=home``: a sentence on where the account lives; it needs traffic counts of all nodes, so the
-    page loads it afterwards. ``?part=recorded``: ``partials/account_recorded.html``, with ``account``,
-    ``run`` and ``recorded``, as :func:`bankweb.ledger.recorded_changes.changes_from_recording`; reading a
-    long recording takes a moment.
+    The page also requests these parts:
+
+    * With ``HX-Request`` alone, the response is ``partials/account_now.html`` with
+      ``HX-Trigger: account-changed``, or 204 if the digest has not changed.
+    * ``?part=history`` returns ``partials/account_history.html``. The page loads it after that trigger.
+    * ``?part=home`` returns a sentence about the account's cluster. It is loaded separately because it
+      needs traffic counts from all nodes.
+    * ``?part=recorded`` returns ``partials/account_recorded.html`` with ``account``, ``run`` and
+      ``recorded`` (see :func:`bankweb.ledger.recorded_changes.changes_from_recording`). It is loaded
+      separately because reading a long recording takes a moment.
     """
     try:
         now = await replicas_of(account)
@@ -87,14 +91,14 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
         response = render(request, "partials/account_now.html", context)
         response["HX-Trigger"] = "account-changed"
         return response
-    context |= _past(account, now, history)
+    context |= _history_context(account, now, history)
     if is_part:
         return render(request, "partials/account_history.html", context)
     context["moves"] = await moves_of(account) if now["epoch"] else []
     return render(request, "account.html", context)
 
 
-def _past(account: int, now: dict[str, Any], history: History) -> dict[str, Any]:
+def _history_context(account: int, now: dict[str, Any], history: History) -> dict[str, Any]:
     return {
         "history": history,
         "rows": history.rows[:ROWS],
@@ -108,12 +112,12 @@ def _past(account: int, now: dict[str, Any], history: History) -> dict[str, Any]
 
 
 def _digest(now: dict[str, Any]) -> str:
-    """A digest that changes with the table of nodes."""
+    """A digest that changes whenever the page's table of replicas would change."""
     rows = [
         (row["node"], row["state"], row["role"], row["version"], row["balance"]) for row in now["replicas"]
     ]
-    words = f"{rows}{now['cluster']}{now['moving_to']}{now['trouble']}"
-    return f"{zlib.crc32(words.encode()):08x}"
+    text = f"{rows}{now['cluster']}{now['moving_to']}{now['trouble']}"
+    return f"{zlib.crc32(text.encode()):08x}"
 
 
 def _missed(history: History, version: int | None, newest: int | None) -> list[Any]:

@@ -28,18 +28,23 @@ from consensus.protocol.types import AccountId
 from consensus.trace.words import in_words
 
 FROM: Final = Param("from", "int", "First account of the range.", 1, 1)
-TO: Final = Param("to", "int", "Last account of the range; left out: the last there is.", least=1)
+TO: Final = Param("to", "int", "Last account of the range; by default the bank's last account.", least=1)
 CONSISTENCY: Final = Param(
     "consistency",
     "str",
-    "`linearizable`: sees everything answered before. `lease`: the same, by the leader's clock where the "
-    "topology allows it. `bounded`: misses nothing answered `max_age_ms` ago or earlier. `ryw`: sees "
-    "what the Session-Position that is sent along names. `eventual`: what some node has applied.",
+    "`linearizable`: sees every transaction answered before the read. `lease`: the same guarantee, but "
+    "relies on the leader's clock if the topology allows leases. `bounded`: sees every transaction "
+    "answered at least `max_age_ms` ago. `ryw` (read your writes): sees at least the versions in the "
+    "request's Session-Position header. `eventual`: returns whatever some node has applied.",
     "linearizable",
     choices=tuple(level.name.lower() for level in Level),
 )
 MAX_AGE: Final = Param(
-    "max_age_ms", "int", "For `bounded` only: greatest age, milliseconds (1000).", least=1, most=60_000
+    "max_age_ms",
+    "int",
+    "For `bounded` only: maximum staleness in milliseconds (default 1000).",
+    least=1,
+    most=60_000,
 )
 POSITION: Final = OpenApiParameter(
     "Session-Position",
@@ -49,7 +54,7 @@ POSITION: Final = OpenApiParameter(
         "pattern": r"^([0-9]{1,18}=[0-9]{1,18})(,[0-9]{1,18}=[0-9]{1,18})*$",
     },
     OpenApiParameter.HEADER,
-    description="For `ryw`: the header of the answer whose effects must be seen.",
+    description="For `ryw`: copy this header from the response whose effects the read must see.",
 )
 _POSITION: Final = re.compile(r"([0-9]{1,18})=([0-9]{1,18})", re.ASCII)
 POSITION_BYTES_MAX: Final = 2_500
@@ -74,13 +79,13 @@ class Accounts(BankView):
                 for owner in owners
             )
         )
-        # An answer that was cut short has no account above its `next`, so the page ends at the lowest one.
-        reach = min((body["next"] for body in answers if body["next"] is not None), default=last)
+        # A truncated answer has no account above its `next`, so the page ends at the lowest `next`.
+        complete_up_to = min((body["next"] for body in answers if body["next"] is not None), default=last)
         rows = [
             _row(owner, account)
             for owner, body in zip(owners, answers, strict=True)
             for account in body["accounts"]
-            if after < account[0] <= min(reach, last)
+            if after < account[0] <= min(complete_up_to, last)
         ]
         rows = sorted(rows, key=lambda row: row["id"])[:limit]
         more = bool(rows) and rows[-1]["id"] < last
@@ -144,18 +149,18 @@ class AccountDetail(BankView):
         errors=(404, 409, 503),
     )
     async def get(self, request: HttpRequest, account: int) -> HttpResponse:
-        """Balance, version and the slot they were read at, as fresh as `consistency` promises.
+        """Returns the balance, the version and the slot of the read, as fresh as `consistency` guarantees.
 
-        `ryw`, `bounded` and `eventual` are answered by followers where they can be. 503 with the reason
-        `in_doubt`: a transfer across clusters holds the account, and its decision did not come in time.
+        Followers answer `ryw`, `bounded` and `eventual` reads when they can. A 503 with the reason `in_doubt`
+        means that a cross-cluster transfer has locked the account and was not decided in time.
         """
         query = read_query(request, CONSISTENCY, MAX_AGE)
         owner_of(account)
         level = Level[query["consistency"].upper()]
         if query["max_age_ms"] is not None and level != Level.BOUNDED:
             raise invalid("max_age_ms", "goes with consistency=bounded only")
-        seen = _versions_of_header(request.headers.get("Session-Position", ""))
-        versions = (seen.get(account, 0),) if level == Level.RYW else ()
+        min_versions = _versions_of_header(request.headers.get("Session-Position", ""))
+        versions = (min_versions.get(account, 0),) if level == Level.RYW else ()
         bound_ms = query["max_age_ms"] or BOUND_MS_DEFAULT
         values = await gateway().read(account, level, bound_ms if level == Level.BOUNDED else 0, versions)
         if values.outcome != "ok":
@@ -176,14 +181,14 @@ class AccountDetail(BankView):
 
 
 def _versions_of_header(header: str) -> dict[int, int]:
-    """Account to version, from a Session-Position header."""
+    """Parse a Session-Position header into a map from account to version."""
     if not header:
         return {}
     parts = header.split(",")
-    found = [_POSITION.fullmatch(part.strip()) for part in parts]
-    if len(header) > POSITION_BYTES_MAX or not all(found):
+    matches = [_POSITION.fullmatch(part.strip()) for part in parts]
+    if len(header) > POSITION_BYTES_MAX or not all(matches):
         raise invalid("Session-Position", f"must be account=version pairs, not {brief(header)}")
-    return {int(match[1]): int(match[2]) for match in found if match}
+    return {int(match[1]): int(match[2]) for match in matches if match}
 
 
 def _read_problem(values: ReadValues, account: AccountId) -> Problem:
@@ -191,7 +196,7 @@ def _read_problem(values: ReadValues, account: AccountId) -> Problem:
     if reason == "unknown_account":
         return Problem("not_found", f"there is no account {account}", "account")
     if reason == VERSION_UNKNOWN:
-        # Asking again cannot help: the bank was reset, or its data come from an older backup.
+        # A retry cannot help: the bank was reset, or its data was restored from an older backup.
         return Problem("conflict", values.detail, "Session-Position", extra={"reason": reason})
     detail = values.detail or f"the read was refused until the deadline: {in_words(reason)}"
     return Problem("refused", detail, extra={"reason": reason})
@@ -200,9 +205,9 @@ def _read_problem(values: ReadValues, account: AccountId) -> Problem:
 class AccountReplicas(BankView):
     @documented("What each replica holds (PrintBalance)", schemas.AccountReplicas, errors=(404,))
     async def get(self, request: HttpRequest, account: int) -> HttpResponse:
-        """The account's balance as each node of its cluster has applied it, and why one differs.
+        """The account's balance on each node of its cluster, with an explanation for any that differs.
 
-        A failed node answers with its own, outdated state.
+        A node in the state `failed` still answers, with its outdated balance.
         """
         read_query(request)
         return answer(await replicas_of(account))

@@ -1,8 +1,8 @@
-"""Ambient traffic: the site sends a few transfers a second itself, so that pages always show activity.
+"""Ambient traffic: background transfers that the site sends, so that its pages always show activity.
 
-The transfers use some of the last accounts of each cluster's range. Of two accounts, the one with more money
-pays, so no account runs empty. Their ids have a prefix (``types.AMBIENT_PREFIX``). The traffic stops during
-experiments, while there is much other traffic, and for clusters that do not answer.
+The transfers use a few accounts near the end of each cluster's range. The richer of two accounts pays, so no
+account runs empty. Their ids start with ``types.AMBIENT_PREFIX``. The traffic pauses during experiments (such
+as benchmarks) and while there is a lot of other traffic. It skips clusters that do not answer.
 """
 
 from __future__ import annotations
@@ -36,14 +36,19 @@ RATE_TPS: Final = 10.0
 ACCOUNTS: Final = 20
 """The number of accounts that take part in each cluster; fewer in a small cluster."""
 SPARED: Final = 30
-"""This many accounts at the end of a cluster are left out, as are the first ones, which users try first."""
+"""The number of accounts at the end of a cluster's range that are never used.
+
+Users tend to try the first and the last accounts, so ambient traffic stays away from both.
+"""
 CROSS_SHARE: Final = 0.25
+"""The fraction of transfers that cross clusters."""
 AMOUNT_MAX: Final = 3
 IN_FLIGHT_MAX: Final = 20
-REST_S: Final = 5.0
-"""The pause for a cluster that did not answer."""
+BACKOFF_S: Final = 5.0
+"""How long a cluster that did not answer is skipped."""
 OTHERS_TPS: Final = 100.0
-SPAN_S: Final = 3.0
+"""Ambient traffic pauses while other traffic exceeds this rate."""
+RATE_WINDOW_S: Final = 3.0
 """The time over which other traffic is counted."""
 SWITCH: Final = "ambient"
 FOLLOW_S: Final = 1.0
@@ -51,6 +56,11 @@ FOLLOW_S: Final = 1.0
 
 OFF, ON, SILENT, YIELDING, WAITING = "off", "on", "silent", "yielding", "waiting"
 MODES: Final = (OFF, ON, SILENT, YIELDING, WAITING)
+"""Three modes mean "switched on, but paused".
+
+``silent``: an experiment is running. ``yielding``: there is a lot of other traffic. ``waiting``: no cluster
+answers.
+"""
 
 
 class Range(NamedTuple):
@@ -84,7 +94,7 @@ class Rate:
             self._counts.append((time.monotonic(), count))
 
     def total(self) -> int:
-        since = time.monotonic() - SPAN_S
+        since = time.monotonic() - RATE_WINDOW_S
         while self._counts and self._counts[0][0] < since:
             self._counts.popleft()
         return sum(count for _, count in self._counts)
@@ -93,17 +103,18 @@ class Rate:
 class Ambient:
     """Sends the ambient traffic of this process.
 
-    It is a :class:`bankweb.orchestration.node_connections.Listener`, which counts other traffic.
+    It is also a :class:`bankweb.orchestration.node_connections.Listener`, so that it can count other traffic
+    in the nodes' reports.
     """
 
     def __init__(self, seed: int = 0) -> None:
         self.switched_on = False
         self.mode, self.why = OFF, ""
         self.sent = self.committed = 0
-        self._dice = random.Random(seed)
-        self._known: dict[AccountId, int] = {}
-        """Balances according to the last answers."""
-        self._resting: dict[ClusterId, float] = {}
+        self._rng = random.Random(seed)
+        self._balances: dict[AccountId, int] = {}
+        """The last balance that the bank returned for each account."""
+        self._skipped_until: dict[ClusterId, float] = {}
         self._all, self._own = Rate(), Rate()
         self._in_flight: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
@@ -111,10 +122,14 @@ class Ambient:
     # --- the switch --------------------------------------------------------------------
 
     async def begin(self) -> None:
-        """Start if the stored switch or the setting of this process is on."""
+        """Set the switch at startup.
+
+        ``BANK_AMBIENT`` ``on`` or ``off`` overrides the stored switch. If nothing is stored, ``fresh`` means
+        on.
+        """
         setting = settings.BANK_AMBIENT
         stored = None if setting in ("on", "off") else await switches.read(SWITCH)
-        self._turn(setting in ("on", "fresh") if stored is None else stored)
+        self._set_switch(setting in ("on", "fresh") if stored is None else stored)
 
     async def switch(self, *, on: bool, actor: str) -> None:
         """Turn it on or off; the setting survives a restart of the site.
@@ -129,17 +144,17 @@ class Ambient:
             await switches.write(SWITCH, on=on, actor=actor)
         except StoreError:
             # The connection may have broken after the commit; the stored value is authoritative.
-            following = start(self._follow_store(on))
-            self._in_flight.add(following)
-            following.add_done_callback(self._in_flight.discard)
-            await asyncio.wait((following,), timeout=FOLLOW_S)
+            polling = start(self._apply_if_stored(on))
+            self._in_flight.add(polling)
+            polling.add_done_callback(self._in_flight.discard)
+            await asyncio.wait((polling,), timeout=FOLLOW_S)
             if self.switched_on is not on:
                 raise
         else:
-            self._turn(on)
+            self._set_switch(on)
 
-    async def _follow_store(self, on: bool) -> None:
-        """Turn it ``on`` (or off) if that was stored, once the database can be read."""
+    async def _apply_if_stored(self, on: bool) -> None:
+        """Wait until the database can be read, then apply ``on`` if that is the stored value."""
         while True:
             try:
                 stored = await switches.read(SWITCH)
@@ -147,10 +162,10 @@ class Ambient:
                 await asyncio.sleep(FOLLOW_S)
             else:
                 if stored is on:
-                    self._turn(on)
+                    self._set_switch(on)
                 return
 
-    def _turn(self, on: bool) -> None:
+    def _set_switch(self, on: bool) -> None:
         self.switched_on = on
         if not on:
             self._stop()
@@ -165,10 +180,10 @@ class Ambient:
     async def close(self) -> None:
         """Stop, without waiting for transfers in flight."""
         self._stop()
-        under_way = [*self._in_flight, *([self._task] if self._task is not None else [])]
-        for task in under_way:
+        tasks = [*self._in_flight, *([self._task] if self._task is not None else [])]
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*under_way, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
 
     def row(self) -> dict[str, Any]:
         """The current status, for REST and pages."""
@@ -177,7 +192,7 @@ class Ambient:
             "mode": self.mode,
             "why": self.why,
             "rate_tps": RATE_TPS,
-            "accounts": [[one.first, one.last] for one in ranges()],
+            "accounts": [[accounts.first, accounts.last] for accounts in ranges()],
             "sent": self.sent,
             "committed": self.committed,
         }
@@ -188,70 +203,71 @@ class Ambient:
         due = time.monotonic()
         while True:
             # Missed transfers are not made up for.
-            due = max(due + self._dice.uniform(0.5, 1.5) / RATE_TPS, time.monotonic())
+            due = max(due + self._rng.uniform(0.5, 1.5) / RATE_TPS, time.monotonic())
             await asyncio.sleep(due - time.monotonic())
-            self._show(*self._present_mode())
+            self._show(*self._current_mode())
             if self.mode == ON and len(self._in_flight) < IN_FLIGHT_MAX:
                 task = asyncio.ensure_future(self._transfer(*self._pair()))
                 self._in_flight.add(task)
                 task.add_done_callback(self._in_flight.discard)
 
-    def _present_mode(self) -> tuple[str, str]:
+    def _current_mode(self) -> tuple[str, str]:
         """Whether to send now, and the reason if not."""
         holders = experiments().holders
         if holders:
             return SILENT, ", ".join(holder.title for holder in holders)
         if self.others_tps() > OTHERS_TPS:
             return YIELDING, "there is much other traffic"
-        if not self._awake():
+        if not self._available_ranges():
             return WAITING, "no cluster answers"
         return ON, ""
 
     def others_tps(self) -> float:
         """Transactions and reads per second of other traffic."""
-        return (self._all.total() - self._own.total()) / SPAN_S
+        return (self._all.total() - self._own.total()) / RATE_WINDOW_S
 
-    def _awake(self) -> list[Range]:
+    def _available_ranges(self) -> list[Range]:
         now = time.monotonic()
-        return [one for one in ranges() if self._resting.get(one.cluster, 0.0) <= now]
+        return [one for one in ranges() if self._skipped_until.get(one.cluster, 0.0) <= now]
 
     def _pair(self) -> tuple[AccountId, AccountId]:
         """Payer and payee: of two accounts, the one with more money pays."""
-        awake, dice = self._awake(), self._dice
-        if len(awake) > 1 and dice.random() < CROSS_SHARE:
-            one, other = (dice.randint(r.first, r.last) for r in dice.sample(awake, 2))
+        available, rng = self._available_ranges(), self._rng
+        if len(available) > 1 and rng.random() < CROSS_SHARE:
+            one, other = (rng.randint(r.first, r.last) for r in rng.sample(available, 2))
         else:
-            home = dice.choice(awake)
-            one, other = dice.sample(range(home.first, home.last + 1), 2)
-        known = self._known
-        return (other, one) if known.get(other, 0) > known.get(one, 0) else (one, other)
+            home = rng.choice(available)
+            one, other = rng.sample(range(home.first, home.last + 1), 2)
+        balances = self._balances
+        return (other, one) if balances.get(other, 0) > balances.get(one, 0) else (one, other)
 
     async def _transfer(self, sender: AccountId, receiver: AccountId) -> None:
-        known = self._known
-        amount = self._dice.randint(1, AMOUNT_MAX)
-        amount = max(1, min(amount, known.get(sender, amount)))
+        balances = self._balances
+        amount = self._rng.randint(1, AMOUNT_MAX)
+        amount = max(1, min(amount, balances.get(sender, amount)))
         legs = (sender, -amount, receiver, amount)
         self.sent += 1
         try:
             result = await gateway().submit_ambient(legs)
             self._own.add(1)
             if result.outcome == UNKNOWN:
-                # An open transaction blocks its session, so its outcome is requested once.
-                self._rest(result)
+                # While a transaction is unresolved, the bank must keep all later outcomes of its session. So
+                # try once to resolve it.
+                self._back_off(result)
                 result = await gateway().resolve(result.id, legs)
         except Problem as problem:
             _log.info("ambient: %s", problem)
-            self._resting = {one.cluster: time.monotonic() + REST_S for one in ranges()}
+            self._skipped_until = {one.cluster: time.monotonic() + BACKOFF_S for one in ranges()}
             return
         if result.outcome == REFUSED:
-            self._rest(result)
+            self._back_off(result)
         self.committed += result.outcome == COMMITTED
-        for account, seen in result.accounts.items():
-            known[account] = seen["balance"]
+        for account, after in result.accounts.items():
+            balances[account] = after["balance"]
 
-    def _rest(self, result: TxResult) -> None:
+    def _back_off(self, result: TxResult) -> None:
         for cluster in result.clusters:
-            self._resting[cluster] = time.monotonic() + REST_S
+            self._skipped_until[cluster] = time.monotonic() + BACKOFF_S
 
     def _show(self, mode: str, why: str = "") -> None:
         if (mode, why) != (self.mode, self.why):
@@ -279,7 +295,7 @@ class Ambient:
 
 @cache
 def ambient() -> Ambient:
-    """The ambient traffic of this process; it listens from its first use on."""
-    made = Ambient()
-    connections().listeners.append(made)
-    return made
+    """The ambient traffic of this process. The first call registers it for the nodes' reports."""
+    traffic = Ambient()
+    connections().listeners.append(traffic)
+    return traffic

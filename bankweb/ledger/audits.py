@@ -24,10 +24,11 @@ class Audit(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Every cluster logs the cut, and each transaction counts in all of its clusters or in none.
+        """Every cluster logs the cut. A transaction is included in all of its clusters or in none.
 
-        The total is exact even during transfers. The cut does not order transactions: of two that share no
-        account, it may include either one without the other. 503 while a cluster has no majority.
+        The total is exact even during transfers. The cut does not preserve real-time order: if two
+        transactions share no account, it may include either one without the other. Returns 503 while a
+        cluster has no majority.
         """
         query = read_query(request, TOTALS)
         cut = await cuts.take(accounts=not query["totals"])

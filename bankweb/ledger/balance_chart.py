@@ -13,7 +13,7 @@ HEIGHT: Final = 100.0
 
 
 class Line(NamedTuple):
-    """A line in the units of the chart. ``known``: no change is missing between its ends."""
+    """A line segment in chart coordinates. ``known`` is true if no change is missing between its ends."""
 
     x1: float
     y1: float
@@ -27,8 +27,8 @@ class Chart(NamedTuple):
 
     Attributes:
         lines: from left to right.
-        highest, lowest: known balances.
-        first, last: times of its first change and of its right edge.
+        highest, lowest: the extremes of the known balances.
+        first, last: the time of the first change, and the time at the chart's right edge.
     """
 
     lines: list[Line]
@@ -39,11 +39,11 @@ class Chart(NamedTuple):
 
 
 def chart_of(changes: Sequence[Change], balance: int | None, version: int | None) -> Chart | None:
-    """The balance of an account up to now, step by step; None without a known change.
+    """A step chart of an account's balance up to now; None if no change is known.
 
     Args:
         changes: oldest first.
-        balance, version: the present ones; None if no node reports them.
+        balance, version: the current values; None if no node reports them.
     """
     if not changes:
         return None
@@ -52,9 +52,9 @@ def chart_of(changes: Sequence[Change], balance: int | None, version: int | None
     span = max((now - first).total_seconds(), 1e-3)
     # The balance before the first change is drawn at the left edge, over a twentieth of the width.
     margin = span / 20
-    seen = [value for change in changes for value in (change.balance, change.balance - change.delta)]
-    seen += [] if balance is None else [balance]
-    highest = max(seen)
+    balances = [value for change in changes for value in (change.balance, change.balance - change.delta)]
+    balances += [] if balance is None else [balance]
+    highest = max(balances)
 
     def x(at: datetime.datetime) -> float:
         return round(WIDTH * ((at - first).total_seconds() + margin) / (span + margin), 1)
@@ -71,4 +71,4 @@ def chart_of(changes: Sequence[Change], balance: int | None, version: int | None
         at_x, at_y, known_version = here, y(change.balance), change.version
     if balance is not None:
         lines.append(Line(at_x, at_y, WIDTH, y(balance), version == known_version))
-    return Chart(lines, highest, min(seen), first, now)
+    return Chart(lines, highest, min(balances), first, now)

@@ -17,7 +17,7 @@ def _new_key() -> str:
 
 
 class TransferForm(forms.Form):
-    """Sender, receiver, amount, and a hidden ``key`` against double submits (render hidden fields)."""
+    """A transfer. The hidden ``key`` prevents double submits, so templates must render hidden fields."""
 
     sender = forms.IntegerField(min_value=1)
     receiver = forms.IntegerField(min_value=1)

@@ -1,7 +1,7 @@
 """Sends the site's transactions and reads to the bank, using one client per process on Daphne's event loop.
 
-No other module of the site uses ``consensus.client``'s bank client. ``client_factory`` makes it; tests
-put a fake there.
+No other module of the site uses the bank client of ``consensus.client``. ``client_factory`` creates the
+client, and tests replace it to supply a fake.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from consensus.protocol.types import AccountId, ClusterId, TxId, payer_of
 _log = logging.getLogger(__name__)
 
 Legs = tuple[int, ...]
-"""Flat: account, delta, account, delta, …"""
+"""The legs of a transaction as a flat tuple: account, delta, account, delta, …"""
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
 """Maximum batch transactions in flight; the client's remaining capacity is for single transactions.
 
-Deadlines start when transactions are sent, and a slow machine would miss them for thousands of
-transactions at once.
+A deadline starts when its transaction is sent. If thousands were sent together, a slow machine would miss
+their deadlines.
 """
 YIELD_EVERY: Final = 250
-"""Transactions of a batch that are handled before other tasks run on the event loop."""
+"""A batch yields to the event loop each time it has handled this many transactions."""
 FORGOTTEN: Final = ("session_expired", "session_unknown")
-"""Reasons that mean an outcome stays unknown: the bank keeps outcomes only for a limited time."""
+"""The reasons returned when the bank no longer has an outcome. The transaction then stays unknown."""
 _NO_ID: Final = TxId(b"", 0)
 
 
@@ -51,11 +51,12 @@ client_factory: Callable[[], Any] = _bank_client
 
 
 class Reservation:
-    """Ids of transactions, kept open at the bank until their answers are stored here.
+    """Reserved transaction ids, whose outcomes the bank keeps until the site has stored them.
 
-    A client reports the number below which it has received all outcomes, and the bank deletes those. The
-    guard is a number below ``tx_ids`` that is never submitted: while it is open, the bank keeps the outcomes
-    of ``tx_ids``. If the site is killed before it has stored one, the next process can request it.
+    A client tells the bank the number below which it has received all outcomes, and the bank deletes those
+    outcomes. The guard is an id below ``tx_ids`` that is never submitted. Until the guard is released, the
+    bank therefore keeps the outcomes of ``tx_ids``. If the site is killed before it has stored an outcome,
+    the next process can still request it.
     """
 
     def __init__(self, client: Any, guard: TxId, tx_ids: list[TxId]) -> None:
@@ -87,7 +88,7 @@ class Gateway:
 
     def __init__(self) -> None:
         self._client: Any = None
-        self._batch_room = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
+        self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
 
     async def client(self) -> Any:
         """The running client."""
@@ -104,44 +105,53 @@ class Gateway:
             await client.close()
 
     async def reserve(self, count: int, *, keep: bool = False) -> Reservation:
-        """Ids to be stored before anything is submitted under them. ``keep``: see :meth:`submit`."""
+        """Reserve ids, so that they can be stored before their transactions are submitted.
+
+        With ``keep``, the nodes trace every step of these transactions.
+        """
         client = await self.client()
-        with _problems():
+        with _as_problems():
             while True:
                 guard = client.new_tx_id(keep=keep)
                 tx_ids = [client.new_tx_id(keep=keep) for _ in range(count)]
                 if guard.session == tx_ids[0].session:
                     return Reservation(client, guard, tx_ids)
-                # A session ended between two of these ids; the next one has room for all.
+                # The client started a new session after the guard. Try again in the new session.
                 Reservation(client, guard, tx_ids).drop()
 
     async def may_be_stored(self, reservation: Reservation, items: Sequence[Legs], wait_s: float) -> bool:
-        """Whether another process could resolve the reserved ids (:meth:`BankClient.wait_open`)."""
+        """Whether another process could resolve the reserved ids.
+
+        That is true once the payers' clusters have opened the session. Waits up to ``wait_s`` for that (see
+        :meth:`BankClient.wait_open`).
+        """
         client = await self.client()
-        with _problems():
+        with _as_problems():
             payers = (payer_of(legs) for legs in items)
             opened: bool = await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
             return opened
 
     async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
-        """Run one transaction, under a new id unless one was reserved. ``keep``: nodes record all its steps.
+        """Run one transaction under the reserved ``tx_id``, or under a new id.
+
+        With ``keep``, the nodes trace every step of it.
 
         Raises:
-            Problem: 503 when too many are waiting.
+            Problem: too many transactions are pending (503).
         """
         client = await self.client()
-        with _problems():
+        with _as_problems():
             result: TxResult = await client.submit(legs, tx_id=tx_id, keep=keep)
             return result
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
-        """Run one transaction of the site's own traffic; its id is marked as ambient.
+        """Run one transaction of the site's background traffic. Its id is marked as ambient.
 
         Raises:
-            Problem: 503 when too many are waiting.
+            Problem: too many transactions are pending (503).
         """
         client = await self.client()
-        with _problems():
+        with _as_problems():
             result: TxResult = await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
             return result
 
@@ -159,13 +169,13 @@ class Gateway:
         def done(index: int, result: TxResult) -> None:
             nonlocal missing
             results[index] = result
-            self._batch_room.release()
+            self._batch_slots.release()
             missing -= 1
             if not missing:
                 finished.set()
 
         for index, legs in enumerate(batch):
-            await self._batch_room.acquire()
+            await self._batch_slots.acquire()
             tx_id = tx_ids[index] if tx_ids is not None else None
             try:
                 client.submit_nowait(legs, partial(done, index), tx_id=tx_id)
@@ -186,17 +196,20 @@ class Gateway:
         clusters: tuple[ClusterId, ...] = (),
         deadline_s: float | None = None,
     ) -> TxResult:
-        """Make a transaction final (:meth:`BankClient.resolve`). Still ``unknown``: the bank cannot say.
+        """Get the final outcome of a transaction (see :meth:`BankClient.resolve`).
 
-        The request names the payer, so that only the present owner of that account can end the transaction:
-        another cluster would store an abort, although it may have committed. ``clusters``: the clusters to
-        ask if the legs are not known, from the first answer.
+        The result is still ``unknown`` if the bank cannot provide the outcome. The request includes the
+        payer, so that only the current owner of that account can resolve the transaction. Any other cluster
+        would store an abort, although the transaction may have committed.
+
+        If ``legs`` is empty, the payer is unknown. The request is then sent to the first of ``clusters``,
+        which come from the transaction's first answer.
 
         Raises:
-            Problem: 503, the site is stopping.
+            Problem: the site is stopping (503).
         """
         client = await self.client()
-        with _problems():
+        with _as_problems():
             if legs:
                 result: TxResult = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
             elif has_moved():
@@ -205,7 +218,7 @@ class Gateway:
                 result = await client.resolve(tx_id, cluster=clusters[0], deadline_s=deadline_s)
         touched = result.clusters
         if result.outcome != COMMITTED:
-            # A commit names its clusters. Otherwise they are the present owners of the accounts.
+            # Only a commit lists its clusters. For other outcomes, use the current owners of the accounts.
             touched = tuple(dict.fromkeys((*touched[:1], *client.clusters_of(legs)))) if legs else clusters
         return msgspec.structs.replace(result, legs=legs or result.legs, clusters=touched)
 
@@ -214,13 +227,13 @@ class Gateway:
     ) -> ReadValues:
         """Read one account."""
         client = await self.client()
-        with _problems():
+        with _as_problems():
             values: ReadValues = await client.read((account,), level, bound_ms=bound_ms, versions=versions)
             return values
 
 
-class _problems:
-    """Converts errors of the client to problems."""
+class _as_problems:
+    """A context manager that converts errors of the bank client to REST problems."""
 
     def __enter__(self) -> None:
         return None
@@ -233,12 +246,15 @@ class _problems:
 
 
 def has_moved() -> bool:
-    """Whether any account has left its first cluster, by the latest reports of the nodes."""
+    """Whether any account has ever changed its cluster, according to the nodes' latest reports."""
     return any(view.status.get("epoch") for view in connections().nodes.values())
 
 
 def incarnation() -> int:
-    """The bank's incarnation, by the latest reports of the nodes; 0 before the first report."""
+    """The bank's incarnation, which increases with each reset.
+
+    It is taken from the nodes' latest reports, and is 0 before the first report.
+    """
     return max((int(view.status.get("incarnation") or 0) for view in connections().nodes.values()), default=0)
 
 
@@ -246,7 +262,7 @@ def require_account(account: int, field: str) -> None:
     """Check that an account exists.
 
     Raises:
-        Problem: there is none (400).
+        Problem: the account does not exist (400).
     """
     last = topology().accounts
     if not 1 <= account <= last:

@@ -1,6 +1,6 @@
 """Reads the transactions that this site has stored: those from forms and single REST calls.
 
-:func:`describe` returns a stored transaction for pages as a dict:
+:func:`describe` converts a stored transaction to a dict for the pages, with these keys:
 
 ``id``, ``outcome`` (``committed|aborted|unknown|refused``), ``reason`` (str or None), ``kind``
 (``intra|cross``), ``clusters`` (list of int), ``positions`` (list of ``{"cluster", "ballot", "slot",
@@ -8,7 +8,7 @@
 ``legs``
     list of ``[account, delta]``; empty if not stored.
 ``sender``, ``receiver``, ``amount``
-    ints of a two-leg transfer, else None.
+    the values of a two-leg transfer; None for other transactions.
 ``source``
     ``form``, ``rest`` or ``batch``.
 ``actor``
@@ -16,15 +16,16 @@
 ``created``
     aware datetime.
 ``incarnation``
-    the bank's incarnation in which it ran, None if unknown; account versions restart at 0 in each one.
+    the period between two resets of the bank in which it ran, or None if unknown. Account versions restart at
+    0 in each incarnation.
 ``url``
     its page.
 ``text``
     a sentence with its outcome, slot and ballot.
 ``sides``
-    the decision of each cluster, a list of ``{"cluster", "position", "accounts"}``: one of ``positions`` or
-    None, and pairs of account and balance after it. ``cluster`` is 0 for accounts whose cluster is unknown
-    here.
+    the result in each cluster, as a list of ``{"cluster", "position", "accounts"}``. ``position`` is an item
+    of ``positions`` or None. ``accounts`` has pairs of an account and its balance after the transaction.
+    Accounts whose cluster the site does not know are listed under ``cluster`` 0.
 """
 
 from __future__ import annotations
@@ -63,50 +64,50 @@ def kept_max() -> int:
 
 async def find(tx: str) -> dict[str, Any] | None:
     """A transaction by its id, even if it is still waiting to be stored; None if there is none."""
-    held = unstored().find(tx)
-    if held is not None:
-        return describe_ended(*held)
+    pending = unstored().find(tx)
+    if pending is not None:
+        return describe_ended(*pending)
     row = await read(records.find, tx) if tx else None
     return None if row is None else describe(row)
 
 
 async def ended(tx: str) -> Ended | None:
-    """As :func:`find`, but the stored record instead of a dict."""
-    held = unstored().find(tx)
-    if held is not None:
-        return held[0]
+    """The stored record of a transaction, even if it is still waiting to be stored; None if there is none."""
+    pending = unstored().find(tx)
+    if pending is not None:
+        return pending[0]
     row = await read(records.find, tx)
     return None if row is None else records.ended_of(row)
 
 
 async def final(txs: list[str]) -> dict[str, bytes]:
     """REST bodies of the transactions whose outcome is final."""
-    found = await read(records.final, txs)
+    bodies = await read(records.final, txs)
     for tx in txs:
-        held = unstored().find(tx)
-        if held is not None and held[0].is_final:
-            found[tx] = held[0].body
-    return found
+        pending = unstored().find(tx)
+        if pending is not None and pending[0].is_final:
+            bodies[tx] = pending[0].body
+    return bodies
 
 
 async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE) -> Page:
-    """Stored transactions, newest first. ``filters``: ``outcome``, ``account``; either may be missing.
+    """A page of stored transactions, newest first. ``filters`` may contain ``outcome`` and ``account``.
 
     The first page begins with transactions that are not in the database yet.
     """
     is_first = not (cursor.isascii() and cursor.isdecimal() and len(cursor) < len(str(INT64_MAX)))
     before = INT64_MAX if is_first else int(cursor)
     outcome, account = filters.get("outcome") or "", filters.get("account") or 0
-    held = [
+    pending = [
         describe_ended(ended, created)
         for ended, created in (unstored().newest() if is_first else ())
         if outcome in ("", ended.outcome) and (not account or account in ended.legs[::2])
     ][: limit - 1]
-    rest = limit - len(held)
-    rows = await read(records.page, before, rest + 1, outcome, account)
-    following = str(rows[rest - 1].pk) if len(rows) > rest else ""
-    stored = [describe(row) for row in rows[:rest] if unstored().find(row.tx) is None]
-    return Page(held + stored, following)
+    room_left = limit - len(pending)
+    rows = await read(records.page, before, room_left + 1, outcome, account)
+    next_cursor = str(rows[room_left - 1].pk) if len(rows) > room_left else ""
+    stored = [describe(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
+    return Page(pending + stored, next_cursor)
 
 
 def describe(row: Kept) -> dict[str, Any]:
@@ -122,14 +123,14 @@ def describe(row: Kept) -> dict[str, Any]:
 
 
 def describe_ended(ended: Ended, created: datetime.datetime) -> dict[str, Any]:
-    """As :func:`describe`, for a transaction that is not read from the database."""
+    """Like :func:`describe`, but takes an in-memory record instead of a database row."""
     legs = [list(leg) for leg in zip(ended.legs[::2], ended.legs[1::2], strict=True)]
     body = msgspec.json.decode(ended.body)
     return _describe(body, legs, ended.source, ended.actor, created, ended.incarnation or None)
 
 
 def describe_batch_item(body: dict[str, Any], created: datetime.datetime) -> dict[str, Any]:
-    """As :func:`describe`, for a transaction of a batch, whose legs are not stored."""
+    """Like :func:`describe`, but takes one result of a batch. The legs of batch items are not stored."""
     return _describe(body, [], "batch", "", created)
 
 
@@ -144,7 +145,7 @@ def _describe(
     sender = receiver = amount = None
     if len(legs) == 2 and legs[0][1] < 0:
         sender, receiver, amount = legs[0][0], legs[1][0], legs[1][1]
-    about = {
+    transaction = {
         **body,
         "legs": legs,
         "sender": sender,
@@ -156,45 +157,47 @@ def _describe(
         "incarnation": incarnation,
         "url": reverse("transaction", args=[body["id"]]),
     }
-    return {**about, "text": _sentence(about), "sides": _sides(about)}
+    return {**transaction, "text": _sentence(transaction), "sides": _sides(transaction)}
 
 
-def _sides(about: dict[str, Any]) -> list[dict[str, Any]]:
-    clusters = about["clusters"]
-    homes: dict[int, int] = {}
-    if about["amount"] is not None and clusters:
+def _sides(transaction: dict[str, Any]) -> list[dict[str, Any]]:
+    clusters = transaction["clusters"]
+    cluster_of: dict[int, int] = {}
+    if transaction["amount"] is not None and clusters:
         # The coordinator is the cluster of the sender.
-        homes = {about["sender"]: clusters[0], about["receiver"]: clusters[-1]}
-    positions = {position["cluster"]: position for position in about["positions"]}
-    held = [(int(account), value["balance"]) for account, value in about["accounts"].items()]
+        cluster_of = {transaction["sender"]: clusters[0], transaction["receiver"]: clusters[-1]}
+    positions = {position["cluster"]: position for position in transaction["positions"]}
+    balances = [(int(account), value["balance"]) for account, value in transaction["accounts"].items()]
     sides = [
         {
             "cluster": cluster,
             "position": positions.get(cluster),
-            "accounts": [pair for pair in held if homes.get(pair[0], 0) == cluster],
+            "accounts": [pair for pair in balances if cluster_of.get(pair[0], 0) == cluster],
         }
         for cluster in (*clusters, 0)
     ]
     return [side for side in sides if side["position"] or side["accounts"]]
 
 
-def _sentence(about: dict[str, Any]) -> str:
-    what = "The transaction"
-    if about["amount"] is not None:
-        what = f"The transfer of {about['amount']} from {about['sender']} to {about['receiver']}"
+def _sentence(tx: dict[str, Any]) -> str:
+    subject = "The transaction"
+    if tx["amount"] is not None:
+        subject = f"The transfer of {tx['amount']} from {tx['sender']} to {tx['receiver']}"
     where = ""
-    for place in about["positions"]:
-        ballot = f"({place['ballot'][0]},{place['ballot'][1]})"
-        where += f", slot {place['slot']} of cluster {place['cluster']}, ballot {ballot}"
-    outcome, reason = about["outcome"], about["reason"] or ""
+    for position in tx["positions"]:
+        ballot = f"({position['ballot'][0]},{position['ballot'][1]})"
+        where += f", slot {position['slot']} of cluster {position['cluster']}, ballot {ballot}"
+    outcome, reason = tx["outcome"], tx["reason"] or ""
     if outcome == "committed":
-        return f"{what} is committed{where}."
+        return f"{subject} is committed{where}."
     if outcome == "aborted":
-        seen = about["accounts"].get(str(about["sender"]))
-        had = f" (it had {seen['balance']})" if reason == "insufficient_funds" and seen else ""
-        return f"{what} is aborted: {in_words(reason)}{had}{where}."
+        sender_state = tx["accounts"].get(str(tx["sender"]))
+        had = (
+            f" (it had {sender_state['balance']})" if reason == "insufficient_funds" and sender_state else ""
+        )
+        return f"{subject} is aborted: {in_words(reason)}{had}{where}."
     if outcome == "refused":
-        return f"{what} was refused: {in_words(reason)}. Nothing was done."
+        return f"{subject} was refused: {in_words(reason)}. Nothing was done."
     if reason in FORGOTTEN:
-        return f"{what} got no answer in time, and the bank no longer has its outcome: see the accounts."
-    return f"{what} got no answer in time; it may still commit. Its page makes it final."
+        return f"{subject} got no answer in time, and the bank no longer has its outcome: see the accounts."
+    return f"{subject} got no answer in time; it may still commit. Open its page to resolve it."

@@ -20,25 +20,25 @@ async def look_up(text: str) -> dict[str, Any] | None:
         tx_id = parse_tx_id(text)
     except ValueError:
         return None
-    found = await history.find(str(tx_id))
-    if found is None:
+    transaction = await history.find(str(tx_id))
+    if transaction is None:
         in_batch = unstored().find_in_batch(tx_id) or await read(records.find_in_batch, tx_id)
         if in_batch is None:
             return None
-        found = history.describe_batch_item(*in_batch)
-    return found if found["outcome"] != UNKNOWN else await _resolved(tx_id, found)
+        transaction = history.describe_batch_item(*in_batch)
+    return transaction if transaction["outcome"] != UNKNOWN else await _resolved(tx_id, transaction)
 
 
-async def _resolved(tx_id: TxId, found: dict[str, Any]) -> dict[str, Any]:
-    legs = tuple(value for leg in found["legs"] for value in leg)
-    result = await gateway().resolve(tx_id, legs, tuple(found["clusters"]))
-    ended = to_stored(result, legs, found["source"], found["actor"])
+async def _resolved(tx_id: TxId, transaction: dict[str, Any]) -> dict[str, Any]:
+    legs = tuple(value for leg in transaction["legs"] for value in leg)
+    result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]))
+    ended = to_stored(result, legs, transaction["source"], transaction["actor"])
     if result.final:
         await unstored().keep(ended)
     elif result.reason in FORGOTTEN:
-        # The bank deletes outcomes that this site has stored: another request may have resolved it.
-        again = await history.find(str(tx_id))
-        if again is not None and again["outcome"] != UNKNOWN:
-            return again
-    created: datetime.datetime = found["created"]
+        # Another request may have resolved and stored the outcome, after which the bank deletes it.
+        stored = await history.find(str(tx_id))
+        if stored is not None and stored["outcome"] != UNKNOWN:
+            return stored
+    created: datetime.datetime = transaction["created"]
     return history.describe_ended(ended, created)

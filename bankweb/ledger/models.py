@@ -6,7 +6,7 @@ from django.db import models
 
 
 class Kept(models.Model):
-    """A transaction from a form or a single REST call, with its answer."""
+    """A stored transaction from a form or a single REST call, with its answer."""
 
     tx = models.CharField(max_length=64, unique=True)
     outcome = models.CharField(max_length=16)
@@ -18,16 +18,16 @@ class Kept(models.Model):
     actor = models.CharField(max_length=150)
     created = models.DateTimeField()
     steps = models.BinaryField(null=True)
-    """Its trace events: zlib of a JSON list; null while none are stored."""
+    """Its trace events as a zlib-compressed JSON list; null until they are stored."""
     incarnation = models.IntegerField(null=True)
-    """The bank's incarnation in which it ran, null if unknown; versions restart at 0 in each one."""
+    """The period between two resets of the bank in which it ran; null if unknown."""
 
     def __str__(self) -> str:
         return f"{self.tx} {self.outcome}"
 
 
 class KeptLeg(models.Model):
-    """An account of a stored transaction: the index for the transactions of an account."""
+    """Links an account to a stored transaction, so that the transactions of an account can be listed."""
 
     account = models.BigIntegerField()
     kept = models.ForeignKey(Kept, models.DO_NOTHING, db_constraint=False, db_index=False)
@@ -43,8 +43,9 @@ class Batch(models.Model):
     """The answer to a batch, compressed."""
 
     body = models.BinaryField()
-    """zlib of the JSON body."""
+    """The JSON body, compressed with zlib."""
     is_keyed = models.BooleanField()
+    """Whether the request had an Idempotency-Key."""
     created = models.DateTimeField(db_index=True)
 
     def __str__(self) -> str:
@@ -52,7 +53,7 @@ class Batch(models.Model):
 
 
 class Span(models.Model):
-    """Consecutive numbers of one session that a batch used, to find a result by its id."""
+    """A range of consecutive transaction numbers that a batch used, for finding a result by its id."""
 
     batch = models.ForeignKey(Batch, models.CASCADE)
     session = models.CharField(max_length=32)
@@ -69,7 +70,7 @@ class Span(models.Model):
 
 
 class Claim(models.Model):
-    """An Idempotency-Key: its user, its request, and the answer."""
+    """A used Idempotency-Key, with its user, a hash of its request, and the answer."""
 
     actor = models.CharField(max_length=150)
     key = models.CharField(max_length=200)
@@ -91,7 +92,7 @@ class Claim(models.Model):
 
 
 class Switch(models.Model):
-    """A switch that users turn on or off."""
+    """A stored on/off setting, such as whether the site sends background (ambient) traffic."""
 
     name = models.CharField(max_length=32, primary_key=True)
     on = models.BooleanField()

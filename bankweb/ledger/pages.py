@@ -39,11 +39,13 @@ async def transactions(request: HttpRequest) -> HttpResponse:
         next_url: the URL of the page with older transactions, "" at the end.
         kept_max: the maximum number of transactions that are stored.
 
-    ``HX-Request`` GET: ``partials/transactions_list.html`` with ``transactions``, ``filters``,
-    ``next_url``, ``kept_max``. POST sends a transfer (``sender``, ``receiver``, ``amount``, ``next`` =
-    ``cluster`` or ``transactions``) and redirects to ``next`` with ``?tx=<id>``; a form with errors is
-    shown again with status 422. ``HX-Request`` POST: ``partials/transfer.html`` with ``form``,
-    ``outcome``, ``next``.
+    A POST sends a transfer with the fields ``sender``, ``receiver``, ``amount`` and ``next`` (``cluster``
+    or ``transactions``). It redirects to ``next`` with ``?tx=<id>``. A form with errors is shown again
+    with status 422.
+
+    With ``HX-Request``, a GET returns ``partials/transactions_list.html`` with ``transactions``,
+    ``filters``, ``next_url`` and ``kept_max``. A POST returns ``partials/transfer.html`` with ``form``,
+    ``outcome`` and ``next``.
     """
     if request.method == "POST":
         return await _send(request)
@@ -111,17 +113,18 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     """``/transactions/<id>/``: one transaction. Template ``transaction.html``.
 
     Context:
-        transaction: as :func:`bankweb.ledger.history.describe` documents. The request resolves an ``unknown``
-        one, so that reloading the page gives the final outcome.
+        transaction: see :func:`bankweb.ledger.history.describe`. If the outcome is ``unknown``, the request
+            resolves it, so that reloading the page shows the final outcome.
         snippets: the same transfer as ``{"curl": str, "python": str, "shell": str}``, or None when
             its legs are not stored.
 
-    ``HX-Request``: ``partials/transaction.html`` with the same context. A transaction that the site did not
-    store, such as one of a scenario, redirects to its steps in the recording of this run.
+    With ``HX-Request``, the response is ``partials/transaction.html`` with the same context. If the site did
+    not store the transaction (a scenario's, for example), the view redirects to its steps in the site's
+    current recording.
     """
     await processes.refresh()
-    found = await look_up(tx_id)
-    if found is None:
+    details = await look_up(tx_id)
+    if details is None:
         run = live_feed().run
         if await asyncio.to_thread(_is_recorded, run, tx_id):
             return redirect(f"{reverse('recording', args=[run])}?{urlencode({'tx': tx_id})}#steps")
@@ -130,7 +133,7 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
             " transfers that were sent through its forms and its REST interface. Those of scenarios,"
             " test sets and benchmarks are in the recordings, as far as these reach back."
         )
-    context = {"transaction": found, "snippets": snippets(request, found)}
+    context = {"transaction": details, "snippets": snippets(request, details)}
     template = "partials/transaction.html" if request.headers.get("HX-Request") else "transaction.html"
     return render(request, template, context)
 
@@ -145,14 +148,15 @@ def _is_recorded(run: str, tx: str) -> bool:
 
 @require_POST
 async def ambient_switch(request: HttpRequest) -> HttpResponse:
-    """``/ambient/``: field ``on``, 1 or 0; goes back to ``/``. ``HX-Request``: ``partials/ambient.html``.
+    """``/ambient/``: turns the site's background traffic on or off, then redirects to ``/``.
 
-    Context: ``ambient``, as :meth:`bankweb.ledger.ambient.Ambient.row`; ``messages``.
+    The field ``on`` is 1 or 0. With ``HX-Request``, the response is ``partials/ambient.html``. Its context
+    has ``ambient`` (see :meth:`bankweb.ledger.ambient.Ambient.row`) and ``messages``.
     """
-    wanted = request.POST.get("on") == "1"
+    turn_on = request.POST.get("on") == "1"
     try:
-        await ambient().switch(on=wanted, actor=actor_of(request))
-        messages.success(request, f"Ambient traffic is {'on' if wanted else 'off, and stays off'}.")
+        await ambient().switch(on=turn_on, actor=actor_of(request))
+        messages.success(request, f"Ambient traffic is {'on' if turn_on else 'off, and stays off'}.")
     except StoreError as error:
         messages.error(request, str(error))
     if request.headers.get("HX-Request"):

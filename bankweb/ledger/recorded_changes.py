@@ -1,7 +1,8 @@
-"""Finds an account's transactions that only the recording of this run has.
+"""Finds an account's transactions that are in the site's current recording but not in its database.
 
-The site stores what is sent through it. Transactions of scenarios, test sets, benchmarks and its own traffic
-are in its recording: all scenario transactions, and a sample of the others.
+The database has the transactions that users send through the site. Those of scenarios, test sets, benchmarks
+and background (ambient) traffic appear only in the recording of trace events. It has all scenario
+transactions and a sample of the others.
 """
 
 from __future__ import annotations
@@ -26,29 +27,30 @@ ROWS: Final = 20
 async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
     """The newest transactions of an account that the site has not stored, at most :data:`ROWS`.
 
-    Rows of ``at``; ``outcome``; ``delta``, the change of the account, or None; ``other``, the other account,
-    or 0; ``ambient``; ``url`` of its steps.
+    Each row has the time (``at``), the ``outcome``, whether it is ``ambient`` traffic, and the ``url`` of its
+    steps. ``delta`` is the change to the account and ``other`` is the other account. They are None and 0 if
+    the account is neither the sender nor the receiver.
     """
     run = live_feed().run
-    found: list[dict[str, Any]] = []
+    changes: list[dict[str, Any]] = []
     for row in await asyncio.to_thread(_recorded, account, run):
-        if len(found) == ROWS:
+        if len(changes) == ROWS:
             break
-        about = row.about
-        if about["kept"] and await history.find(about["id"]) is not None:
+        summary = row.about
+        if summary["kept"] and await history.find(summary["id"]) is not None:
             continue
-        pays, is_party = about["from"] == account, account in (about["from"], about["to"])
-        found.append(
+        pays, is_party = summary["from"] == account, account in (summary["from"], summary["to"])
+        changes.append(
             {
-                "at": datetime.datetime.fromtimestamp(about["ts"] / 1e6, datetime.UTC),
-                "outcome": about["outcome"],
-                "delta": (-about["amt"] if pays else about["amt"]) if is_party else None,
-                "other": about["to" if pays else "from"] if is_party else 0,
-                "ambient": about["ambient"],
-                "url": f"{reverse('recording', args=[run])}?{urlencode({'tx': about['id']})}#steps",
+                "at": datetime.datetime.fromtimestamp(summary["ts"] / 1e6, datetime.UTC),
+                "outcome": summary["outcome"],
+                "delta": (-summary["amt"] if pays else summary["amt"]) if is_party else None,
+                "other": summary["to" if pays else "from"] if is_party else 0,
+                "ambient": summary["ambient"],
+                "url": f"{reverse('recording', args=[run])}?{urlencode({'tx': summary['id']})}#steps",
             }
         )
-    return found
+    return changes
 
 
 def _recorded(account: AccountId, run: str) -> list[Row]:

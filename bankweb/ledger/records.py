@@ -1,4 +1,9 @@
-"""Reads and writes the ledger's rows, on the reader and the writer thread of :mod:`bankweb.store`."""
+"""The SQL and ORM queries of the ledger: stored transactions, batches and Idempotency-Keys.
+
+The functions run on the reader and writer threads of :mod:`bankweb.store`. A write function takes a list of
+items and returns one result per item. A request *claims* its Idempotency-Key by storing it, with the ids of
+its transactions, before it submits anything.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +31,7 @@ Spans = list[list[Any]]
 
 
 class Claiming(msgspec.Struct, frozen=True, tag=True):
-    """A request that uses an Idempotency-Key."""
+    """A request's attempt to claim an Idempotency-Key for the transaction ids ``tx_ids``."""
 
     actor: str
     key: str
@@ -35,7 +40,11 @@ class Claiming(msgspec.Struct, frozen=True, tag=True):
 
 
 class Claimed(msgspec.Struct, frozen=True):
-    """The request that owns a key. ``is_new``: it is the current request. ``answer``: None until done."""
+    """The stored claim of an Idempotency-Key.
+
+    ``is_new`` is true if the current request made the claim, and false if an earlier one did. ``answer`` is
+    None until the final response is stored.
+    """
 
     id: int
     is_new: bool
@@ -51,8 +60,9 @@ class Claimed(msgspec.Struct, frozen=True):
 class Ended(msgspec.Struct, frozen=True, tag=True):
     """A transaction from a form or a single call, and its answer.
 
-    ``is_final``: from now on, ``body`` is the response for the request's Idempotency-Key, if it had one.
-    ``incarnation``: the bank's incarnation, 0 if no node had reported it.
+    If ``is_final`` is true, the outcome is committed or aborted, and ``body`` becomes the response to every
+    repeat under the same Idempotency-Key. ``position`` is the Session-Position header of that response.
+    ``incarnation`` identifies the period between two resets of the bank; it is 0 if no node had reported it.
     """
 
     tx: str
@@ -77,8 +87,9 @@ class Steps(NamedTuple):
 class BatchEnded(msgspec.Struct, frozen=True, tag=True):
     """A batch and its answer.
 
-    ``spans``: (session, first, last, index of the first in the results). ``singles``: the transactions that
-    had no outcome at first; they are stored like single ones, so that their outcomes can be requested.
+    Each of ``spans`` is (session, first number, last number, index of the first number in the results).
+    ``singles`` are the transactions whose outcome was unknown at first. They are stored like single
+    transactions, so that they can be resolved later.
     """
 
     body: bytes
@@ -118,18 +129,18 @@ def _now() -> datetime.datetime:
 
 
 def claim(wishes: list[Claiming]) -> list[Claimed]:
-    """Give each key to its first request, and return the request that it belongs to."""
+    """Claim each key unless it is already claimed, and return the claim that now holds it."""
     now = connection.ops.adapt_datetimefield_value(_now())
     rows = [(w.actor, w.key, w.body_hash, _encode(w.tx_ids).decode(), now) for w in wishes]
-    keys = sorted({wish.key for wish in wishes})
-    marks = ", ".join(["%s"] * len(keys))
+    keys = sorted({attempt.key for attempt in wishes})
+    placeholders = ", ".join(["%s"] * len(keys))
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT_CLAIM, rows)
-        cursor.execute(f"SELECT id, actor, key, tx_ids FROM ledger_claim WHERE key IN ({marks})", keys)
-        found = {(actor, key): (row, tx_ids) for row, actor, key, tx_ids in cursor.fetchall()}
+        cursor.execute(f"SELECT id, actor, key, tx_ids FROM ledger_claim WHERE key IN ({placeholders})", keys)
+        stored = {(actor, key): (row, tx_ids) for row, actor, key, tx_ids in cursor.fetchall()}
     return [
-        _claimed(wish, *found[wish.actor, wish.key], tx_ids)
-        for wish, (_, _, _, tx_ids, _) in zip(wishes, rows, strict=True)
+        _claimed(attempt, *stored[attempt.actor, attempt.key], tx_ids)
+        for attempt, (_, _, _, tx_ids, _) in zip(wishes, rows, strict=True)
     ]
 
 
@@ -138,9 +149,11 @@ def is_claimed(actor: str, key: str) -> bool:
     return Claim.objects.filter(actor=actor, key=key).exists()
 
 
-def _claimed(wish: Claiming, row_id: int, tx_ids: str, own_tx_ids: str) -> Claimed:
+def _claimed(attempt: Claiming, row_id: int, tx_ids: str, own_tx_ids: str) -> Claimed:
     if tx_ids == own_tx_ids:
-        return Claimed(row_id, True, wish.actor, wish.key, wish.body_hash, wish.tx_ids, None, "", _now())
+        return Claimed(
+            row_id, True, attempt.actor, attempt.key, attempt.body_hash, attempt.tx_ids, None, "", _now()
+        )
     row = Claim.objects.select_related("batch").get(pk=row_id)
     answer = bytes(row.answer) if row.answer is not None else None
     if row.batch is not None:
@@ -150,11 +163,11 @@ def _claimed(wish: Claiming, row_id: int, tx_ids: str, own_tx_ids: str) -> Claim
 
 
 def release(wishes: list[Claiming]) -> list[None]:
-    """Delete the keys of requests that had no effect, unless they were answered meanwhile."""
-    for wish in wishes:
-        ids = _encode(wish.tx_ids).decode()
+    """Delete the claims of requests that had no effect, unless an answer has been stored for them since."""
+    for attempt in wishes:
+        ids = _encode(attempt.tx_ids).decode()
         unanswered = Claim.objects.filter(answer__isnull=True, batch__isnull=True)
-        unanswered.filter(actor=wish.actor, key=wish.key, tx_ids=ids).delete()
+        unanswered.filter(actor=attempt.actor, key=attempt.key, tx_ids=ids).delete()
     return [None] * len(wishes)
 
 
@@ -201,7 +214,7 @@ def keep_steps(found: list[Steps]) -> list[bool]:
 
 
 def _keep_steps(cursor: Any, item: Steps) -> bool:
-    # As SQL, because the ORM takes several times as long, for each of 300 transactions a second.
+    # Raw SQL, because this can run 300 times a second and the ORM takes several times as long.
     cursor.execute("UPDATE ledger_kept SET steps = %s WHERE tx = %s", (item.body, item.tx))
     return bool(cursor.rowcount)
 
@@ -228,23 +241,23 @@ def end_batch(ended: list[BatchEnded]) -> list[None]:
 
 
 def _batch_of(item: BatchEnded) -> int | None:
-    """The row of a batch that was written before."""
+    """The primary key of this batch if it is already stored, else None."""
     if not item.spans:
         return None
     session, first, _, _ = item.spans[0]
     return Span.objects.filter(session=session, first=first).values_list("batch", flat=True).first()
 
 
-_written = 0
+_rows_since_prune = 0
 
 
 def _prune(count: int) -> None:
     """Delete rows beyond the age and count limits, once every ``PRUNE_EVERY`` rows."""
-    global _written  # noqa: PLW0603  (only the writer thread runs this)
-    _written += count
-    if _written < PRUNE_EVERY:
+    global _rows_since_prune  # noqa: PLW0603  (only the writer thread runs this)
+    _rows_since_prune += count
+    if _rows_since_prune < PRUNE_EVERY:
         return
-    _written = 0
+    _rows_since_prune = 0
     old = _now() - datetime.timedelta(hours=settings.KEY_HOURS)
     Claim.objects.filter(created__lt=old).delete()
     Batch.objects.filter(is_keyed=True, created__lt=old).delete()
@@ -254,7 +267,8 @@ def _prune(count: int) -> None:
     last = Kept.objects.order_by("-pk").values_list("pk", flat=True).first() or 0
     oldest = last - settings.KEPT_TRANSACTIONS_MAX
     Kept.objects.filter(pk__lte=oldest).delete()
-    # Legs are stored in the order of their transactions, so all below the first kept leg are obsolete.
+    # Legs are stored in the order of their transactions, so every leg before the first leg of a remaining
+    # transaction is obsolete.
     first = KeptLeg.objects.filter(kept__gt=oldest).order_by("pk").values_list("pk", flat=True).first()
     if first is not None:
         KeptLeg.objects.filter(pk__lt=first).delete()
@@ -269,24 +283,26 @@ def find(tx: str) -> Kept | None:
 
 
 def position(body: dict[str, Any]) -> str:
-    """Session-Position of an answer: ``account=version`` of each account seen, separated by commas."""
-    return ",".join(f"{account}={seen['version']}" for account, seen in body["accounts"].items())
+    """The Session-Position header for an answer: comma-separated ``account=version`` pairs."""
+    return ",".join(f"{account}={state['version']}" for account, state in body["accounts"].items())
 
 
 def ended_of(row: Kept) -> Ended:
-    """A stored transaction as the record that was written, without its key."""
+    """Convert a database row back to the record that was written. Its ``claim`` is not restored."""
     legs = tuple(value for leg in msgspec.json.decode(row.legs) for value in leg)
     body = bytes(row.body)
     is_final = row.outcome in (COMMITTED, ABORTED)
-    seen = position(msgspec.json.decode(body)) if is_final else ""
+    session_position = position(msgspec.json.decode(body)) if is_final else ""
     incarnation = row.incarnation or 0
-    return Ended(row.tx, row.outcome, body, legs, row.source, row.actor, None, is_final, seen, incarnation)
+    return Ended(
+        row.tx, row.outcome, body, legs, row.source, row.actor, None, is_final, session_position, incarnation
+    )
 
 
 def steps(tx: str) -> bytes | None:
     """The trace events of a stored transaction, as in :class:`Steps`; None if none are stored."""
-    found = Kept.objects.filter(tx=tx).values_list("steps", flat=True).first()
-    return None if found is None else bytes(found)
+    body = Kept.objects.filter(tx=tx).values_list("steps", flat=True).first()
+    return None if body is None else bytes(body)
 
 
 def page(before: int, limit: int, outcome: str = "", account: int = 0) -> Sequence[Kept]:
@@ -309,11 +325,11 @@ def oldest() -> datetime.datetime | None:
 
 def final(txs: Sequence[str]) -> dict[str, bytes]:
     """REST bodies of the transactions that are stored with a final outcome."""
-    found: dict[str, bytes] = {}
+    bodies: dict[str, bytes] = {}
     for start in range(0, len(txs), IDS_MAX):
         rows = Kept.objects.filter(tx__in=txs[start : start + IDS_MAX]).exclude(outcome=UNKNOWN)
-        found |= {tx: bytes(body) for tx, body in rows.values_list("tx", "body")}
-    return found
+        bodies |= {tx: bytes(body) for tx, body in rows.values_list("tx", "body")}
+    return bodies
 
 
 def unknown(limit: int) -> Sequence[Kept]:
@@ -331,8 +347,8 @@ def find_in_batch(tx_id: TxId) -> tuple[Any, datetime.datetime] | None:
     )
     if span is None:
         return None
-    place = span.offset + tx_id.number - span.first
-    return item_of(zlib.decompress(span.batch.body), place), span.batch.created
+    index = span.offset + tx_id.number - span.first
+    return item_of(zlib.decompress(span.batch.body), index), span.batch.created
 
 
 class _Results(msgspec.Struct):

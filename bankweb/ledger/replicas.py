@@ -3,13 +3,13 @@
 :func:`replicas_of` gives a dict:
 
 ``account``, ``cluster``
-    the cluster that owns it now, by the latest reports.
+    the account, and the cluster that owns it now according to the nodes' latest reports.
 ``home``
-    the cluster that owned it at first.
+    the cluster that owned it initially.
 ``replicas``
-    a dict for each node of ``cluster``: ``node``, ``state``, ``role``, ``reachable``, ``balance``,
-    ``version``, ``applied``, ``epoch``, and ``why``: the reason why it differs from the others or does not
-    answer, else "".
+    a dict for each node of ``cluster``, with ``node``, ``state``, ``role``, ``reachable``, ``balance``,
+    ``version``, ``applied``, ``epoch`` and ``why``. ``why`` explains why the node differs from the others or
+    does not answer; otherwise it is "".
 ``balance``, ``version``, ``epoch``
     from the leader's replica, or else from the newest replica; None if no node reports the account.
 ``moving_to``
@@ -32,17 +32,17 @@ from bankweb.rest.problems import Problem
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
 
-ASK_S: Final = 2.0
+NODE_TIMEOUT_S: Final = 2.0
 """The longest wait for a node; after it, the node is shown without a balance."""
-_NOTHING: Final = {"reachable": False, "balance": None, "version": None, "applied": None, "epoch": None}
-_SILENT: Final = {
+_UNREACHABLE: Final = {"reachable": False, "balance": None, "version": None, "applied": None, "epoch": None}
+_NO_ANSWER_TEXTS: Final = {
     "killed": "Its process was killed. It catches up once it is started again.",
     "paused": "Its process is paused. It answers once it is resumed.",
 }
 
 
 def home_of(account: AccountId) -> Cluster:
-    """The cluster that owned an account at first.
+    """The cluster that owned an account initially, before any migration.
 
     Raises:
         Problem: there is no such account (404).
@@ -55,9 +55,10 @@ def home_of(account: AccountId) -> Cluster:
 
 
 def owner_of(account: AccountId) -> Cluster:
-    """The cluster that owns an account, by the latest reports of the nodes.
+    """The cluster that owns an account, according to the nodes' latest reports.
 
-    The site's client may have a stale owner: it learns of a move when a node refuses its request.
+    The site's bank client is not used for this, because it learns of a move only when a node refuses a
+    request.
 
     Raises:
         Problem: there is no such account (404).
@@ -75,57 +76,58 @@ async def replicas_of(account: AccountId) -> dict[str, Any]:
     """
     owner = owner_of(account)
     await processes.refresh()
-    # The reports may lack the latest move: then no running node of the old owner has the account.
+    # The reports may lack the latest move. In that case no running node of the reported owner has the
+    # account, so try the other clusters.
     others = [cluster for cluster in topology().clusters if cluster is not owner]
-    found: list[dict[str, Any]] = []
+    replicas: list[dict[str, Any]] = []
     for cluster in (owner, *others):
         rows = list(await asyncio.gather(*(_replica(node, account) for node in cluster.members)))
-        found = found or rows
+        replicas = replicas or rows
         if any(row["balance"] is not None and row["state"] == "up" for row in rows):
-            owner, found = cluster, rows
+            owner, replicas = cluster, rows
             break
-    newest = _newest(found)
-    for row in found:
-        row["why"] = _why(row, newest)
+    newest = _newest(replicas)
+    for row in replicas:
+        row["why"] = _explain_difference(row, newest)
     return {
         "account": account,
         "cluster": owner.id,
         "home": home_of(account).id,
-        "replicas": found,
+        "replicas": replicas,
         **{name: newest[name] for name in ("balance", "version", "epoch")},
         "moving_to": await _destination(owner.id, account),
-        "trouble": _trouble(owner),
+        "trouble": _unavailability(owner),
     }
 
 
 async def _replica(node: NodeId, account: AccountId) -> dict[str, Any]:
     row = node_row(node)
-    found = {"node": node, "state": row["state"], "role": row["role"], **_NOTHING}
+    replica = {"node": node, "state": row["state"], "role": row["role"], **_UNREACHABLE}
     body = None
     if row["state"] != "paused":
-        body = await connections().ask(node, "accounts", deadline_s=ASK_S, ids=[account])
+        body = await connections().ask(node, "accounts", deadline_s=NODE_TIMEOUT_S, ids=[account])
     if body is not None:
-        found |= {"reachable": True, "applied": body["applied"]}
+        replica |= {"reachable": True, "applied": body["applied"]}
         for _, balance, version, epoch in body["accounts"]:
-            found |= {"balance": balance, "version": version, "epoch": epoch}
-    return found
+            replica |= {"balance": balance, "version": version, "epoch": epoch}
+    return replica
 
 
 def _newest(rows: list[dict[str, Any]]) -> dict[str, Any]:
     """The leader's replica; without a leader, the one with the highest version."""
-    held = [row for row in rows if row["balance"] is not None]
+    with_balance = [row for row in rows if row["balance"] is not None]
     return max(
-        held,
+        with_balance,
         key=lambda row: (row["role"] == "leader" and row["state"] == "up", row["version"], row["applied"]),
-        default=dict(_NOTHING),
+        default=dict(_UNREACHABLE),
     )
 
 
-def _why(row: dict[str, Any], newest: dict[str, Any]) -> str:
+def _explain_difference(row: dict[str, Any], newest: dict[str, Any]) -> str:
     """Why a replica differs from the newest, or does not answer."""
     if not row["reachable"]:
         reason = node_row(row["node"])["reason"] or "no answer came in time"
-        return _SILENT.get(row["state"]) or f"It does not answer: {reason}."
+        return _NO_ANSWER_TEXTS.get(row["state"]) or f"It does not answer: {reason}."
     if row["role"] == "learner":
         return "It lost its data and is being rebuilt from the others; it does not vote until then."
     if row["balance"] is None:
@@ -150,24 +152,25 @@ def _changes(count: int) -> str:
 async def _destination(owner: ClusterId, account: AccountId) -> ClusterId | None:
     """The cluster that an account is moving to, or None."""
     try:
-        batches = await connections().ask(best_node(owner), "batches", deadline_s=ASK_S)
+        batches = await connections().ask(best_node(owner), "batches", deadline_s=NODE_TIMEOUT_S)
     except Problem:
         return None
     for batch in (batches or {}).get("leaving", ()):
+        # "taken": the accounts are being copied. "flipped": the ownership change has been decided.
         if account in batch["accounts"] and batch["phase"] in ("taken", "flipped"):
             return int(batch["to"])
     return None
 
 
-def _trouble(cluster: Cluster) -> str:
+def _unavailability(cluster: Cluster) -> str:
     row = cluster_row(cluster)
     up = sum(node["state"] == "up" for node in row["nodes"])
     needed = majority(len(cluster.members))
     if up < needed:
-        there = (
+        count = (
             f"{up} of its {len(cluster.members)} nodes {'is' if up == 1 else 'are'} up, {needed} are needed"
         )
         return (
-            f"Cluster {cluster.id} has no majority: {there}. Transfers of this account wait for another node."
+            f"Cluster {cluster.id} has no majority: {count}. Transfers of this account wait for another node."
         )
     return "" if row["leader"] else f"Cluster {cluster.id} is choosing a leader; transfers wait for it."

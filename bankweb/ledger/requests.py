@@ -1,7 +1,7 @@
 """Checks requests for transactions before anything is sent to the bank.
 
-The bank also checks them and answers ``aborted(invalid)``. An error found here names the field and takes no
-slot of a log.
+The bank validates transactions too, and answers ``aborted(invalid)``. Checking them here first gives an error
+that names the field, and does not use up a log slot.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def _legs(pairs: list[list[int]], where: str) -> Legs:
         if not 1 <= account <= last:
             raise invalid(f"{where}[{index}][0]", f"must be an account 1..{last}, not {account}")
         if account in accounts:
-            raise invalid(f"{where}[{index}][0]", f"account {account} stands in an earlier leg already")
+            raise invalid(f"{where}[{index}][0]", f"account {account} already appears in an earlier leg")
         accounts.add(account)
     total = sum(delta for _, delta in pairs)
     if total:
@@ -69,8 +69,8 @@ def batch(body: Any) -> list[Legs]:
     """
     items = checked(body, schemas.Batch).items if type(body) is dict else body
     if type(items) is not list or not 1 <= len(items) <= schemas.BATCH_MAX:
-        found = f"{len(items)} items" if type(items) is list else brief(items)
-        raise invalid("items", f"must be a list of 1..{schemas.BATCH_MAX} transactions, not {found}")
+        actual = f"{len(items)} items" if type(items) is list else brief(items)
+        raise invalid("items", f"must be a list of 1..{schemas.BATCH_MAX} transactions, not {actual}")
     try:
         return [transaction(item) for item in items]
     except Problem:

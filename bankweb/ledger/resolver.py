@@ -1,7 +1,7 @@
-"""Resolves transactions that ended ``unknown``: asks the bank again until it returns the outcome.
+"""Resolves transactions whose outcome is ``unknown`` in the background, retrying with backoff.
 
-This way users see the outcome without another request. It also closes the transaction's number in the
-client's session; while a number is open, the bank has to keep later outcomes.
+Users then see the outcome without sending another request. Resolving also lets the bank delete old outcomes:
+while one transaction of a session is unresolved, the bank must keep all later outcomes of that session.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from consensus.protocol.types import parse_tx_id
 _log = logging.getLogger(__name__)
 
 TOGETHER_MAX: Final = 1_000
-"""Maximum number of transactions that are requested at the same time."""
-TAKEN_UP_MAX: Final = 20_000
+"""Maximum number of transactions that are resolved concurrently."""
+INHERITED_MAX: Final = 20_000
 """Maximum number of unknown transactions that are taken over from earlier processes."""
 FIRST_WAIT_S: Final = 1.0
 WAIT_MAX_S: Final = 30.0
@@ -39,7 +39,7 @@ _tasks: set[asyncio.Task[None]] = set()
 """At most one task, which ends when no transaction is unknown."""
 
 
-class _Doubt(msgspec.Struct, eq=False):
+class _Unresolved(msgspec.Struct, eq=False):
     """An unknown transaction. ``due_s``: the time of the next request, on the monotonic clock."""
 
     ended: Ended
@@ -51,7 +51,7 @@ class Resolver:
     """The unknown transactions of this process, by id."""
 
     def __init__(self) -> None:
-        self._open: dict[str, _Doubt] = {}
+        self._open: dict[str, _Unresolved] = {}
 
     def __len__(self) -> int:
         return len(self._open)
@@ -60,7 +60,7 @@ class Resolver:
         """Start to resolve transactions, one second from now."""
         due_s = time.monotonic() + FIRST_WAIT_S
         for ended in unknown:
-            self._open.setdefault(ended.tx, _Doubt(ended, due_s, FIRST_WAIT_S))
+            self._open.setdefault(ended.tx, _Unresolved(ended, due_s, FIRST_WAIT_S))
         if self._open and not _tasks:
             task = asyncio.get_running_loop().create_task(self._run())
             _tasks.add(task)
@@ -69,27 +69,27 @@ class Resolver:
     async def _run(self) -> None:
         while self._open:
             now = time.monotonic()
-            due = [doubt for doubt in self._open.values() if doubt.due_s <= now]
+            due = [entry for entry in self._open.values() if entry.due_s <= now]
             if not due:
-                await asyncio.sleep(min(FIRST_WAIT_S, *(doubt.due_s - now for doubt in self._open.values())))
+                await asyncio.sleep(min(FIRST_WAIT_S, *(entry.due_s - now for entry in self._open.values())))
                 continue
             # New ones first, since thousands may wait for a cluster that is down.
-            due.sort(key=lambda doubt: doubt.wait_s)
-            for doubt in due[:TOGETHER_MAX]:
-                doubt.wait_s = min(2 * doubt.wait_s, WAIT_MAX_S)
-                doubt.due_s = now + doubt.wait_s
-            asking = (self._ask(doubt.ended) for doubt in due[:TOGETHER_MAX])
-            for error in await asyncio.gather(*asking, return_exceptions=True):
+            due.sort(key=lambda entry: entry.wait_s)
+            for entry in due[:TOGETHER_MAX]:
+                entry.wait_s = min(2 * entry.wait_s, WAIT_MAX_S)
+                entry.due_s = now + entry.wait_s
+            requests = (self._ask(entry.ended) for entry in due[:TOGETHER_MAX])
+            for error in await asyncio.gather(*requests, return_exceptions=True):
                 if error is not None:
                     _log.error("a transaction stays in doubt", exc_info=error)
 
-    async def _ask(self, before: Ended) -> None:
-        result = await gateway().resolve(parse_tx_id(before.tx), before.legs, deadline_s=DEADLINE_S)
+    async def _ask(self, unresolved: Ended) -> None:
+        result = await gateway().resolve(parse_tx_id(unresolved.tx), unresolved.legs, deadline_s=DEADLINE_S)
         if result.final:
-            ended = to_stored(result, before.legs, before.source, before.actor, before.claim)
+            ended = to_stored(result, unresolved.legs, unresolved.source, unresolved.actor, unresolved.claim)
             await unstored().keep(ended)
         if result.final or result.reason in FORGOTTEN:
-            del self._open[before.tx]
+            del self._open[unresolved.tx]
 
 
 @cache
@@ -101,7 +101,7 @@ def unknown_outcomes() -> Resolver:
 async def take_up() -> None:
     """Take over transactions that earlier processes left without an outcome, or did not store."""
     unknown_outcomes().add(ended for ended, _ in unstored().newest() if ended.outcome == UNKNOWN)
-    rows = await read(records.unknown, TAKEN_UP_MAX)
+    rows = await read(records.unknown, INHERITED_MAX)
     unknown_outcomes().add(records.ended_of(row) for row in rows)
 
 

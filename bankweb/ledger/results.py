@@ -22,7 +22,7 @@ def to_body(result: TxResult) -> dict[str, Any]:
 
 
 def to_stored(result: TxResult, legs: Legs, source: str, actor: str, claim: Claimed | None = None) -> Ended:
-    """The record to store for a transaction that has ended."""
+    """The record to store for a transaction's result, whether or not the outcome is final."""
     body = to_body(result)
     return Ended(
         str(result.id),

@@ -66,7 +66,7 @@ class Position(Body):
     cluster: int
     ballot: Annotated[Ballot, about("[round, node] under which the slot was first proposed.")]
     slot: int
-    index: Annotated[int, about("Place among the transactions of the slot.")]
+    index: Annotated[int, about("Index among the transactions of the slot.")]
 
 
 class AccountVersion(Body):
@@ -75,7 +75,7 @@ class AccountVersion(Body):
 
 
 class Transaction(Body):
-    id: Annotated[str | None, about("Null: refused before it got one (batches only).")]
+    id: Annotated[str | None, about("Null if a batch item was refused before it got an id.")]
     outcome: Outcome
     reason: Annotated[
         str | None,
@@ -92,7 +92,7 @@ class Transaction(Body):
         about("Version and balance of each account after the transaction; before it, if it aborted."),
         example({"21": {"version": 3, "balance": 8}}),
     ]
-    epoch: Annotated[int, about("Changes of ownership known to the node that answered.")]
+    epoch: Annotated[int, about("The number of ownership changes known to the node that answered.")]
     latency_ms: float
 
 
@@ -106,7 +106,7 @@ class KeptTransaction(Transaction):
     created: Time
     incarnation: Annotated[
         int | None,
-        about("The bank's incarnation in which it ran; after a reset, versions start at 0 again."),
+        about("The period between two resets in which it ran. Versions restart at 0 after a reset."),
     ]
     url: Annotated[str, about("Its page.")]
     text: Annotated[str, about("What happened to it, in one sentence.")]
@@ -119,7 +119,7 @@ class StepCluster(Body):
 
 class Steps(Body):
     id: str
-    settled: Annotated[bool, about("False: more events may come; ask again.")]
+    settled: Annotated[bool, about("False while more events may arrive; repeat the request.")]
     clusters: Annotated[list[StepCluster], about("The clusters it touched, the coordinating one first.")]
     steps: Annotated[list[Document], about("Trace events of schema v1, by time (UTC, microseconds).")]
 
@@ -160,7 +160,7 @@ class AccountReplica(Body):
     reachable: Annotated[bool, about("False: the node did not answer.")]
     balance: int | None
     version: int | None
-    applied: Annotated[int | None, about("The slot up to which the node has applied.")]
+    applied: Annotated[int | None, about("The last slot that the node has applied.")]
     epoch: int | None
     why: Annotated[str, about("Why it differs from the others or does not answer, else empty.")]
 
@@ -168,8 +168,8 @@ class AccountReplica(Body):
 class AccountReplicas(Body):
     account: int
     cluster: Annotated[int, about("The cluster that owns it now.")]
-    home: Annotated[int, about("The cluster that owned it at first.")]
-    balance: Annotated[int | None, about("The leader's; without a leader, the newest.")]
+    home: Annotated[int, about("The cluster that owned it initially.")]
+    balance: Annotated[int | None, about("The leader's value, or the newest one if there is no leader.")]
     version: int | None
     epoch: Annotated[int | None, about("How often its owner has changed.")]
     moving_to: Annotated[int | None, about("The cluster that it is moving to.")]
@@ -190,8 +190,8 @@ class ClusterCut(Body):
     cluster: int
     slot: Annotated[int, about("Slot of the cut in the cluster's log.")]
     accounts: Annotated[int, about("Accounts that the cluster held.")]
-    balances: Annotated[int, about("Their sum, with prepared changes.")]
-    prepared: Annotated[int, about("Transactions without a decision there.")]
+    balances: Annotated[int, about("The sum of their balances, including prepared changes.")]
+    prepared: Annotated[int, about("Prepared transactions that were undecided in this cluster.")]
 
 
 class CutAccount(Body):
@@ -204,14 +204,14 @@ class CutAccount(Body):
 class Audit(Body):
     number: Annotated[int, about("Number of the cut in this incarnation.")]
     incarnation: int
-    total: Annotated[int, about("All money, with that in flight.")]
-    expected: Annotated[int, about("All money at first.")]
-    in_flight: Annotated[int, about("Money of decided transactions and moving accounts on its way.")]
+    total: Annotated[int, about("All money, including `in_flight`.")]
+    expected: Annotated[int, about("The sum of the initial balances.")]
+    in_flight: Annotated[int, about("Money in transit: from decided transactions and moving accounts.")]
     cut: list[ClusterCut]
     accounts: (
         Annotated[
             list[CutAccount],
-            about("Every account at the cut, a moving one in its new cluster; left out with totals=1."),
+            about("All accounts at the cut, moving ones in their new cluster. Omitted with totals=1."),
         ]
         | UnsetType
     ) = UNSET
@@ -221,12 +221,15 @@ class Ambient(Body):
     on: bool
     mode: Annotated[
         Literal["off", "on", "silent", "yielding", "waiting"],
-        about("silent: an experiment runs; yielding: there is other traffic; waiting: no answers."),
+        about(
+            "The traffic is paused in three modes: `silent` during an experiment, `yielding` while there "
+            "is a lot of other traffic, and `waiting` while no cluster answers."
+        ),
     ]
     why: str
     rate_tps: float
-    accounts: Annotated[list[list[int]], about("First and last account of each cluster.")]
-    sent: Annotated[int, about("Since the site started.")]
+    accounts: Annotated[list[list[int]], about("The first and last account used in each cluster.")]
+    sent: Annotated[int, about("Transfers sent since the site started.")]
     committed: int
 
 

@@ -1,10 +1,11 @@
 """Sends transactions, single or in batches, with or without an Idempotency-Key; each runs at most once.
 
-A key is claimed, with the ids of its transactions, before any of them is submitted, and the bank keeps
-their outcomes until the answer is stored. If a process exits in between, a repeated request finds either the
-answer or the ids, whose outcomes the bank returns. Once money may have moved, no error of the site's database
-changes an answer (:mod:`bankweb.ledger.unstored`). A request runs to completion even if its client
-disconnects.
+A request first *claims* its key: it stores the key together with the ids reserved for its transactions. Only
+then does it submit them, and the bank keeps their outcomes until the answer is stored. If the process exits
+in between, a repeated request finds the ids and gets their outcomes from the bank.
+
+Once money may have moved, an error of the site's database never changes the answer (see
+:mod:`bankweb.ledger.unstored`). A request runs to completion even if its client disconnects.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ from consensus.protocol.types import TxId
 from consensus.trace.words import in_words
 
 STILL_RUNNING_S: Final = 2.0
-"""Added to the client's deadline: until then, a request without an answer may run in another process."""
+"""A margin on top of the client's deadline.
+
+Until both have passed, an unanswered request may still be running in another process.
+"""
 _UNKNOWN: Final = b'"outcome":"unknown"'
 
 
@@ -75,7 +79,7 @@ async def _once(actor: str, key: str, digest: str, work: Coroutine[Any, Any, Ans
 
 
 def _key_reused() -> Problem:
-    detail = "Idempotency-Key: it was sent with another body before; take a new key for a new request"
+    detail = "Idempotency-Key: it was sent with another body before; use a new key for a new request"
     return Problem("key_reused", detail, "Idempotency-Key")
 
 
@@ -89,29 +93,29 @@ async def single(actor: str, legs: Legs, key: str, source: str = "rest") -> Answ
         Problem: refused, overloaded, or the key belongs to another request.
     """
     if not key:
-        return await finish(_plain(actor, legs, source))
+        return await finish(_without_key(actor, legs, source))
     digest = requests.digest("single", legs)
-    return await _once(actor, key, digest, _keyed(actor, legs, key, digest, source))
+    return await _once(actor, key, digest, _with_key(actor, legs, key, digest, source))
 
 
-async def _plain(actor: str, legs: Legs, source: str) -> Answer:
-    is_kept = _allowance.takes(source)
-    reservation = await gateway().reserve(1, keep=is_kept)
+async def _without_key(actor: str, legs: Legs, source: str) -> Answer:
+    is_traced = _allowance.takes(source)
+    reservation = await gateway().reserve(1, keep=is_traced)
     try:
-        return await _send(reservation, legs, actor, source, is_kept)
+        return await _send(reservation, legs, actor, source, is_traced)
     except Problem:
         reservation.drop()
         raise
 
 
-async def _keyed(actor: str, legs: Legs, key: str, digest: str, source: str) -> Answer:
-    is_kept = _allowance.takes(source)
-    reservation = await _reserve((legs,), actor, key, keep=is_kept)
+async def _with_key(actor: str, legs: Legs, key: str, digest: str, source: str) -> Answer:
+    is_traced = _allowance.takes(source)
+    reservation = await _reserve((legs,), actor, key, keep=is_traced)
     claimed = await _claim(reservation, actor, key, digest)
     if not claimed.is_new:
         return await _repeat(claimed, legs, actor, source)
     try:
-        return await _send(reservation, legs, actor, source, is_kept, claimed)
+        return await _send(reservation, legs, actor, source, is_traced, claimed)
     except Problem:
         # The request had no effect, so it may run again.
         await unstored().keep(_claiming(claimed), reservation.drop)
@@ -123,12 +127,12 @@ async def _send(
     legs: Legs,
     actor: str,
     source: str,
-    is_kept: bool,
+    is_traced: bool,
     claimed: Claimed | None = None,
 ) -> Answer:
-    """Submit under the reserved id. It raises Problem only if nothing was done."""
+    """Submit the transaction under the reserved id. Raises Problem only if the transaction had no effect."""
     unstored().require_room()
-    result = await gateway().submit(legs, reservation.tx_ids[0], keep=is_kept)
+    result = await gateway().submit(legs, reservation.tx_ids[0], keep=is_traced)
     return await _conclude(result, legs, actor, source, claimed, reservation.release)
 
 
@@ -146,9 +150,10 @@ async def _conclude(
         Problem: it was refused.
     """
     ended = to_stored(result, legs, source, actor, claimed)
-    is_safe = await unstored().keep(ended, on_stored)
-    if result.outcome == UNKNOWN and not is_safe:
-        # The next process could not resolve this id, so try to resolve it before returning it.
+    is_durable = await unstored().keep(ended, on_stored)
+    if result.outcome == UNKNOWN and not is_durable:
+        # The record is only in memory, so after a crash no process could resolve this id. Try to resolve it
+        # now.
         result = await gateway().resolve(result.id, legs)
         ended = to_stored(result, legs, source, actor, claimed)
         await unstored().keep(ended)
@@ -184,7 +189,7 @@ async def _reserve(items: Sequence[Legs], actor: str, key: str, *, keep: bool = 
     """Reserve ids that can be stored with a key: if this process is killed, the next one can resolve them.
 
     Raises:
-        Problem: the owner of a payer does not answer (503); nothing was done.
+        Problem: the cluster of a paying account does not answer (503); nothing was done.
     """
     reservation = await gateway().reserve(len(items), keep=keep)
     if await gateway().may_be_stored(reservation, items, 0.0) or await _is_claimed(actor, key):
@@ -197,28 +202,28 @@ async def _reserve(items: Sequence[Legs], actor: str, key: str, *, keep: bool = 
 
 
 async def _is_claimed(actor: str, key: str) -> bool:
-    """Whether the key was used before; then the ids of the first request are resolved, not the new ones."""
+    """Whether the key was used before. If so, the first request's ids are used instead of the new ones."""
     if unstored().under_key(actor, key) is not None:
         return True
     with contextlib.suppress(DatabaseError):
         return await read(records.is_claimed, actor, key)
-    return False  # the claim, which follows, reports the error of the database
+    return False  # _claim runs next and reports the database error
 
 
 async def _claim(reservation: Reservation, actor: str, key: str, digest: str) -> Claimed:
-    """Claim ``key`` for the reserved ids; they are dropped unless it is new.
+    """Claim ``key`` for the reserved ids. If an earlier request has claimed it, the ids are dropped.
 
     Raises:
         Problem: the key belongs to another request, or the claim could not be stored.
     """
     claimed = _claimed_in_memory(actor, key)
     if claimed is None:
-        wish = Claiming(actor, key, digest, spans_of(reservation.tx_ids))
+        attempt = Claiming(actor, key, digest, spans_of(reservation.tx_ids))
         try:
-            claimed = await writer().write(records.claim, wish)
+            claimed = await writer().write(records.claim, attempt)
         except StoreError as error:
             # The claim may be stored nevertheless, so the ids stay reserved until it is deleted.
-            start(unstored().keep(wish, reservation.drop))
+            start(unstored().keep(attempt, reservation.drop))
             detail = f"{error}; nothing was sent, and under its Idempotency-Key it is safe to send again"
             raise Problem("unavailable", detail) from error
     if not claimed.is_new:
@@ -240,7 +245,8 @@ def _claimed_in_memory(actor: str, key: str) -> Claimed | None:
         case BatchEnded(claim=Claimed() as claimed) as batch:
             return structs.replace(claimed, is_new=False, answer=batch.body)
         case Claiming():
-            # Writes keep their order, so the key is released before it is claimed.
+            # The key is waiting to be released. Queue that write now: writes keep their order, so the release
+            # precedes the new claim.
             unstored().retry()
     return None
 
@@ -254,25 +260,26 @@ async def _repeat(claimed: Claimed, legs: Legs, actor: str, source: str) -> Answ
     if claimed.answer is not None:
         return Answer(200, claimed.answer, _position_header(claimed.position))
     [tx_id] = tx_ids_of(claimed.tx_ids)
-    known = await history.ended(str(tx_id))
-    if known is None:
-        _require_old(claimed)
-    elif known.outcome == REFUSED:
+    stored = await history.ended(str(tx_id))
+    if stored is None:
+        _require_expired(claimed)
+    elif stored.outcome == REFUSED:
         await unstored().keep(_claiming(claimed))
         raise Problem("refused", "the first request with this Idempotency-Key was refused; send it again")
-    if known is None or not known.is_final:
+    if stored is None or not stored.is_final:
         result = await gateway().resolve(tx_id, legs)
-        known = await history.ended(str(tx_id)) if result.reason in FORGOTTEN else None
-        if known is None or not known.is_final:
+        stored = await history.ended(str(tx_id)) if result.reason in FORGOTTEN else None
+        if stored is None or not stored.is_final:
             return await _conclude(result, legs, actor, source, claimed)
-    # A request for its id has resolved it, and the bank may have deleted the outcome since.
-    known = structs.replace(known, claim=claimed)
-    await unstored().keep(known)
-    return Answer(200, known.body, _position_header(known.position))
+    # Another request has resolved the transaction, and the bank may have deleted the outcome since. Answer
+    # from the stored record.
+    stored = structs.replace(stored, claim=claimed)
+    await unstored().keep(stored)
+    return Answer(200, stored.body, _position_header(stored.position))
 
 
-def _require_old(claimed: Claimed) -> None:
-    """Refuse a recent claim: another process of the site may still carry out its request."""
+def _require_expired(claimed: Claimed) -> None:
+    """Raise a 409 for a recent claim, because another site process may still be running its request."""
     age_s = (datetime.datetime.now(datetime.UTC) - claimed.created).total_seconds()
     if age_s < topology().timings.client_deadline_ms / 1e3 + STILL_RUNNING_S:
         detail = "the first request with this Idempotency-Key is still at work; ask again in a second"
@@ -335,10 +342,10 @@ async def _conclude_batch(
         for result, legs in zip(results, items, strict=True)
         if result.outcome == UNKNOWN
     ]
-    return await _keep_batch(parts, [result.id for result in results], unknown, claimed, on_stored)
+    return await _store_batch(parts, [result.id for result in results], unknown, claimed, on_stored)
 
 
-async def _keep_batch(
+async def _store_batch(
     parts: Sequence[bytes],
     tx_ids: Sequence[TxId],
     singles: list[Ended],
@@ -354,27 +361,27 @@ async def _keep_batch(
 async def _repeat_batch(claimed: Claimed, items: list[Legs]) -> Answer:
     """The answer to a repeated batch, with outcomes that were unknown at first and are now final."""
     if claimed.answer is None:
-        _require_old(claimed)
+        _require_expired(claimed)
         parts = [b""] * len(items)
     elif _UNKNOWN not in claimed.answer:
         return Answer(200, claimed.answer, {})
     else:
         parts = [bytes(part) for part in records.results_of(claimed.answer)]
     tx_ids = tx_ids_of(claimed.tx_ids)
-    places = [place for place, part in enumerate(parts) if not part or _UNKNOWN in part]
-    known = await history.final([str(tx_ids[place]) for place in places])
-    asked = [place for place in places if str(tx_ids[place]) not in known]
-    results = await asyncio.gather(*(gateway().resolve(tx_ids[place], items[place]) for place in asked))
-    answered = [
-        to_stored(result, items[place], "batch", claimed.actor)
-        for place, result in zip(asked, results, strict=True)
+    unknown_indexes = [index for index, part in enumerate(parts) if not part or _UNKNOWN in part]
+    bodies = await history.final([str(tx_ids[index]) for index in unknown_indexes])
+    to_resolve = [index for index in unknown_indexes if str(tx_ids[index]) not in bodies]
+    results = await asyncio.gather(*(gateway().resolve(tx_ids[index], items[index]) for index in to_resolve))
+    resolved = [
+        to_stored(result, items[index], "batch", claimed.actor)
+        for index, result in zip(to_resolve, results, strict=True)
     ]
-    known |= {ended.tx: ended.body for ended in answered}
+    bodies |= {ended.tx: ended.body for ended in resolved}
     # Other requests may have resolved some of them, and the bank may have deleted those outcomes.
-    known |= await history.final([ended.tx for ended in answered if not ended.is_final])
-    for place in places:
-        parts[place] = known[str(tx_ids[place])]
-    return await _keep_batch(parts, tx_ids, answered, structs.replace(claimed, answer=None))
+    bodies |= await history.final([ended.tx for ended in resolved if not ended.is_final])
+    for index in unknown_indexes:
+        parts[index] = bodies[str(tx_ids[index])]
+    return await _store_batch(parts, tx_ids, resolved, structs.replace(claimed, answer=None))
 
 
 # --- forms ---------------------------------------------------------------------------------------
@@ -387,11 +394,11 @@ async def from_form(actor: str, legs: Legs, key: str) -> FormAnswer:
     except Problem as problem:
         return FormAnswer({}, problem.detail)
     body = json.decode(answer.body)
-    found = None
+    transaction = None
     with contextlib.suppress(DatabaseError):
-        found = await history.find(body["id"])
-    if found is None:
+        transaction = await history.find(body["id"])
+    if transaction is None:
         # The answer is valid even if the stored transaction cannot be read.
         ended = Ended(body["id"], body["outcome"], answer.body, legs, "form", actor)
-        found = history.describe_ended(ended, datetime.datetime.now(datetime.UTC))
-    return FormAnswer(found)
+        transaction = history.describe_ended(ended, datetime.datetime.now(datetime.UTC))
+    return FormAnswer(transaction)

@@ -1,4 +1,4 @@
-"""The code that repeats a transaction: a command line, Python, and a line for the shell."""
+"""Code that repeats a transaction, to copy from its page: for curl, Python and ``bankshell``."""
 
 from __future__ import annotations
 

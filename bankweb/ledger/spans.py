@@ -31,11 +31,15 @@ def tx_ids_of(spans: Spans) -> list[TxId]:
 
 
 def placed(tx_ids: Sequence[TxId]) -> list[tuple[str, int, int, int]]:
-    """As :func:`spans_of`, plus the index of each run's first id: session (hex), first, last, index."""
-    found: list[tuple[str, int, int, int]] = []
-    place = 0
+    """Like :func:`spans_of`, but each run also has the index of its first id in ``tx_ids``.
+
+    A run is (session in hex, first number, last number, index). Empty ids, which belong to transactions that
+    were never submitted, are left out.
+    """
+    runs: list[tuple[str, int, int, int]] = []
+    index = 0
     for session, first, last in spans_of(tx_ids):
         if session:
-            found.append((session, first, last, place))
-        place += last - first + 1
-    return found
+            runs.append((session, first, last, index))
+        index += last - first + 1
+    return runs

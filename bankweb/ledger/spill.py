@@ -1,7 +1,7 @@
 """A small file beside the site's database, for data that the database cannot store at the moment.
 
-It is written only then, and each change is synced before :meth:`Spill.change` returns. If the site exits
-meanwhile, the next process still has the answers.
+:mod:`bankweb.ledger.unstored` writes answers here when the database is locked, full or unreachable. Each
+change is synced before :meth:`Spill.change` returns, so the next process finds the answers if the site exits.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Spill:
         self._path = path
         self._changes: SimpleQueue[_Change] = SimpleQueue()
         self._unwritten: list[_Change] = []
-        """Taken from the queue, oldest first. After a failed write they stay here for the next one."""
+        """Changes taken from the queue, oldest first. If a write fails, they stay here for the next write."""
         self._thread: ThreadPoolExecutor | None = None
 
     def load(self) -> dict[str, bytes]:
@@ -38,7 +38,7 @@ class Spill:
                 return dict(connection.execute("SELECT name, body FROM item ORDER BY rowid"))
         except sqlite3.Error as error:
             _log.error(
-                "%s cannot be read, so answers of the site before this one may be missing: %s",
+                "%s cannot be read, so answers from the previous site process may be missing: %s",
                 self._path,
                 error,
             )

@@ -1,7 +1,8 @@
 """Collects the trace events of single transactions from the nodes, and stores them with the transaction.
 
-Nodes report events of kept transactions at every level (docs/trace.md, "Kept transactions"), each node
-a little later than the last. They are stored once no new event has arrived for :data:`QUIET_S`.
+A *kept* transaction has an id that starts with ``KEPT_PREFIX``. Nodes report its events at every trace level
+(see docs/trace.md, "Kept transactions"). The reports of different nodes arrive at different times, so the
+events are stored once no new one has arrived for :data:`QUIET_S`.
 """
 
 from __future__ import annotations
@@ -28,19 +29,19 @@ HELD_MAX: Final = 1_000
 STEPS_MAX: Final = 500
 """Maximum events per transaction; later ones, from retries and resent messages, are dropped."""
 QUIET_S: Final = 2.5
-"""Quiet time before storing; longer than a node's report interval when no browser is connected."""
+"""How long to wait for further events. It exceeds a node's report interval when no browser is connected."""
 TRIES_MAX: Final = 4
 _KEPT_HEX: Final = KEPT_PREFIX.hex()
 
 
-class Told(NamedTuple):
-    """Events by time, and whether more may come."""
+class Collected(NamedTuple):
+    """The events of a transaction in time order. ``settled`` is false while more may arrive."""
 
     steps: list[dict[str, Any]]
     settled: bool
 
 
-class _Held:
+class _Buffer:
     __slots__ = ("events", "is_stored", "reported_at")
 
     def __init__(self) -> None:
@@ -50,10 +51,10 @@ class _Held:
 
 
 class Steps:
-    """A :class:`bankweb.orchestration.node_connections.Listener`."""
+    """Collects the events. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
 
     def __init__(self) -> None:
-        self._held: dict[str, _Held] = {}
+        self._held: dict[str, _Buffer] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     def on_report(
@@ -62,7 +63,7 @@ class Steps:
         for event in reported:
             tx = event.get("tx")
             if isinstance(tx, str) and tx.startswith(_KEPT_HEX) and not events.problems(event):
-                self._take(tx, event)
+                self._add_event(tx, event)
 
     def on_connect(self, node: NodeId) -> None:
         """Nothing to do."""
@@ -73,49 +74,49 @@ class Steps:
     def on_event(self, event: dict[str, Any]) -> None:
         """Ignore events of the site."""
 
-    def _take(self, tx: str, event: dict[str, Any]) -> None:
-        held = self._held.get(tx)
-        if held is None:
+    def _add_event(self, tx: str, event: dict[str, Any]) -> None:
+        buffer = self._held.get(tx)
+        if buffer is None:
             if len(self._held) >= HELD_MAX:
                 del self._held[next(iter(self._held))]
-            held = self._held[tx] = _Held()
-        if len(held.events) >= STEPS_MAX:
+            buffer = self._held[tx] = _Buffer()
+        if len(buffer.events) >= STEPS_MAX:
             return
-        held.events.append(event)
-        held.reported_at = time.monotonic()
-        if len(held.events) == 1 or held.is_stored:
-            held.is_stored = False
-            task = asyncio.get_running_loop().create_task(self._store_when_quiet(tx, held))
+        buffer.events.append(event)
+        buffer.reported_at = time.monotonic()
+        if len(buffer.events) == 1 or buffer.is_stored:
+            buffer.is_stored = False
+            task = asyncio.get_running_loop().create_task(self._store_when_quiet(tx, buffer))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    async def _store_when_quiet(self, tx: str, held: _Held) -> None:
+    async def _store_when_quiet(self, tx: str, buffer: _Buffer) -> None:
         """Store the events of ``tx``; tries a few times, since its row may be stored later."""
         for _ in range(TRIES_MAX):
-            while (wait_s := held.reported_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110 (for quiet)
+            while (wait_s := buffer.reported_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110 (for quiet)
                 await asyncio.sleep(wait_s)
-            count = len(held.events)
-            body = zlib.compress(_encode(_by_time(held.events)), 1)
+            count = len(buffer.events)
+            body = zlib.compress(_encode(_sorted_by_time(buffer.events)), 1)
             try:
-                is_kept = await writer().write(records.keep_steps, records.Steps(tx, body))
-                if is_kept and len(held.events) == count:
-                    held.is_stored = True
+                row_exists = await writer().write(records.keep_steps, records.Steps(tx, body))
+                if row_exists and len(buffer.events) == count:
+                    buffer.is_stored = True
                     return
             except StoreError as error:
                 _log.warning("the steps of %s are not stored: %s", tx, error)
-            held.reported_at = time.monotonic()
+            buffer.reported_at = time.monotonic()
 
-    async def find(self, tx: str) -> Told:
+    async def find(self, tx: str) -> Collected:
         """The events of a transaction so far. There are none for a transaction that is not stored."""
         if not tx.startswith(_KEPT_HEX):
-            return Told([], True)
-        held = self._held.get(tx)
-        if held is not None:
-            return Told(_by_time(held.events), held.is_stored)
+            return Collected([], True)
+        buffer = self._held.get(tx)
+        if buffer is not None:
+            return Collected(_sorted_by_time(buffer.events), buffer.is_stored)
         body = await read(records.steps, tx)
         if body is None:
-            return Told([], False)
-        return Told(msgspec.json.decode(zlib.decompress(body)), True)
+            return Collected([], False)
+        return Collected(msgspec.json.decode(zlib.decompress(body)), True)
 
     async def close(self) -> None:
         """Stop waiting; events that are not stored are lost."""
@@ -125,8 +126,8 @@ class Steps:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _by_time(found: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    return sorted(found, key=lambda event: (event["ts"], event.get("n", 0), event.get("ns", 0)))
+def _sorted_by_time(unsorted: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    return sorted(unsorted, key=lambda event: (event["ts"], event.get("n", 0), event.get("ns", 0)))
 
 
 _steps: Steps | None = None

@@ -15,21 +15,26 @@ from bankweb.rest.views import BankView, answer
 
 
 class TransactionSteps(BankView):
-    @documented("How a transaction came about", schemas.Steps, errors=(404, 503))
+    @documented("The steps of a transaction", schemas.Steps, errors=(404, 503))
     async def get(self, request: HttpRequest, tx_id: str) -> HttpResponse:
-        """Events from all its nodes: locks, votes, the decision, where it was applied, the messages.
+        """Trace events from all nodes involved: locks, votes, the decision, log applications and messages.
 
-        Transactions from forms and up to 50 single calls a second are recorded in full, those of batches
-        are not. Events come in up to a second after they happened; ask again until `settled`.
+        Transactions from forms, and up to 50 single REST calls a second, are recorded in full. Transactions
+        in batches are not. Events arrive up to a second late, so repeat the request until `settled` is true.
         """
         read_query(request)
-        found = await look_up(tx_id)
-        if found is None:
+        transaction = await look_up(tx_id)
+        if transaction is None:
             raise Problem("not_found", "no transaction with this id was sent through this site")
-        recorded = await steps().find(found["id"])
+        recorded = await steps().find(transaction["id"])
         clusters = [
             {"id": number, "nodes": list(topology().cluster_by_id[number].members)}
-            for number in found["clusters"]
+            for number in transaction["clusters"]
         ]
-        body = {"id": found["id"], "settled": recorded.settled, "clusters": clusters, "steps": recorded.steps}
+        body = {
+            "id": transaction["id"],
+            "settled": recorded.settled,
+            "clusters": clusters,
+            "steps": recorded.steps,
+        }
         return answer(body)

@@ -19,7 +19,7 @@ async def write(name: str, *, on: bool, actor: str) -> None:
     """Store a switch and its entry in the action log in one transaction, so that they never differ.
 
     Raises:
-        bankweb.store.StoreError: as :meth:`bankweb.store.Writer.write`.
+        bankweb.store.StoreError: the write failed (see :meth:`bankweb.store.Writer.write`).
     """
     action = action_log.entry(actor, name, {"on": on}, "ok")
     await store.writer().write_together((_write, Switch(name=name, on=on)), action)

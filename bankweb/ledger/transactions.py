@@ -27,8 +27,8 @@ KEY = OpenApiParameter(
     {"type": "string", "minLength": 1, "maxLength": requests.KEY_BYTES_MAX, "pattern": r"^[ -~]+$"},
     OpenApiParameter.HEADER,
     description=(
-        "Makes the request safe to repeat: for 24 hours the same key and body give the same answer "
-        "and do nothing more; with another body it gives 422."
+        "Makes the request safe to repeat. For 24 hours, the same key and body return the same answer "
+        "without running again. The same key with a different body returns 422."
     ),
 )
 
@@ -45,9 +45,10 @@ class Transactions(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Moves money and answers when it is done.
 
-        200: a final outcome, committed or aborted. 202: the outcome is `unknown`, ask at `Location`.
-        503: refused or overloaded; nothing was done, and the same request may be sent again.
-        `Session-Position` of the answer makes `ryw` reads see this transaction.
+        200 means that the outcome is final: committed or aborted. 202 means that it is `unknown`; poll the
+        URL in `Location`. 503 means that the bank refused or is overloaded; nothing was done, and the same
+        request may be sent again. Send the response's `Session-Position` header with a `ryw` read to make
+        that read see this transaction.
         """
         read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
@@ -78,7 +79,7 @@ class TransactionBatch(BankView):
         errors=(409, 422, 503),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """They run in no particular order; results come in the order of the request.
+        """The transactions run in no particular order. Results are returned in the order of the request.
 
         The body is a list, or `{"items": […]}`. If one item is invalid, the whole batch is refused and has no
         effect.
@@ -92,7 +93,7 @@ class TransactionBatch(BankView):
 
 class TransactionDetail(BankView):
     @documented(
-        "How a transaction ended",
+        "The outcome of a transaction",
         schemas.KeptTransaction,
         errors=(404, 503),
     )
@@ -102,9 +103,9 @@ class TransactionDetail(BankView):
         It stays `unknown` only while its cluster does not answer.
         """
         read_query(request)
-        found = await look_up(tx_id)
-        if found is None:
+        transaction = await look_up(tx_id)
+        if transaction is None:
             raise Problem(
                 "not_found", "no transaction with this id was sent through this site, or it was dropped"
             )
-        return answer(found)
+        return answer(transaction)

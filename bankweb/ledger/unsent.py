@@ -1,7 +1,8 @@
-"""Restores a filled-in transfer form that was refused because its user had signed out or in again.
+"""Preserves a filled-in transfer form that was refused because the user's session had changed.
 
-The page of transactions fills in its form from the query string, with the same hidden key: if the first
-request has run, sending the form again does not repeat it.
+This happens if the user has signed out, or signed in again, since the form was loaded. The values are put
+into a query string, from which the transactions page fills in its form. They include the hidden idempotency
+key, so if the first request did run, sending the form again does not repeat it.
 """
 
 from __future__ import annotations
@@ -27,8 +28,8 @@ def resumed(request: HttpRequest) -> str:
     """The URL for resuming a refused request: its own URL, or the transfer form with the same values."""
     if not is_transfer(request):
         return request.get_full_path()
-    given = {name: request.POST.get(name, "")[:200] for name in FIELDS}
-    return f"{reverse('transactions')}?{urlencode({name: value for name, value in given.items() if value})}"
+    values = {name: request.POST.get(name, "")[:200] for name in FIELDS}
+    return f"{reverse('transactions')}?{urlencode({name: value for name, value in values.items() if value})}"
 
 
 def form_of(given: QueryDict) -> TransferForm:

@@ -1,9 +1,10 @@
 """Holds answers until the site's database has stored them.
 
-Money has moved before its answer is stored, so a database that is locked, full or unreachable must not
-change the answer. :meth:`Unstored.keep` tries for :data:`WAIT_S`, then continues in the background until it
-succeeds. Meanwhile the answer is found here, by its id and by its Idempotency-Key, and in a file
-(:mod:`bankweb.ledger.spill`), which the next process reads.
+By the time an answer is stored, the money has already moved. So a database that is locked, full or
+unreachable must not change the answer. :meth:`Unstored.keep` waits up to :data:`WAIT_S` for the write, then
+retries in the background until it succeeds. Until then, the answer can be looked up here by its transaction
+id or its Idempotency-Key. It is also written to a spill file (:mod:`bankweb.ledger.spill`), which the next
+process reads.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from consensus.protocol.types import TxId
 _log = logging.getLogger(__name__)
 
 Item = Ended | BatchEnded | Claiming
-"""A :class:`Claiming` here is a key to release, because nothing was done under it."""
+"""A pending write. A :class:`Claiming` means: release this key, because its request had no effect."""
 
 WAIT_S: Final = 1.0
 """The longest time that an answer waits for the database."""
@@ -37,7 +38,7 @@ RETRY_S: Final = 1.0
 """The pause before the second attempt; it doubles after each failure, up to the maximum."""
 RETRY_MAX_S: Final = 8.0
 BYTES_MAX: Final = 256 << 20
-"""With more than this in memory, the site sends no further transactions."""
+"""While the pending answers take more memory than this, the site refuses new transactions."""
 FILE: Final = "unstored.sqlite3"
 
 
@@ -74,34 +75,36 @@ class Unstored:
         self._by_key: dict[tuple[str, str], Held] = {}
         self._failed: list[Held] = []
         self._timer: asyncio.TimerHandle | None = None
-        self._discards: set[asyncio.Task[None]] = set()
+        self._spill_deletions: set[asyncio.Task[None]] = set()
         self._bytes = 0
         self._wait_s = RETRY_S
         for name, body in spill.load().items():
             try:
-                left = msgspec.msgpack.decode(body, type=_Spilled)
+                spilled = msgspec.msgpack.decode(body, type=_Spilled)
             except msgspec.DecodeError as error:
                 _log.error("%s of %s cannot be read and is left there: %s", name, FILE, error)
                 continue
-            held = Held(name, left.item, left.created)
+            held = Held(name, spilled.item, spilled.created)
             held.is_spilled = True
             self._hold(held)
-            self._again(held)
+            self._schedule_retry(held)
 
     # --- keeping -----------------------------------------------------------------------
 
     async def keep(self, item: Item, on_stored: Callable[[], None] | None = None) -> bool:
-        """Store ``item``: in the database, or in memory and on the disk until the database takes it.
+        """Store ``item`` in the database. If that fails, hold it in memory and in the spill file, and retry.
 
-        Returns whether the next process would find it; False while no disk has room.
+        Returns whether the next process would find the item. That is false if the spill file could not be
+        written either.
         """
         held = Held(_name(item), item, datetime.datetime.now(datetime.UTC))
         if on_stored is not None:
             held.on_stored.append(on_stored)
-        before = self._held.get(held.name)
-        if before is not None and _is_final(before.item) and not _is_final(item):
-            # The bank deletes outcomes that this site has, so a later request may not get them.
-            before.on_stored += held.on_stored
+        previous = self._held.get(held.name)
+        if previous is not None and _is_final(previous.item) and not _is_final(item):
+            # Never replace a final outcome: the bank may have deleted it, so a later request can get
+            # "unknown".
+            previous.on_stored += held.on_stored
             return True
         self._hold(held)
         try:
@@ -109,14 +112,14 @@ class Unstored:
                 await writer().put(_handler(item), item)
         except (StoreError, TimeoutError):
             if self._is_current(held):
-                self._again(held)
-                return await self._spill_over(held)
+                self._schedule_retry(held)
+                return await self._write_spill(held)
         else:
             if self._is_current(held):
                 self._stored(held)
         return True
 
-    async def _spill_over(self, held: Held) -> bool:
+    async def _write_spill(self, held: Held) -> bool:
         held.is_spilled = True
         try:
             async with asyncio.timeout(WAIT_S):
@@ -127,15 +130,15 @@ class Unstored:
         return True
 
     def _is_current(self, held: Held) -> bool:
-        """Whether no later answer has replaced it."""
+        """Whether ``held`` has not been replaced by a later answer."""
         return self._held.get(held.name) is held
 
     def _hold(self, held: Held) -> None:
-        before = self._held.pop(held.name, None)
-        if before is not None:
-            self._forget(before)
-            held.on_stored += before.on_stored
-            held.is_spilled = before.is_spilled
+        previous = self._held.pop(held.name, None)
+        if previous is not None:
+            self._unindex(previous)
+            held.on_stored += previous.on_stored
+            held.is_spilled = previous.is_spilled
         self._bytes += held.size
         self._held[held.name] = held
         for single in _singles(held.item):
@@ -144,7 +147,7 @@ class Unstored:
         if (key := _key(held.item)) is not None:
             self._by_key[key] = held
 
-    def _forget(self, held: Held) -> None:
+    def _unindex(self, held: Held) -> None:
         self._bytes -= held.size
         for single in _singles(held.item):
             if self._by_tx.get(single.tx, (None,))[0] is single:
@@ -156,13 +159,13 @@ class Unstored:
     def _stored(self, held: Held) -> None:
         self._wait_s = RETRY_S
         del self._held[held.name]
-        self._forget(held)
+        self._unindex(held)
         for call in held.on_stored:
             call()
         if held.is_spilled:
             task = asyncio.get_running_loop().create_task(self._discard(held.name))
-            self._discards.add(task)
-            task.add_done_callback(self._discards.discard)
+            self._spill_deletions.add(task)
+            task.add_done_callback(self._spill_deletions.discard)
 
     async def _discard(self, name: str) -> None:
         try:
@@ -170,7 +173,7 @@ class Unstored:
         except sqlite3.Error as error:
             _log.warning("%s stays in %s, and is stored once more by the next process: %s", name, FILE, error)
 
-    def _again(self, held: Held) -> None:
+    def _schedule_retry(self, held: Held) -> None:
         self._failed.append(held)
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(self._wait_s, self.retry)
@@ -191,7 +194,7 @@ class Unstored:
         if not self._is_current(held):
             return
         if written.cancelled() or written.exception() is not None:
-            self._again(held)
+            self._schedule_retry(held)
         else:
             self._stored(held)
 
@@ -199,7 +202,7 @@ class Unstored:
         """Stop trying; the next process continues."""
         if self._timer is not None:
             self._timer.cancel()
-        await asyncio.gather(*self._discards, return_exceptions=True)
+        await asyncio.gather(*self._spill_deletions, return_exceptions=True)
         await asyncio.to_thread(self._spill.close)
 
     # --- finding -----------------------------------------------------------------------
@@ -218,7 +221,7 @@ class Unstored:
             raise Problem("overloaded", detail)
 
     def find(self, tx: str) -> Known | None:
-        """A transaction by its id, unless it is part of a batch."""
+        """A pending transaction by its id. For the results inside a batch, use :meth:`find_in_batch`."""
         return self._by_tx.get(tx)
 
     def newest(self) -> list[Known]:
@@ -226,14 +229,14 @@ class Unstored:
         return list(reversed(self._by_tx.values()))
 
     def find_in_batch(self, tx_id: TxId) -> tuple[Any, datetime.datetime] | None:
-        """As :func:`bankweb.ledger.records.find_in_batch`."""
+        """The result of a transaction in a pending batch, and its time; None if there is none."""
         session, number = tx_id.session.hex(), tx_id.number
         for held in self._held.values():
             if not isinstance(held.item, BatchEnded):
                 continue
-            for of, first, last, place in held.item.spans:
-                if of == session and first <= number <= last:
-                    return records.item_of(held.item.body, place + number - first), held.created
+            for span_session, first, last, offset in held.item.spans:
+                if span_session == session and first <= number <= last:
+                    return records.item_of(held.item.body, offset + number - first), held.created
         return None
 
     def under_key(self, actor: str, key: str) -> Item | None:
@@ -267,7 +270,7 @@ def _is_final(item: Item) -> bool:
 
 
 def _singles(item: Item) -> Sequence[Ended]:
-    """The transactions that each get a row."""
+    """The transactions of ``item`` that are stored as individual rows."""
     match item:
         case Ended():
             return (item,)

@@ -1,4 +1,4 @@
-"""``manage.py bankshell``: type transfers, faults and test sets."""
+"""``manage.py bankshell``: an interactive shell for transfers, faults and test sets."""
 
 from __future__ import annotations
 
