@@ -1,4 +1,8 @@
-"""Records the live feed as long as the site runs."""
+"""Writes the live feed (the stream of trace events from all nodes) to disk as long as the site runs.
+
+An event's ``q`` is its sequence number in the feed. A keyframe is a snapshot of the displayed state, from
+which playback can start.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +18,10 @@ from consensus.trace.recorder import Recorder
 _log = logging.getLogger(__name__)
 
 QUEUE_BATCHES_MAX: Final = 400
-"""Maximum number of batches (20 a second) queued for the disk; the rest become a gap in the recording."""
+"""Maximum number of batches (20 a second) queued for the disk. Further ones leave a gap in the recording."""
 
 Batch = tuple[bytes, int, dict[str, Any]] | dict[str, Any]
-"""Encoded events, their count and the state after them; or a gap."""
+"""Either (encoded events, their count, the state after them) or a ``gap`` event."""
 
 
 class AlwaysOn:
@@ -28,12 +32,13 @@ class AlwaysOn:
         self._header = header
         self._queue: queue.Queue[Batch | None] = queue.Queue(QUEUE_BATCHES_MAX)
         self._lost: tuple[int, int] | None = None
+        """The first and last sequence number of the events that did not fit in the queue."""
         self._state: dict[str, Any] | None = None
         self._thread = threading.Thread(target=self._write_loop, name="recording", daemon=True)
 
     @property
     def runs(self) -> bool:
-        """Whether it is being written; False after a failure of the disk."""
+        """Whether the recording is still being written. It stops after a disk error."""
         return self._thread.is_alive()
 
     def begin(self, state: dict[str, Any]) -> None:
@@ -89,7 +94,7 @@ class AlwaysOn:
                         recorder.resync(state)
                         after_gap = False
         except OSError as error:
-            _log.error("recording ends, the site goes on: %s", error)
+            _log.error("recording stopped, the site keeps running: %s", error)
 
     def close(self) -> None:
         """Write the queued batches and stop the thread."""

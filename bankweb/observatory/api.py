@@ -36,7 +36,7 @@ _KINDS: Final = Param(
     "kinds", "list", "Kinds of events, separated by commas; all if left out.", choices=tuple(KINDS)
 )
 _AFTER: Final = Param(
-    "after", "int", "Only events with a higher order number: `next` of the previous answer.", 0
+    "after", "int", "Only events with a higher sequence number: `next` of the previous answer.", 0
 )
 _LIMIT: Final = Param("limit", "int", "Events in one answer.", 5_000, 1, EVENTS_MAX)
 _FORM: Final = Param(
@@ -47,15 +47,15 @@ _FORM: Final = Param(
     choices=tuple(EXPORTS),
 )
 _BEFORE: Final = Param(
-    "before", "int", "Only older ones: `next` of the previous answer; the newest if left out.", INT64_MAX
+    "before", "int", "Only older transactions: pass `next` of the previous answer.", INT64_MAX
 )
 _ROWS: Final = Param("limit", "int", "Transactions in one answer.", 50, 1, 1_000)
 _OUTCOME: Final = Param(
     "outcome", "str", "Only transactions with this outcome; all if left out.", choices=OUTCOMES
 )
 _ACCOUNT: Final = Param("account", "int", "Only transactions that touch this account.", least=1)
-_AMBIENT: Final = Param("ambient", "bool", "Also the site's own transfers.", True)
-_FROM_START: Final = Param("from", "int", "Not before this time; from its start if left out.")
+_AMBIENT: Final = Param("ambient", "bool", "Include the site's background transfers.", True)
+_FROM_START: Final = Param("from", "int", "Not before this time; by default the start of the recording.")
 _AT: Final = Param("t", "int", "The time; the end of the recording if left out.")
 
 
@@ -63,7 +63,7 @@ async def path_of(name: str) -> Path:
     """The path of the recording ``name``.
 
     Raises:
-        Problem: there is none (404).
+        Problem: there is no such recording (404).
     """
     path = await asyncio.to_thread(recordings.find, name)
     if path is None:
@@ -75,9 +75,10 @@ async def described(path: Path) -> dict[str, Any]:
     return await _read(recordings.described, path)
 
 
-async def _read(act: Any, *arguments: Any) -> Any:
+async def _read(function: Any, *arguments: Any) -> Any:
+    """Run a function that reads a recording in a thread. An unreadable recording becomes a 409."""
     try:
-        return await asyncio.to_thread(act, *arguments)
+        return await asyncio.to_thread(function, *arguments)
     except TraceError as error:
         raise Problem("conflict", str(error)) from error
 
@@ -100,13 +101,13 @@ class RecordingList(BankView):
         errors=(404, 409),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """JSON saves a recording of this site (without `id` the live one); any other body is an upload."""
+        """A JSON body saves the recording `id`, by default the current one. Any other body is an upload."""
         read_query(request)
         try:
             if request.content_type == MEDIA_TYPE:
                 data = read_bytes(request)
-                wanted = checked(decode(data) if data else {}, schemas.SaveRecording)
-                name = live_feed().run if wanted.id is None else wanted.id
+                options = checked(decode(data) if data else {}, schemas.SaveRecording)
+                name = live_feed().run if options.id is None else options.id
                 await path_of(name)
                 path = await _read(recordings.save, name)
             elif request.content_type in PACKED:
@@ -137,7 +138,7 @@ class RecordingDetail(BankView):
         errors=(404, 409),
     )
     async def patch(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Its id does not change."""
+        """The recording's id does not change."""
         read_query(request)
         name = read_body(request, schemas.RenameRecording).name
         path = await path_of(recording)
@@ -150,7 +151,10 @@ class RecordingDetail(BankView):
 
     @documented("Delete a saved recording", schemas.Recording, errors=(404, 409))
     async def delete(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Runs of the site cannot be deleted; the oldest ones are dropped."""
+        """Automatic recordings of the site's runs cannot be deleted.
+
+        The site drops the oldest ones itself.
+        """
         read_query(request)
         no_body(request, read_bytes(request))
         body = await described(await path_of(recording))
@@ -170,7 +174,7 @@ class RecordingEvents(BankView):
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Events in order. The time of an event is the latest `ts` up to it, since clocks of nodes differ."""
+        """Events in recorded order. Node clocks differ, so an event's time is the highest `ts` up to it."""
         query = read_query(request, _FROM, _TO, _KINDS, _AFTER, _LIMIT)
         kinds = frozenset(query["kinds"]) if query["kinds"] else None
         path = await path_of(recording)
@@ -178,11 +182,11 @@ class RecordingEvents(BankView):
         def read() -> bytes:
             last = INT64_MAX if query["to"] is None else query["to"]
             events = Recording(path).raw_between(query["from"], last, kinds, query["after"])
-            found = list(islice(events, query["limit"] + 1))
-            more = len(found) > query["limit"]
-            found = found[: query["limit"]]
-            rest = str(found[-1][0]) if more else "null"
-            return b'{"events":[%b],"next":%b}' % (b",".join(line for _, line in found), rest.encode())
+            page = list(islice(events, query["limit"] + 1))
+            more = len(page) > query["limit"]
+            page = page[: query["limit"]]
+            next_cursor = str(page[-1][0]) if more else "null"
+            return b'{"events":[%b],"next":%b}' % (b",".join(line for _, line in page), next_cursor.encode())
 
         return raw_answer(await _read(read))
 
@@ -195,8 +199,8 @@ class RecordingState(BankView):
         path = await path_of(recording)
 
         def read() -> dict[str, Any]:
-            found = Recording(path)
-            return found.state_at_time(found.span()[1] if at is None else at)
+            opened = Recording(path)
+            return opened.state_at_time(opened.span()[1] if at is None else at)
 
         state = await _read(read)
         return answer({"t": state["ts"], "q": state["q"], "state": state})
@@ -210,10 +214,10 @@ class RecordingTransactions(BankView):
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Newest first. Live runs record transactions from forms and single calls, and sample the rest."""
+        """Newest first. A live run has transactions from forms and single calls, and a sample of the rest."""
         query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _ROWS)
         rows, left_out = await _read(recordings.transaction_rows, await path_of(recording))
-        wanted = (
+        matching = (
             row
             for row in reversed(rows)
             if row.about["q"] < query["before"]
@@ -221,10 +225,10 @@ class RecordingTransactions(BankView):
             and (query["account"] is None or query["account"] in row.accounts)
             and (query["ambient"] or not row.about["ambient"])
         )
-        found = [row.to_json() for row in islice(wanted, query["limit"] + 1)]
-        more = len(found) > query["limit"]
-        found = found[: query["limit"]]
-        body = {"transactions": found, "next": found[-1]["q"] if more else None, "left_out": left_out}
+        page = [row.to_json() for row in islice(matching, query["limit"] + 1)]
+        more = len(page) > query["limit"]
+        page = page[: query["limit"]]
+        body = {"transactions": page, "next": page[-1]["q"] if more else None, "left_out": left_out}
         return answer(body)
 
 
@@ -233,16 +237,16 @@ class RecordingTransaction(BankView):
     async def get(self, request: HttpRequest, recording: str, tx_id: str) -> HttpResponse:
         """The transaction's recorded events from all nodes: the data for its waterfall chart."""
         read_query(request)
-        found = await _read(recordings.transaction_steps, await path_of(recording), tx_id)
-        if found is None:
+        steps = await _read(recordings.transaction_steps, await path_of(recording), tx_id)
+        if steps is None:
             raise Problem("not_found", "this recording has no event of a transaction with this id")
-        return answer(found)
+        return answer(steps)
 
 
 class RecordingDownload(BankView):
     @documented("Download a recording", {(200, "application/gzip"): OpenApiTypes.BINARY}, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Header, events and keyframes, one JSON line each, gzip."""
+        """A gzip file with the header, the events and the keyframes as one JSON line each."""
         read_query(request)
         pieces = recordings.packed(await path_of(recording))
         # An unreadable recording raises an error at the first piece.
@@ -282,9 +286,9 @@ async def _saved_page(
     request: HttpRequest, recording: str, path: Path, first: int | None, last: int | None
 ) -> HttpResponse:
     context = await with_nodes(recording)
-    about = context["recording"]
-    first = about["start"] if first is None else max(about["start"], first)
-    last = about["end"] if last is None else min(about["end"], last)
+    summary = context["recording"]
+    first = summary["start"] if first is None else max(summary["start"], first)
+    last = summary["end"] if last is None else min(summary["end"], last)
     html = await _read(saved_page, request, context, path, first, last)
     response = HttpResponse(html, "text/html; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="{recording}.html"'

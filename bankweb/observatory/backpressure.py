@@ -1,9 +1,10 @@
 """Requests fewer reports from nodes while this process is too busy for them.
 
-Reports and answers of a node share a socket, so if the site is short of CPU time, answers wait behind reports
-and time out. Every second, this module sends a short request to the node that reported most recently. If
-answers are late repeatedly although reports arrive, the site is overloaded. Nodes then leave out per-slot and
-per-transaction events for a while, but keep exact counts and events about nodes.
+A node's trace reports and its answers to requests share one socket. If the site is short of CPU time, answers
+queue behind reports and time out. Every second, this module sends a short request to the node that reported
+most recently. If several answers in a row are late although reports arrive, the site is overloaded. The nodes
+then leave out per-slot and per-transaction events for a while. They still send exact counts and events about
+nodes.
 """
 
 from __future__ import annotations
@@ -17,19 +18,19 @@ from bankweb.orchestration.node_connections import connections
 
 EVERY_S: Final = 1.0
 LATE_S: Final = 1.0
-LOOKS: Final = 2
+LATE_IN_A_ROW: Final = 2
 """The number of late answers in a row after which fewer reports are requested."""
 HOLD_MIN_S: Final = 5.0
 HOLD_MAX_S: Final = 60.0
 """Cap on the throttling period, which doubles each time full reports overload the site again."""
-SAID: Final = {
+NOTICES: Final = {
     True: "The site lacks processor time: slots and most transactions are counted, not shown singly",
     False: "Slots and transactions are shown singly again",
 }
 
 
 class Backpressure:
-    """Decides whether nodes send fewer reports.
+    """Decides whether nodes send fewer reports. ``on`` is true while they do.
 
     Args:
         changed: called each time ``on`` changes.
@@ -40,23 +41,23 @@ class Backpressure:
         self._changed = changed
         self._now = now
         self._since = now() - HOLD_MAX_S
-        self._late = 0
+        self._late_count = 0
         self._hold_s = HOLD_MIN_S
 
     def look(self, *, late: bool) -> None:
         """Record whether an answer was late."""
-        lasts_s = self._now() - self._since
-        self._late = self._late + 1 if late else 0
-        if self._late >= LOOKS and not self.on:
-            self._hold_s = min(HOLD_MAX_S, 2 * self._hold_s) if lasts_s < HOLD_MAX_S else HOLD_MIN_S
-            self._turn(on=True)
-        elif self.on and not late and lasts_s >= self._hold_s:
-            self._turn(on=False)
+        since_change_s = self._now() - self._since
+        self._late_count = self._late_count + 1 if late else 0
+        if self._late_count >= LATE_IN_A_ROW and not self.on:
+            self._hold_s = min(HOLD_MAX_S, 2 * self._hold_s) if since_change_s < HOLD_MAX_S else HOLD_MIN_S
+            self._set_throttling(on=True)
+        elif self.on and not late and since_change_s >= self._hold_s:
+            self._set_throttling(on=False)
 
-    def _turn(self, *, on: bool) -> None:
+    def _set_throttling(self, *, on: bool) -> None:
         self.on, self._since = on, self._now()
         self._changed()
-        connections().on_event({"k": "mark", "text": SAID[on]})
+        connections().on_event({"k": "mark", "text": NOTICES[on]})
 
     async def watch(self) -> None:
         """Check every second. After cancellation, nodes send full reports again."""
@@ -69,7 +70,7 @@ class Backpressure:
 
 
 async def is_late() -> bool:
-    """Whether a node's reports arrive, but its answer does not."""
+    """Send a probe, and return whether it timed out although the node's reports kept arriving."""
     connected = [view for view in connections().nodes.values() if view.connection is not None]
     if not connected:
         return False

@@ -1,9 +1,11 @@
 """Detects that the bank's history differs from the one shown on pages, as after restoring a backup.
 
-Restoring an older backup resets slots and balances, and pages that continued would mix two histories. Chosen
-slots are never lost, so a leader with a majority has proposed every slot that was ever chosen; if it has not,
-the history has changed. Reports that were sent earlier prove nothing (a deposed leader still reports for a
-moment), so this module requests new ones.
+Restoring an older backup rolls back slots and balances, and an open page would then mix two histories. Chosen
+slots are never lost, so a leader with a majority has proposed every slot that was ever chosen. If its last
+proposal is below a slot that a page has shown as chosen, the history has changed.
+
+Earlier reports prove nothing, because a deposed leader keeps reporting for a moment. So this module requests
+a fresh status from each node. An *incarnation* is the period between two resets of the bank.
 """
 
 from __future__ import annotations
@@ -29,12 +31,15 @@ class Past(NamedTuple):
 
 
 def past_of(state: dict[str, Any]) -> Past:
-    """Extract the :class:`Past` from a folded state."""
+    """Extract the :class:`Past` from the displayed state of the live feed."""
     return Past(state["inc"], {row["id"]: row["watermark"] for row in state["clusters"].values()})
 
 
 def is_behind(status: dict[str, Any], state: dict[str, Any]) -> bool:
-    """Whether a report suggests a different history; cheap, but often wrong after elections and resets."""
+    """Whether a report suggests a different history.
+
+    This check is cheap, but it gives false alarms after elections and resets.
+    """
     incarnation = int(status.get("incarnation") or 0)
     if incarnation != state["inc"]:
         return 0 < incarnation < state["inc"]
@@ -46,27 +51,33 @@ async def change(past: Past) -> str | None:
     """Describe how the bank's history changed; "" if it did not, None while too few nodes answer."""
     clusters = topology().clusters
     answers = await asyncio.gather(*(_ask(cluster) for cluster in clusters))
-    newest = max((int(one["incarnation"]) for statuses in answers for one in statuses), default=0)
+    newest = max((int(status["incarnation"]) for statuses in answers for status in statuses), default=0)
     if newest > past.incarnation > 0:
         return RESET
-    is_whole = all(
+    has_majorities = all(
         len(statuses) >= majority(len(cluster.members))
         for cluster, statuses in zip(clusters, answers, strict=True)
     )
     if newest < past.incarnation:
-        return _words(f"its life {past.incarnation} is gone, this is life {newest}") if is_whole else None
-    undecided = not is_whole
+        return (
+            _change_message(f"its life {past.incarnation} is gone, this is life {newest}")
+            if has_majorities
+            else None
+        )
+    undecided = not has_majorities
     for cluster, statuses in zip(clusters, answers, strict=True):
-        proposed = _proposed(cluster, [one for one in statuses if one["incarnation"] == newest])
-        before = past.slots.get(cluster.id, 0)
+        proposed = _proposed(cluster, [status for status in statuses if status["incarnation"] == newest])
+        shown_slot = past.slots.get(cluster.id, 0)
         if proposed is None:
             undecided = True
-        elif proposed < before:
-            return _words(f"cluster {cluster.id} was at slot {before:,} and is at slot {proposed:,}")
+        elif proposed < shown_slot:
+            return _change_message(
+                f"cluster {cluster.id} was at slot {shown_slot:,} and is at slot {proposed:,}"
+            )
     return None if undecided else ""
 
 
-def _words(difference: str) -> str:
+def _change_message(difference: str) -> str:
     return (
         f"This is another state of the bank than before: {difference}. "
         "An older backup was restored, or the bank was created anew. The display starts anew."
@@ -79,7 +90,7 @@ async def _ask(cluster: Cluster) -> list[dict[str, Any]]:
 
 
 def _proposed(cluster: Cluster, statuses: list[dict[str, Any]]) -> Slot | None:
-    """The last slot that the leader of a majority has proposed; None without one."""
+    """The last slot proposed by a leader that has a majority; None if there is no such leader."""
     for leader in statuses:
         followers = [one for one in statuses if one["ballot"] == leader["ballot"]]
         if _leads(leader) and len(followers) >= majority(len(cluster.members)):

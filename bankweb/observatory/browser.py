@@ -1,4 +1,8 @@
-"""Queues frames for one browser with a live page (:mod:`bankweb.observatory.live` describes them)."""
+"""Queues the frames of the live feed for one browser (:mod:`bankweb.observatory.live` describes them).
+
+If the browser falls too far behind, its queue is dropped. It then gets a ``gap`` message and a keyframe,
+which is a snapshot of the whole displayed state.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,7 @@ import msgspec
 
 QUEUE_FRAMES_MAX: Final = 40
 FRAMES_AHEAD_MAX: Final = 40
+"""Maximum number of frames that were sent but not yet acknowledged."""
 
 
 class Live(Protocol):
@@ -17,7 +22,8 @@ class Live(Protocol):
 
     frame_number: int
 
-    def key(self) -> bytes: ...
+    def key(self) -> bytes:
+        """The current keyframe, encoded."""
 
 
 class Browser:
@@ -25,19 +31,20 @@ class Browser:
 
     def __init__(self, live: Live) -> None:
         self.level = 1
+        """The trace level that this browser has requested; 2 is more detailed."""
         self._live = live
         self._frames: deque[tuple[int, int, int, bytes]] = deque()
-        """Frame number, first and last order number in it, bytes."""
+        """Each entry has the frame's number, its first and last event sequence number, and its bytes."""
         self._ready = asyncio.Event()
         self._ready.set()
-        self._needs_key = True
+        self._needs_keyframe = True
         self._gap: tuple[int, int] | None = None
         self._sent = 0
         self._acked: int | None = None
 
     def offer(self, number: int, first: int, last: int, frame: bytes) -> None:
         """Queue a frame, or drop all waiting ones if this browser does not keep up."""
-        if self._needs_key:
+        if self._needs_keyframe:
             if self._gap is not None:
                 self._gap = (self._gap[0], max(self._gap[1], last))
             return
@@ -45,14 +52,14 @@ class Browser:
         if len(self._frames) > QUEUE_FRAMES_MAX:
             self._gap = (self._frames[0][1], last)
             self._frames.clear()
-            self._needs_key = True
+            self._needs_keyframe = True
         self._ready.set()
 
     def begin_anew(self) -> None:
         """Drop frames of a run that is over; the next frame is the keyframe of the new run."""
         self._frames.clear()
         self._gap = None
-        self._needs_key = True
+        self._needs_keyframe = True
         self._ready.set()
 
     def ack(self, number: int) -> None:
@@ -69,7 +76,7 @@ class Browser:
         while True:
             self._ready.clear()
             if self._has_room:
-                if self._needs_key:
+                if self._needs_keyframe:
                     return self._key()
                 if self._frames:
                     number, _, _, frame = self._frames.popleft()
@@ -79,7 +86,7 @@ class Browser:
 
     def _key(self) -> list[bytes]:
         gap, self._gap = self._gap, None
-        self._needs_key = False
+        self._needs_keyframe = False
         self._sent = self._live.frame_number
         if self._acked is not None:
             # Dropped frames are never acknowledged; counting continues from the keyframe.

@@ -1,4 +1,4 @@
-"""Checks invariants of the bank while a browser is connected; the pages show the results as chips.
+"""Checks invariants of the bank while a browser is connected. The pages show the results as badges.
 
 ``replicas agree``
     state hashes of a cluster's nodes for the same slot are equal.
@@ -6,9 +6,10 @@
     the balances of all accounts in one consistent cut over all clusters, and the money in flight between
     them, add up to the initial total. This is exact even during transfers.
 ``2PC atomic``, ``locks drained``
-    :mod:`bankweb.observatory.crosschecks`.
+    see :mod:`bankweb.observatory.crosschecks`.
 ``disks have room``
-    :mod:`bankweb.orchestration.disks`, checked every second, sent only after a change; pages show a banner.
+    see :mod:`bankweb.orchestration.disks`. This check runs every second, and its result is sent only when it
+    changes. Pages show it as a banner.
 """
 
 from __future__ import annotations
@@ -30,13 +31,13 @@ async def watch() -> None:
     """Repeat the checks until cancelled; each result is a ``check`` event."""
     replicas, atomic, locks = Replicas(), Atomic(), Locks()
     while True:
-        found = [
+        results = [
             await replicas.look(),
             await balances_constant(),
             await atomic.look(),
             await locks.look(),
         ]
-        for event in found:
+        for event in results:
             if event is not None:
                 connections().on_event(event)
         await asyncio.sleep(EVERY_S)
@@ -52,45 +53,48 @@ async def watch_disks(watch: disks.Watch) -> None:
 
 
 class Replicas:
-    """Compares replicas' state hashes: the reported ones (at most one per 1,000 slots) and current ones."""
+    """Compares the replicas' state hashes.
+
+    It uses the hashes in their reports (at most one per 1,000 slots), and requests their current hashes.
+    """
 
     def __init__(self) -> None:
         self._differed: set[int] = set()
 
     async def look(self) -> dict[str, Any] | None:
-        """The result; None while fewer than two nodes of a cluster can be compared.
+        """Run the check and return its event; None if no cluster has two hashes for the same slot.
 
-        A mismatch of current hashes counts only if it occurs twice in a row, since nodes are not reset at the
+        A mismatch counts only if it is seen twice in a row, because a reset does not reach all nodes at the
         same time.
         """
         replies = await asyncio.gather(*(connections().ask(node, "hash") for node in topology().nodes))
-        now = dict(zip(topology().nodes, replies, strict=True))
+        current_hashes = dict(zip(topology().nodes, replies, strict=True))
         compared: set[int] = set()
-        differ: dict[int, str] = {}
+        mismatches: dict[int, str] = {}
         for cluster in topology().clusters:
             by_slot: dict[tuple[int, int], dict[str, list[int]]] = {}
             for node in cluster.members:
                 status = connections().nodes[node].status
                 incarnation = int(status.get("incarnation") or 0)
-                for one in (status.get("hash") or {}, now[node] or {}):
-                    if one.get("hash"):
-                        place = (incarnation, int(one["slot"]))
-                        by_slot.setdefault(place, {}).setdefault(one["hash"], []).append(node)
+                for entry in (status.get("hash") or {}, current_hashes[node] or {}):
+                    if entry.get("hash"):
+                        key = (incarnation, int(entry["slot"]))
+                        by_slot.setdefault(key, {}).setdefault(entry["hash"], []).append(node)
             for (_, slot), hashes in by_slot.items():
                 if any(len(nodes) > 1 for nodes in hashes.values()):
                     compared.add(cluster.id)
                 if len(hashes) > 1:
                     groups = " and ".join(f"nodes {', '.join(map(str, n))}" for n in hashes.values())
-                    differ[cluster.id] = f"{groups} differ at slot {slot}"
-        lasting = [text for cluster_id, text in differ.items() if cluster_id in self._differed]
-        self._differed = set(differ)
-        if lasting:
-            return verdict("replicas agree", "; ".join(lasting), ok=False)
+                    mismatches[cluster.id] = f"{groups} differ at slot {slot}"
+        confirmed = [text for cluster_id, text in mismatches.items() if cluster_id in self._differed]
+        self._differed = set(mismatches)
+        if confirmed:
+            return verdict("replicas agree", "; ".join(confirmed), ok=False)
         return verdict("replicas agree", f"compared in {len(compared)} clusters") if compared else None
 
 
 async def balances_constant() -> dict[str, Any] | None:
-    """The result of one cut over all clusters; None while no cut is possible."""
+    """Check the total of all balances in a consistent cut; None while no cut is possible."""
     expected = topology().initial_balance * topology().accounts
     try:
         cut = await cuts.take(accounts=False)

@@ -16,12 +16,12 @@ from bankweb.sockets import BusySocket
 
 CLOSE_MALFORMED: Final = 4400
 MESSAGE_BYTES_MAX: Final = 8_000
-"""Enough for the slots of a few hundred clusters."""
+"""Large enough for a ``seen`` message, which has one slot per cluster, with hundreds of clusters."""
 COMPARE_EVERY_S: Final = 1.0
 
 
 class LiveConsumer(BusySocket):
-    """Sends frames of the live feed to one browser and takes its acknowledgements."""
+    """Sends frames of the live feed to one browser and receives its acknowledgements."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -50,7 +50,7 @@ class LiveConsumer(BusySocket):
                 await self.send_encoded(frame)
 
     async def _compare(self, past: bank_identity.Past) -> None:
-        """Once enough nodes answer, notify the browser if the bank's history differs from its own."""
+        """Once enough nodes answer, notify the browser if the bank's history is not the one it showed."""
         while (change := await bank_identity.change(past)) is None:  # noqa: ASYNC110  (it sends requests)
             await asyncio.sleep(COMPARE_EVERY_S)
         if change:

@@ -8,7 +8,7 @@ Keys of every page:
     ``compare``, ``recordings``, ``recording``, ``help``,
     ``reset``, ``sign-in`` or ``error``.
 ``mode``
-    ``live`` (``replay`` and ``sim`` come with their pages).
+    ``live``. The pages of recordings override it with ``replay`` or ``sim``.
 ``bank``
     ``{"id": str, "clusters": int, "nodes": int, "accounts": int, "initial_balance": int}``; ``id``
     distinguishes it from other banks at this address.
@@ -18,7 +18,8 @@ Keys of every page:
 ``disks``
     Sentences about full disks and what to do (:mod:`bankweb.orchestration.disks`). Empty without any.
 ``experiments``
-    Experiments that run or wait on the live bank: :meth:`bankweb.orchestration.experiments.Experiments.row`.
+    Experiments (such as benchmarks) that are running or queued on the site's bank. See
+    :meth:`bankweb.orchestration.experiments.Experiments.row`.
 ``csp_nonce``
     The value for ``nonce="…"`` of inline scripts (the import map); no other inline script may run.
 ``live_path``
@@ -36,9 +37,10 @@ Names of URLs (``{% url %}``): ``cluster``, ``consensus-first``, ``consensus`` (
 action), ``link-fault``, ``heal``, ``reset``, ``help``, ``sign-in``, ``sign-out``, ``api-docs``,
 ``api-schema``.
 
-A request with ``HX-Request`` gets the fragment documented in the view instead of the page. After a change,
-the response has ``HX-Trigger``: ``transaction-kept`` (the list of transactions changed) or ``nodes-changed``
-(an action on nodes or links). Fragments after a change also get ``messages``, to swap the toasts out of band.
+A request with ``HX-Request`` gets the fragment that the view documents instead of the page. After a change,
+the response has an ``HX-Trigger`` header: ``transaction-kept`` if the list of transactions changed, or
+``nodes-changed`` after an action on nodes or links. These fragments also get ``messages``, so that htmx can
+update the toasts with an out-of-band swap.
 """
 
 from __future__ import annotations
@@ -55,15 +57,15 @@ from bankweb.orchestration.experiments import experiments
 
 
 class Entry(NamedTuple):
-    """An entry of the navigation: URL name, label, and the URL names of all pages below it."""
+    """A navigation entry: its URL name, its label (``words``), and the URL names of the pages under it."""
 
     url: str
     words: str
     pages: frozenset[str]
 
 
-def _entry(words: str, url: str, *further: str) -> Entry:
-    return Entry(url, words, frozenset((url, *further)))
+def _entry(label: str, url: str, *subpages: str) -> Entry:
+    return Entry(url, label, frozenset((url, *subpages)))
 
 
 NAVIGATION: Final = (

@@ -1,4 +1,4 @@
-"""Checks transactions across clusters, using the entries that their leaders have applied.
+"""Live checks of two-phase commit, based on the log entries that the clusters' leaders have applied.
 
 ``2PC atomic``
     participants have the outcome (committed, aborted) that the coordinator decided. Nodes are queried one
@@ -22,6 +22,7 @@ from consensus.protocol.types import ClusterId, NodeId
 HELD_S: Final = 15.0
 """Longer than a transaction waits for its votes, even with a new election."""
 REMEMBERED_MAX: Final = 10_000
+"""Maximum number of transaction ids that are remembered, to avoid counting a transaction twice."""
 
 
 def verdict(name: str, detail: str, *, ok: bool = True) -> dict[str, Any]:
@@ -44,34 +45,38 @@ class Atomic:
         self._differed: set[tuple[str, ClusterId]] = set()
 
     async def look(self) -> dict[str, Any] | None:
-        """The result; None until transactions could be compared."""
-        leading = leaders()
-        ends: dict[ClusterId, dict[str, list[tuple[ClusterId, dict[str, Any]]]]] = {}
-        for cluster, node in leading.items():
+        """Run the check and return its event; None until a transaction has been compared."""
+        leader_of = leaders()
+        finished: dict[ClusterId, dict[str, list[tuple[ClusterId, dict[str, Any]]]]] = {}
+        for cluster, node in leader_of.items():
             for row in (await connections().ask(node, "ends") or {}).get("finished", ()):
-                ends.setdefault(row["coordinator"], {}).setdefault(row["tx"], []).append((cluster, row))
-        differ: dict[tuple[str, ClusterId], str] = {}
-        for coordinator, by_tx in ends.items():
-            asked = leading.get(coordinator)
-            reply = None if asked is None else await connections().ask(asked, "ends", txs=sorted(by_tx)[:500])
-            for known in (reply or {}).get("known", ()):
-                self._note(known["tx"])
-                for cluster, row in by_tx[known["tx"]]:
-                    if differs(row, known):
-                        words = ("aborted", "committed")
-                        differ[known["tx"], cluster] = (
-                            f"{known['tx']} {words[row['commit']]} in cluster {cluster}, "
-                            f"{words[known['commit']]} in cluster {coordinator}"
+                finished.setdefault(row["coordinator"], {}).setdefault(row["tx"], []).append((cluster, row))
+        mismatches: dict[tuple[str, ClusterId], str] = {}
+        for coordinator, by_tx in finished.items():
+            coordinator_node = leader_of.get(coordinator)
+            reply = (
+                None
+                if coordinator_node is None
+                else await connections().ask(coordinator_node, "ends", txs=sorted(by_tx)[:500])
+            )
+            for decision in (reply or {}).get("known", ()):
+                self._count_once(decision["tx"])
+                for cluster, row in by_tx[decision["tx"]]:
+                    if differs(row, decision):
+                        outcome_names = ("aborted", "committed")
+                        mismatches[decision["tx"], cluster] = (
+                            f"{decision['tx']} {outcome_names[row['commit']]} in cluster {cluster}, "
+                            f"{outcome_names[decision['commit']]} in cluster {coordinator}"
                         )
-        lasting = sorted(differ.keys() & self._differed)
-        self._differed = set(differ)
-        if lasting:
-            return verdict("2PC atomic", "; ".join(differ[key] for key in lasting[:3]), ok=False)
+        confirmed = sorted(mismatches.keys() & self._differed)
+        self._differed = set(mismatches)
+        if confirmed:
+            return verdict("2PC atomic", "; ".join(mismatches[key] for key in confirmed[:3]), ok=False)
         if not self._count:
             return None
         return verdict("2PC atomic", f"{self._count} transactions ended alike in all their clusters")
 
-    def _note(self, tx: str) -> None:
+    def _count_once(self, tx: str) -> None:
         if tx in self._compared:
             return
         self._count += 1
@@ -81,9 +86,10 @@ class Atomic:
 
 
 def differs(row: dict[str, Any], known: dict[str, Any]) -> bool:
-    """Whether a participant's outcome of a transaction contradicts its coordinator's.
+    """Whether a participant's outcome (``row``) contradicts the coordinator's decision (``known``).
 
-    An abort of an earlier attempt does not contradict the commit of a later one that is still under way.
+    An abort of an earlier attempt does not contradict the commit of a later attempt that is still in
+    progress.
     """
     if row["commit"] == known["commit"]:
         return False
@@ -98,31 +104,31 @@ class Locks:
         self._since: dict[tuple[ClusterId, str], float] = {}
 
     async def look(self) -> dict[str, Any] | None:
-        """The result; None while no cluster answers."""
-        leading = leaders()
+        """Run the check and return its event; None while no cluster answers."""
+        leader_of = leaders()
         now = self._clock()
         held: dict[tuple[ClusterId, str], ClusterId] = {}
-        asked = 0
-        for cluster, node in leading.items():
+        replies = 0
+        for cluster, node in leader_of.items():
             reply = await connections().ask(node, "locks")
             if reply is not None:
-                asked += 1
+                replies += 1
                 held |= {(cluster, lock["tx"]): lock["coordinator"] for lock in reply["locks"]}
-        if not asked:
+        if not replies:
             return None
         self._since = {key: self._since.get(key, now) for key in held}
-        waits = [key for key, coordinator in held.items() if coordinator not in leading]
-        for key in waits:
+        blocked = [key for key, coordinator in held.items() if coordinator not in leader_of]
+        for key in blocked:
             # Two-phase commit blocks without a majority; the timer restarts when there is one again.
             self._since[key] = now
         stuck = sorted(key for key, since in self._since.items() if now - since > HELD_S)
         if stuck:
             examples = ", ".join(f"{tx} in cluster {cluster}" for cluster, tx in stuck[:3])
-            detail = f"held for more than {HELD_S:g} s with all clusters led: {examples}"
+            detail = f"held for more than {HELD_S:g} s although the clusters have leaders: {examples}"
             return verdict("locks drained", detail, ok=False)
         detail = (
             f"{len(held)} held at the moment, each for less than {HELD_S:g} s" if held else "none is held"
         )
-        if waits:
-            detail += f"; {len(waits)} wait for a coordinator without a leader"
+        if blocked:
+            detail += f"; {len(blocked)} wait for a coordinator without a leader"
         return verdict("locks drained", detail)

@@ -1,7 +1,7 @@
 """Names of recordings: given by a user, or derived from the contents.
 
-A small file beside each recording, its label, stores both. If it is missing or damaged, the recording has a
-plain name until its contents are summarized again.
+A small file beside each recording, called its label, stores the given name and a summary of the contents. If
+the label is missing or damaged, the recording has a generic name until it is summarized again.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Label(msgspec.Struct, frozen=True):
     Attributes:
         name: given by a user, or the title of the recorded scenario; "" for none.
         contents: None until they are summarized.
-        stamp: the stamp of the recording when ``contents`` was computed.
+        stamp: the value of ``Recording.stamp()`` when ``contents`` was computed, to detect later changes.
     """
 
     name: str = ""
@@ -64,7 +64,7 @@ def rename(path: Path, name: str) -> None:
 
 def cleaned(name: str) -> str:
     """``name`` as one line without control characters, cut to :data:`NAME_MAX`."""
-    return " ".join("".join(sign if sign.isprintable() else " " for sign in name).split())[:NAME_MAX]
+    return " ".join("".join(char if char.isprintable() else " " for char in name).split())[:NAME_MAX]
 
 
 def contents(path: Path) -> Contents:
@@ -78,12 +78,12 @@ def contents(path: Path) -> Contents:
     label = read(path)
     if label.contents is not None and label.stamp == stamp:
         return label.contents
-    found = contents_of(recording)
+    summary = contents_of(recording)
     try:
-        _change(path, contents=found, stamp=stamp)
+        _change(path, contents=summary, stamp=stamp)
     except OSError as error:
         _log.warning("the summary of %s is not stored and will be made again: %s", path.name, error)
-    return found
+    return summary
 
 
 def forget(path: Path) -> None:
@@ -95,7 +95,7 @@ def forget(path: Path) -> None:
 def _change(path: Path, **fields: Any) -> None:
     """Set some fields of a label; the others keep their values on the disk."""
     with _writing:
-        path.stat()  # raises if the recording was deleted meanwhile; its label would never be deleted
+        path.stat()  # raises if the recording is gone, so that no orphaned label is written
         _write(path, msgspec.structs.replace(read(path), **fields))
 
 

@@ -1,32 +1,41 @@
-"""The live feed: numbers the events of all nodes, folds them into one state and sends them to browsers.
+"""The live feed: numbers the trace events of all nodes, applies them to one state, and sends them on.
 
-Frames of ``/ws/live/``, JSON text, site to browser:
+Applying events to the displayed state is called *folding*. Each event gets a sequence number, ``q``. A
+*keyframe* is a snapshot of the whole state. A *run* is one continuous history with its own recording. An
+*incarnation* (``inc``) is the period between two resets of the bank.
 
-* ``{"type":"key","q":int,"run":str,"state":{…}}``: first, and after each gap, reset or overflow. ``state`` is
-  the state after order number ``q``; the next frame continues from there.
-* ``{"type":"frame","f":int,"events":[…],"dropped":int}``: at most 20 a second, the same bytes to
-  every browser; ``f`` counts frames of this run, ``dropped`` the events left out since the frame before, by
-  nodes or here. Without events, an empty frame is sent once a second, so that a lost connection is noticed.
-* ``{"type":"gap","from":int,"to":int}``: this browser was too slow, and the events with order numbers
-  ``from``..``to`` were not sent to it. A key follows.
+The site sends these JSON text messages to browsers on ``/ws/live/``:
 
-Browser to site:
+* ``{"type":"key","q":int,"run":str,"state":{…}}``: a keyframe. It is sent first, and after each gap, reset
+  or overflow. ``state`` is the state after event ``q``, and the next frame continues from there.
+* ``{"type":"frame","f":int,"events":[…],"dropped":int}``: a batch of events. There are at most 20 frames a
+  second, and every browser gets the same bytes. ``f`` numbers the frames. ``dropped`` counts the events that
+  the nodes or the site left out since the previous frame. Without events, an empty frame is sent once a
+  second, so that the browser notices a lost connection.
+* ``{"type":"gap","from":int,"to":int}``: this browser was too slow, so the events ``from``..``to`` were not
+  sent to it. A keyframe follows.
 
-* ``{"type":"ack","f":int}``: frames up to ``f`` are processed. Send one for each frame (or each tenth). From
-  the first ack on, at most ``FRAMES_AHEAD_MAX`` unacknowledged frames are under way; newer ones wait, and if
-  more than ``QUEUE_FRAMES_MAX`` wait, they are dropped: gap, then key. A browser that never acknowledges gets
-  frames as fast as its connection accepts them; the others wait and are dropped likewise.
-* ``{"type":"seen","inc":int,"slots":{"<cluster>":int}}``: the state displayed before another run's keyframe
-  arrived: incarnation, and the last chosen slot of each cluster. If the bank now has a different history, the
-  answer is ``{"type":"history","text":str}`` (:mod:`bankweb.observatory.bank_identity`).
-* ``{"type":"watch","level":1|2}``: 2 asks the workers for single messages (``msg.*``) as well.
+Browsers send these messages to the site:
 
-Close codes: 4401 not signed in, or not any more; 4400 not one of these messages.
+* ``{"type":"ack","f":int}``: the frames up to ``f`` are processed. A browser sends one for every frame, or
+  for every tenth. After its first ack, at most ``FRAMES_AHEAD_MAX`` unacknowledged frames are in flight, and
+  newer ones are queued. If more than ``QUEUE_FRAMES_MAX`` are queued, they are dropped, and the browser gets
+  a gap and a keyframe. A browser that never acknowledges gets frames as fast as its connection accepts them,
+  with the same queue limit.
+* ``{"type":"seen","inc":int,"slots":{"<cluster>":int}}``: the incarnation and the last chosen slot of each
+  cluster that the browser had displayed before it got the keyframe of another run. If the bank now has a
+  different history, the site answers ``{"type":"history","text":str}``
+  (see :mod:`bankweb.observatory.bank_identity`).
+* ``{"type":"watch","level":1|2}``: sets the level of detail. At level 2, the nodes also report individual
+  protocol messages (``msg.*``).
 
-Events are those of :mod:`consensus.trace.events`. Status of nodes travels as ``agg`` events of node 0
-(``nodes`` only), at most one a tick, holding the nodes whose status changed; ``node.up`` and
-``node.down`` without ``inc`` come from the site, when a worker's control connection opens or ends;
-``ctl`` has the actions of users on this site (actor, cmd, args, result).
+The close code 4401 means that the user is not signed in, or no longer. 4400 means a malformed message.
+
+:mod:`consensus.trace.events` defines the events. The site itself adds these:
+
+* ``agg`` events of node 0 with only ``nodes``: the statuses that have changed, at most once per tick.
+* ``node.up`` and ``node.down`` without ``inc``: a node's control connection has opened or closed.
+* ``ctl``: an action of a user of this site (actor, cmd, args, result).
 """
 
 from __future__ import annotations
@@ -63,7 +72,7 @@ EVENTS_PER_FRAME_MAX: Final = 1_000
 QUIET_S: Final = 1.0
 """Seconds without an event after which an empty frame shows that the connection works."""
 BUSY_HZ: Final = 2.0
-"""Reports of each node per second while this process is busy."""
+"""The report rate that is requested from each node while this process is overloaded."""
 RECORD_AGAIN_S: Final = 10.0
 """Seconds before a recording stopped by a full disk is restarted, if there is space again."""
 _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
@@ -71,7 +80,10 @@ _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 
 
 class LiveFeed:
-    """Orders all events of this process. A :class:`bankweb.orchestration.node_connections.Listener`."""
+    """Numbers, folds and records all events of this process, and sends them to browsers.
+
+    It is a :class:`bankweb.orchestration.node_connections.Listener`.
+    """
 
     def __init__(self) -> None:
         self.run, self.header = _new_run()
@@ -85,14 +97,14 @@ class LiveFeed:
         self._buffer: list[dict[str, Any]] = []
         self._dropped = 0
         self._statuses: dict[NodeId, dict[str, Any]] = {}
-        self._shown: dict[NodeId, dict[str, Any]] = {}
+        self._published_statuses: dict[NodeId, dict[str, Any]] = {}
         self._browsers: set[Browser] = set()
         self._ticker: asyncio.Task[None] | None = None
         self._watchers: list[asyncio.Task[None]] = []
         """Further tasks that run while a browser is connected."""
         self._disks = disks.Watch()
         self._backpressure = Backpressure(self.ask_workers)
-        self._framed_at = 0.0
+        self._last_frame_at = 0.0
 
     async def record(self) -> None:
         """Start to write all events to disk."""
@@ -124,7 +136,7 @@ class LiveFeed:
             self._record()
 
     def _record_again(self) -> None:
-        """Begin another recording once there is room, after a full disk has ended the last one."""
+        """Start a new recording if a full disk stopped the last one and there is free space again."""
         if (
             self.recording is None
             or self.recording.runs
@@ -135,8 +147,8 @@ class LiveFeed:
         if not disks.troubles():
             self._begin_run(self.state)
 
-    async def _compare(self) -> None:
-        """Begin a new run if the bank has a different history. After a reset this is not needed."""
+    async def _check_history(self) -> None:
+        """Begin a new run if the bank's history has changed, as after a restore. A reset needs no new run."""
         change = await bank_identity.change(bank_identity.past_of(self.state))
         if not change or change == bank_identity.RESET:
             return
@@ -146,7 +158,7 @@ class LiveFeed:
         for key, node in after["nodes"].items():
             node["up"] = before["nodes"][key]["up"]
         self._buffer.clear()
-        self._shown.clear()
+        self._published_statuses.clear()
         self._begin_run(after)
         self.on_event({"k": "mark", "text": change})
 
@@ -158,14 +170,15 @@ class LiveFeed:
         self._dropped += dropped
         for event in reported:
             if event.get("k") == "agg" and (reading := clocks().reading(node)) is not None:
-                # The clock error holds for all events of the node; ten times a second is often enough.
+                # The clock error applies to all events of the node. Attaching it to the periodic "agg" events
+                # is enough.
                 event["err"] = reading.error_us
             self._add(event)
         self._statuses[node] = status
         if (self._comparing is None or self._comparing.done()) and bank_identity.is_behind(
             status, self.state
         ):
-            self._comparing = asyncio.get_running_loop().create_task(self._compare(), name="histories")
+            self._comparing = asyncio.get_running_loop().create_task(self._check_history(), name="histories")
         self._record_again()
         if not self._browsers:
             self._fold()
@@ -174,9 +187,9 @@ class LiveFeed:
         self.on_event({"k": "node.up", "n": node})
 
     def on_disconnect(self, node: NodeId) -> None:
-        self._shown.pop(node, None)
+        self._published_statuses.pop(node, None)
         if processes.state(node) != "paused":
-            # A paused process answers no pings, which needs no event.
+            # A paused process also loses its connection, because it answers no pings. It is not down.
             self.on_event({"k": "node.down", "n": node, "why": connections().nodes[node].lost})
 
     def on_event(self, event: dict[str, Any]) -> None:
@@ -205,19 +218,19 @@ class LiveFeed:
             self.state = fold.fold_all(self.state, numbered)
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             _log.warning("an event is not of the schema: %r; what came with it is checked one by one", error)
-            numbered = self._fold_singly(numbered)
+            numbered = self._fold_one_by_one(numbered)
         lines = lines_of(numbered)
         if self.recording is not None:
             self.recording.offer(numbered, lines, self.state)
         return len(numbered), lines
 
-    def _fold_singly(self, numbered: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    def _fold_one_by_one(self, numbered: list[dict[str, Any]]) -> list[dict[str, Any]]:
         good = []
         for event in numbered:
-            found = events.problems(event)
-            if found:
+            problems = events.problems(event)
+            if problems:
                 self._dropped += 1
-                _log.warning("left out: %s", "; ".join(found)[:200])
+                _log.warning("left out: %s", "; ".join(problems)[:200])
                 continue
             self.state = fold.fold(self.state, event)
             good.append(event)
@@ -227,10 +240,10 @@ class LiveFeed:
         """One ``agg`` event per incarnation, for the nodes whose status changed."""
         changed: dict[int, dict[str, Any]] = {}
         for node, status in self._statuses.items():
-            shown: dict[str, Any] = {name: status[name] for name in events.NODE_STATUS if name in status}
-            if shown != self._shown.get(node):
-                self._shown[node] = shown
-                changed.setdefault(int(status.get("incarnation") or 0), {})[str(node)] = shown
+            published: dict[str, Any] = {name: status[name] for name in events.NODE_STATUS if name in status}
+            if published != self._published_statuses.get(node):
+                self._published_statuses[node] = published
+                changed.setdefault(int(status.get("incarnation") or 0), {})[str(node)] = published
         self._statuses.clear()
         window = round(TICK_S * 1e3)
         return [
@@ -239,7 +252,7 @@ class LiveFeed:
         ]
 
     def key(self) -> bytes:
-        """The present state as a key frame."""
+        """The current state as an encoded keyframe."""
         return _encode({"type": "key", "q": self.state["q"], "run": self.run, "state": self.state})
 
     # --- browsers ----------------------------------------------------------
@@ -271,7 +284,7 @@ class LiveFeed:
             self._fold()
 
     def ask_workers(self) -> None:
-        """Request the highest level of detail that any browser needs, or less while this process is busy."""
+        """Request the most detailed level that any browser needs, or less while the site is overloaded."""
         if self._browsers and self._backpressure.on:
             connections().watch(BUSY_HZ, 0)
         elif self._browsers:
@@ -294,9 +307,9 @@ class LiveFeed:
         count, lines = self._fold()
         dropped, self._dropped = self._dropped, 0
         now = time.monotonic()
-        if not count and not dropped and now - self._framed_at < QUIET_S:
+        if not count and not dropped and now - self._last_frame_at < QUIET_S:
             return
-        self._framed_at = now
+        self._last_frame_at = now
         self.frame_number += 1
         # Encoded once, for the recording and for every browser; encoded JSON has no newlines.
         inner = lines.rstrip().replace(b"\n", b",")

@@ -23,12 +23,12 @@ def write_page(recording: Path, page: Path) -> None:
     from bankweb.observatory.recordings import described
     from bankweb.observatory.saved_page import saved_page
 
-    # A copy, since a reader stores an index beside its file.
+    # Work on a copy, because reading a recording creates an index file beside it.
     with tempfile.TemporaryDirectory(prefix="paxos-bank-page-") as folder:
         path = Path(folder) / f"{page.stem}{SEGMENT_SUFFIX}"
         shutil.copyfile(recording, path)
         labels.contents(path)  # gives the recording a name
-        about, topology = described(path), Recording(path).header["topology"]
-        context = {**shown(about, topology), "clusters": cluster_rows(topology)}
-        html = saved_page(None, context, path, about["start"], about["end"])
+        summary, topology = described(path), Recording(path).header["topology"]
+        context = {**shown(summary, topology), "clusters": cluster_rows(topology)}
+        html = saved_page(None, context, path, summary["start"], summary["end"])
     page.write_text(html, encoding="utf-8")

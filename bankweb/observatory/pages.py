@@ -32,12 +32,14 @@ async def cluster(request: HttpRequest) -> HttpResponse:
             :func:`bankweb.ledger.history.describe` documents, or None.
         next: ``"cluster"``.
         ambient: as :meth:`bankweb.ledger.ambient.Ambient.row`.
-        stories: :func:`bankweb.lab.cards.cards`.
+        stories: the scenario cards, from :func:`bankweb.lab.cards.cards`.
         link_faults: :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
-        hosts, exposed, waiting, older, conflict: what :mod:`bankweb.orchestration.hosts` finds.
+        hosts, exposed, waiting, older, conflict: the results of the functions in
+            :mod:`bankweb.orchestration.hosts`.
 
-    ``HX-Request``: ``partials/nodes.html`` with ``clusters`` only. ``?recording=<id>&t=&q=``: the same page
-    on a recording (:func:`bankweb.observatory.recording_pages.cluster`).
+    With ``HX-Request``, the response is ``partials/nodes.html`` with only ``clusters``. With
+    ``?recording=<id>&t=&q=``, the page shows a recording instead of the live bank (see
+    :func:`bankweb.observatory.recording_pages.cluster`).
     """
     if "recording" in request.GET:
         return await recording_pages.cluster(request, request.GET["recording"])
@@ -74,16 +76,16 @@ async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
     Context:
         cluster: its number; ``clusters``: the numbers of all clusters.
         hue: its index among them, which gives its colour.
-        known: without a recording, :func:`bankweb.orchestration.nodes.cluster_row` of the cluster.
+        known: the cluster's :func:`bankweb.orchestration.nodes.cluster_row`; absent for a recording.
         for a recording, also the keys of :func:`bankweb.observatory.recording_pages.moment`.
     """
     context: dict[str, Any] = {"cluster": cluster}
     if "recording" in request.GET:
         context |= await recording_pages.moment(request.GET["recording"])
-        clusters = [known["id"] for known in context["topology"]["clusters"]]
+        clusters = [group["id"] for group in context["topology"]["clusters"]]
     else:
         await processes.refresh()
-        clusters = [known.id for known in topology().clusters]
+        clusters = [group.id for group in topology().clusters]
     if cluster not in clusters:
         raise Http404(f"there is no cluster {cluster}")
     if "recording" not in request.GET:

@@ -27,8 +27,8 @@ from consensus.trace.events import JUDGED, NODE_STATUS, TraceError
 from consensus.trace.reader import Recording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
-PATIENCE_S: Final = 0.7
-"""A page waits this long for its recordings to be summarized, then uses their last known names."""
+SUMMARY_TIMEOUT_S: Final = 0.7
+"""How long a page waits for recordings to be summarized before it uses their last known names."""
 _UNKNOWN: Final[dict[str, Any]] = {
     **dict.fromkeys(NODE_STATUS, 0),
     "state": "unknown",
@@ -43,33 +43,37 @@ def _utc(micros: int) -> datetime:
 
 def _row(row: dict[str, Any]) -> dict[str, Any]:
     if row["saved"]:
-        words = "saved"
+        status = "saved"
     elif row["id"] == live_feed().run:
-        words = "recording now"
+        status = "recording now"
     else:
-        words = "earlier run of this site"
+        status = "earlier run of this site"
     seconds = round((row["end"] - row["start"]) / 1e6)
-    return {**row, "begun": _utc(row["start"]), "length": str(timedelta(seconds=seconds)), "words": words}
+    return {**row, "begun": _utc(row["start"]), "length": str(timedelta(seconds=seconds)), "words": status}
 
 
 async def recording_list(request: HttpRequest) -> HttpResponse:
     """``/recordings/``. Template ``recordings.html``.
 
-    Context: ``recordings``, rows as in REST, with ``begun``, ``length``, ``words``;
-    ``live_run``, the id of the run of this site; ``bytes_max``, the limit of an upload; ``uploads``, each a
-    :class:`bankweb.observatory.uploads.Upload`, and whether one is ``checking``.
+    Context:
+        recordings: the rows of the REST list, plus ``begun``, ``length`` and ``words`` (a status text).
+        live_run: the id of the site's current recording.
+        bytes_max: the size limit of an upload.
+        uploads: a list of :class:`bankweb.observatory.uploads.Upload`.
+        checking: whether an upload is still being checked.
 
-    ``HX-Request``: ``partials/recording_rows.html``; with ``?part=uploads``
-    ``partials/recording_uploads.html``, with ``HX-Trigger: recordings-changed`` once all are checked.
+    With ``HX-Request``, the response is ``partials/recording_rows.html``. With ``?part=uploads`` as well, it
+    is ``partials/recording_uploads.html``, which has ``HX-Trigger: recordings-changed`` once all uploads are
+    checked.
     """
-    under_way = uploads().rows()
-    context: dict[str, Any] = {"uploads": under_way, "checking": any(not each.is_over for each in under_way)}
+    recent = uploads().rows()
+    context: dict[str, Any] = {"uploads": recent, "checking": any(not item.is_over for item in recent)}
     if request.headers.get("HX-Request") and request.GET.get("part") == "uploads":
         response = render(request, "partials/recording_uploads.html", context)
         if not context["checking"]:
             response["HX-Trigger"] = "recordings-changed"
         return response
-    await asyncio.wait({_names.renew()}, timeout=PATIENCE_S)
+    await asyncio.wait({_summarizer.renew()}, timeout=SUMMARY_TIMEOUT_S)
     rows = await asyncio.to_thread(recordings.listed)
     context |= {
         "recordings": [_row(row) for row in rows],
@@ -84,14 +88,15 @@ async def recording_list(request: HttpRequest) -> HttpResponse:
 async def upload(request: HttpRequest) -> HttpResponse:
     """``/recordings/upload/``: receives a file and checks it in the background.
 
-    A form (field ``file``) is redirected to the list. The file can also be the body, as ``application/gzip``
-    or ``application/x-ndjson``, with its name in ``?name=``; the answer is ``{"key": str}``, as in the list.
+    A form sends the file in the field ``file`` and is redirected to the list. A script can instead send the
+    file as the body (``application/gzip`` or ``application/x-ndjson``), with its name in ``?name=``. The
+    response is then ``{"key": str}``, the key of the upload in the list.
     """
     actor = actor_of(request)
     if request.content_type in PACKED:
         name = request.GET.get("name", "")
-        taken = await finish(uploads().take(body_file(request), name, actor))
-        return JsonResponse({"key": taken.key})
+        accepted = await finish(uploads().take(body_file(request), name, actor))
+        return JsonResponse({"key": accepted.key})
     file = request.FILES.get("file")
     if file is None:
         messages.error(request, "Choose a file first: a recording ends with .ndjson.gz or .ndjson.")
@@ -121,7 +126,7 @@ async def rename(request: HttpRequest, recording: str) -> HttpResponse:
 
 @require_POST
 async def save(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/save/``: save a copy of its present state. No fields."""
+    """``/recordings/<id>/save/``: saves a copy of the recording as it is now. The form has no fields."""
     try:
         path = await asyncio.to_thread(recordings.save, recording)
     except (TraceError, recordings.FullError) as error:
@@ -140,14 +145,14 @@ async def _summarize(path: Path) -> None:
         await asyncio.to_thread(labels.contents, path)
 
 
-class _Names:
+class _Summarizer:
     """Summarizes the recordings that the list shows; one pass at a time."""
 
     def __init__(self) -> None:
         self._pass: asyncio.Task[None] | None = None
 
     def renew(self) -> asyncio.Task[None]:
-        """The pass that runs now, or a new one."""
+        """The task of the running pass; starts a new pass if none is running."""
         if self._pass is None or self._pass.done():
             self._pass = start(self._summarize_all())
         return self._pass
@@ -157,12 +162,12 @@ class _Names:
             await _summarize(path)
 
 
-_names: Final = _Names()
+_summarizer: Final = _Summarizer()
 
 
 @require_POST
 async def delete(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/delete/``: only saved ones. No fields."""
+    """``/recordings/<id>/delete/``: deletes a saved recording. The form has no fields."""
     if await asyncio.to_thread(recordings.remove, recording):
         await action_log.record(actor_of(request), "recording-delete", {"id": recording}, "ok")
         messages.success(request, f"{recording} is deleted.")
@@ -174,7 +179,7 @@ async def delete(request: HttpRequest, recording: str) -> HttpResponse:
 async def recording(request: HttpRequest, recording: str) -> HttpResponse:
     """``/recordings/<id>/?t=&q=&speed=``: a recording. Template ``recording.html``.
 
-    Context: as :func:`cluster`.
+    The context is the same as for :func:`cluster`.
     """
     return render(request, "recording.html", await with_nodes(recording))
 
@@ -182,27 +187,31 @@ async def recording(request: HttpRequest, recording: str) -> HttpResponse:
 async def cluster(request: HttpRequest, recording: str) -> HttpResponse:
     """``/?recording=<id>&t=&q=``: the Cluster page on a recording. Template ``cluster.html``.
 
-    Context: that of :func:`moment`, and ``clusters`` as on the live page, but without the state of nodes.
+    The context is the result of :func:`with_nodes`.
     """
     return render(request, "cluster.html", await with_nodes(recording))
 
 
 async def with_nodes(recording: str) -> dict[str, Any]:
+    """The context of :func:`moment`, plus ``clusters`` as on the live page but without node states."""
     context = await moment(recording)
     return {**context, "clusters": cluster_rows(context["topology"])}
 
 
 async def moment(recording: str) -> dict[str, Any]:
-    """The context of every page of a recording, which overrides :func:`bankweb.observatory.context.shell`.
+    """The template context shared by all pages that show a recording.
+
+    Its keys override those of :func:`bankweb.observatory.context.shell`.
 
     ``recording``
-        as returned by REST; ``topology``: from its header; ``begun``, ``ended``: times.
+        the recording's REST body. ``topology`` comes from its header; ``begun`` and ``ended`` are times.
     ``mode``
-        ``replay`` or ``sim``: the page follows no live stream. ``badge`` REPLAY or SIM.
+        ``replay`` or ``sim``; in both modes the page ignores the live feed. ``badge`` is REPLAY or SIM.
     ``judged``
-        whether it records a program tested by ``judge``, whose nodes report neither ballots nor slots.
+        whether this is a recording of another program, tested by the ``judge`` command. Its nodes report
+        neither ballots nor slots.
     ``named``
-        whether its nodes have names of their own: then the page shows their messages.
+        whether the topology gives the nodes names. If so, the page shows their messages.
     ``exports``
         the export formats, by name.
 
@@ -214,16 +223,16 @@ async def moment(recording: str) -> dict[str, Any]:
         raise Http404
     try:
         # The first summary of a large recording takes seconds; its page does not wait for the name.
-        await asyncio.wait({start(_summarize(path))}, timeout=PATIENCE_S)
-        about = await asyncio.to_thread(recordings.described, path)
+        await asyncio.wait({start(_summarize(path))}, timeout=SUMMARY_TIMEOUT_S)
+        summary = await asyncio.to_thread(recordings.described, path)
         topology = (await asyncio.to_thread(Recording, path)).header["topology"]
     except TraceError as error:
         raise Http404(str(error)) from error
-    return shown(about, topology)
+    return shown(summary, topology)
 
 
 def shown(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
-    """The context of :func:`moment`, from the recording's REST body and the topology in its header."""
+    """Build the context of :func:`moment` from the recording's REST body and its topology."""
     is_sim, is_judged = about["src"] == "sim", about["src"] == JUDGED
     return {
         "recording": about,
@@ -247,7 +256,10 @@ def shown(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
 
 
 def cluster_rows(topology: dict[str, Any]) -> list[dict[str, Any]]:
-    """As :func:`bankweb.orchestration.nodes.cluster_rows`, without the state of the nodes."""
+    """Like :func:`bankweb.orchestration.nodes.cluster_rows`, but for a recorded topology.
+
+    The state of every node is unknown.
+    """
     return [
         {
             "id": cluster["id"],

@@ -1,8 +1,11 @@
-"""Recordings on disk: the site's own (:mod:`bankweb.observatory.always_on`), and saved or uploaded ones.
+"""Recordings of trace events on disk: automatic ones, and saved or uploaded ones.
 
-They are in the folder ``recordings`` of the bank's data: a folder per run of the site (segments in a ring,
-see :mod:`consensus.trace.recorder`) and a file ``<id>.ndjson.gz`` per saved one. Functions that read or write
-files block; views call them in a thread.
+They are in the folder ``recordings`` of the bank's data folder. Each run of the site is recorded
+automatically (:mod:`bankweb.observatory.always_on`) into a subfolder with a ring of segment files, where new
+segments replace the oldest (:mod:`consensus.trace.recorder`). A saved or uploaded recording is one file,
+``<id>.ndjson.gz``.
+
+The functions here block on file I/O, so views call them in a thread.
 """
 
 from __future__ import annotations
@@ -32,15 +35,17 @@ from consensus.trace.recorder import SEGMENT_SUFFIX
 _log = logging.getLogger(__name__)
 
 RUNS_MAX: Final = 4
-"""Earlier runs of the site that are kept besides the present one; the recorder's ring bounds each."""
+"""The number of earlier runs that are kept besides the current one. The ring limits the size of each."""
 SAVED_MAX: Final = 100
 SAVED_BYTES_MAX: Final = 1 << 30
 SPANS_MAX: Final = 256
+"""Maximum number of entries in the cache of :func:`_span`."""
 STEPS_MAX: Final = 500
 """Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
 QUIET_LINES: Final = 50_000
 """The search for a transaction's events ends after this many unrelated events in a row."""
 LISTS_MAX: Final = 4
+"""Maximum number of recordings whose transaction lists are cached."""
 TX_KIND: Final = b'"k":"tx.'
 """Substring of every stored line that holds a transaction event, in uploaded recordings too."""
 PIECE_BYTES: Final = 1 << 18
@@ -63,7 +68,7 @@ def folder() -> Path:
 def trim_runs() -> None:
     """Delete earlier runs of the site beyond ``RUNS_MAX``, the oldest first."""
     runs = [path for path in folder().glob("live-*") if path.is_dir()]
-    for path in sorted(runs, key=_written)[: max(0, len(runs) - RUNS_MAX)]:
+    for path in sorted(runs, key=_last_write_time)[: max(0, len(runs) - RUNS_MAX)]:
         shutil.rmtree(path)
 
 
@@ -83,41 +88,41 @@ def paths() -> list[Path]:
     root = folder()
     if not root.is_dir():
         return []
-    found = [path for path in root.iterdir() if path.is_dir() or path.name.endswith(SEGMENT_SUFFIX)]
-    return sorted(found, key=_written, reverse=True)
+    candidates = [path for path in root.iterdir() if path.is_dir() or path.name.endswith(SEGMENT_SUFFIX)]
+    return sorted(candidates, key=_last_write_time, reverse=True)
 
 
-def _written(path: Path) -> float:
-    """When the last event was written. A folder's mtime is no use: writing the label changes it too."""
+def _last_write_time(path: Path) -> float:
+    """When the last event was written. A folder's mtime is not used, because renaming changes it too."""
     newest = max(path.glob(f"*{SEGMENT_SUFFIX}"), default=path) if path.is_dir() else path
     return newest.stat().st_mtime
 
 
 def listed() -> list[dict[str, Any]]:
     """All recordings, newest first."""
-    found = []
+    summaries = []
     for path in paths():
         try:
-            found.append(described(path))
+            summaries.append(described(path))
         except TraceError as error:
             _log.warning("not listed: %s", error)
-    return found
+    return summaries
 
 
-_spans: dict[Path, tuple[tuple[str, str, int, int], tuple[int, int, int, int]]] = {}
-"""Known spans, each with the stamp of its recording."""
+_span_cache: dict[Path, tuple[tuple[str, str, int, int], tuple[int, int, int, int]]] = {}
+"""Cached results of :func:`_span`. Each has the recording's stamp, which changes when it is written."""
 
 
 def _span(path: Path, recording: Recording) -> tuple[int, int, int, int]:
-    """The span of a recording, read again only if the recording has changed."""
+    """The start time, end time, and first and last sequence number of a recording; cached."""
     stamp = recording.stamp()
-    known = _spans.get(path)
-    if known is not None and known[0] == stamp:
-        return known[1]
+    cached = _span_cache.get(path)
+    if cached is not None and cached[0] == stamp:
+        return cached[1]
     span = recording.span()
-    _spans[path] = (stamp, span)
-    if len(_spans) > SPANS_MAX:
-        del _spans[next(iter(_spans))]
+    _span_cache[path] = (stamp, span)
+    if len(_span_cache) > SPANS_MAX:
+        del _span_cache[next(iter(_span_cache))]
     return span
 
 
@@ -150,8 +155,8 @@ def described(path: Path) -> dict[str, Any]:
 
 
 _rows: dict[Path, tuple[tuple[str, str, int, int], transactions.Rows]] = {}
-"""Known transactions, each with the stamp of their recording."""
-_reading: Final = threading.Lock()
+"""Cached transaction lists. Each has the recording's stamp, which changes when it is written."""
+_rows_lock: Final = threading.Lock()
 
 
 def transaction_rows(path: Path) -> tuple[list[transactions.Row], int]:
@@ -169,12 +174,12 @@ def transaction_rows(path: Path) -> tuple[list[transactions.Row], int]:
 
 
 def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
-    with _reading:
+    with _rows_lock:
         stamp = recording.stamp()
-        known, rows = _rows.pop(path, (None, None))
-        if rows is None or (known != stamp and not path.is_dir()):
+        cached_stamp, rows = _rows.pop(path, (None, None))
+        if rows is None or (cached_stamp != stamp and not path.is_dir()):
             rows = transactions.Rows(transactions.clusters_of(recording.header))
-        if known != stamp:
+        if cached_stamp != stamp:
             events = recording.having(TX_KIND, rows.last)
             rows.take(event for event in events if event["k"] in transactions.KINDS)
         _rows[path] = (stamp, rows)
@@ -193,29 +198,29 @@ def has_transaction(path: Path, tx: str) -> bool:
 
 
 def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
-    """The steps of a transaction as a waterfall needs them; None if the recording has no event of it.
+    """The steps of a transaction for its waterfall chart; None if the recording has no event of it.
 
     Raises:
         TraceError: it cannot be read.
     """
     recording = Recording(path)
-    known = _read_rows(path, recording).get(tx)
-    if known is None:
+    transaction = _read_rows(path, recording).get(tx)
+    if transaction is None:
         return None
     # Messages between nodes may be reported a little before the first event of the transaction itself.
-    events = recording.having(tx.encode(), max(0, known.first_event - QUIET_LINES), QUIET_LINES)
+    events = recording.having(tx.encode(), max(0, transaction.first_event - QUIET_LINES), QUIET_LINES)
     steps = list(islice((event for event in events if event.get("tx") == tx), STEPS_MAX))
     nodes = {cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]}
-    row = known.to_json()
+    row = transaction.to_json()
     clusters = [{"id": cluster, "nodes": nodes[cluster]} for cluster in row["clusters"]]
     return {**row, "clusters": clusters, "steps": steps}
 
 
 def packed(path: Path) -> Iterator[bytes]:
-    """Header, events and keyframes, one JSON line each, as one gzip file, in pieces.
+    """Yield a recording as pieces of one gzip file, with one JSON line per header, event and keyframe.
 
     Raises:
-        TraceError: it cannot be read; raised at the first piece, if at all.
+        TraceError: it cannot be read. This can only happen at the first piece.
     """
     if path.is_file():
         with path.open("rb") as file:
@@ -233,7 +238,9 @@ def packed(path: Path) -> Iterator[bytes]:
 
 
 def exported(path: Path, form: str, first: int | None, last: int | None) -> Iterator[bytes]:
-    """Export a section (UTC microseconds; None: from its start, to its end) in a format of :mod:`export`.
+    """Yield the section from ``first`` to ``last`` in the export format ``form``.
+
+    The times are UTC microseconds. None means the start or the end of the recording.
 
     Raises:
         TraceError: it cannot be read, or the section has nothing to export; raised at the first piece.
@@ -263,10 +270,10 @@ def _lines(path: Path) -> Iterator[bytes]:
 
 
 def save(name: str) -> Path:
-    """Save a copy of the recording ``name``, which the ring does not drop.
+    """Save a permanent copy of the recording ``name``.
 
     Raises:
-        FullError: there are too many.
+        FullError: there is no room for another saved recording.
         TraceError: there is no such recording.
     """
     path = find(name)
@@ -279,8 +286,8 @@ def upload(file: IO[bytes]) -> Path:
     """Check every line of an uploaded recording, then store it.
 
     Raises:
-        FullError: there are too many.
-        TraceError: it is not of schema v1; the text names line and field.
+        FullError: there is no room for another saved recording.
+        TraceError: the file does not follow trace schema v1; the message names the line and the field.
     """
     values = checking.checked(file)
     head = next(values)
@@ -288,7 +295,7 @@ def upload(file: IO[bytes]) -> Path:
 
 
 def _store(head: dict[str, Any], lines: Iterable[bytes]) -> Path:
-    """Write a saved recording. It gets its name once it is complete."""
+    """Write a saved recording to a temporary file, and rename it once it is complete."""
     folder().mkdir(parents=True, exist_ok=True)
     saved = list(folder().glob(f"*{SEGMENT_SUFFIX}"))
     room = SAVED_BYTES_MAX - sum(path.stat().st_size for path in saved)
@@ -311,7 +318,7 @@ def _store(head: dict[str, Any], lines: Iterable[bytes]) -> Path:
 
 
 def trim_saved(prefix: str, keep: int) -> None:
-    """Delete the oldest saved recordings with ``prefix``, leaving room for one more within ``keep``."""
+    """Delete the oldest saved recordings whose id starts with ``prefix``, until ``keep - 1`` remain."""
     saved = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
     for path in sorted(saved, key=lambda path: path.stat().st_mtime)[: max(0, len(saved) - keep + 1)]:
         _unlink(path)

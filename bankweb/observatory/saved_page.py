@@ -61,8 +61,8 @@ def saved_page(
         "recording.html", {**context, "saved": True, "actor": "", "page": "recording"}, request
     )
     html = _SCRIPT.sub("", html)
-    html = _STYLE.sub(lambda found: f"<style>{_FONT.sub('', _text(found[1] + '.css'))}</style>", html)
-    html = _ICON_FILE.sub(lambda found: '"#' if found[1] == "#" else '""', html)
+    html = _STYLE.sub(lambda match: f"<style>{_FONT.sub('', _text(match[1] + '.css'))}</style>", html)
+    html = _ICON_FILE.sub(lambda match: '"#' if match[1] == "#" else '""', html)
     html = _LINK.sub("", _TOKEN.sub("", html))
     icons = _MENU_ICON.sub("", _text("icons.svg")).replace("<svg", "<svg hidden", 1)
     scripts = [
@@ -82,20 +82,20 @@ def _text(name: str) -> str:
 
 def _modules() -> dict[str, str]:
     """The import map: each module that the page needs, with its text as a data URL."""
-    found: dict[str, str] = {}
-    waiting = list(ENTRIES)
-    while waiting:
-        name = waiting.pop()
-        if f"bank/{name}" in found:
+    imports: dict[str, str] = {}
+    to_visit = list(ENTRIES)
+    while to_visit:
+        name = to_visit.pop()
+        if f"bank/{name}" in imports:
             continue
         text = _text(f"js/{name}")
         for specifier in set(_SPECIFIER.findall(text)):
-            wanted = normpath(str(PurePosixPath(name).parent / specifier))
-            waiting.append(wanted)
-            text = text.replace(f'"{specifier}"', f'"bank/{wanted}"')
+            dependency = normpath(str(PurePosixPath(name).parent / specifier))
+            to_visit.append(dependency)
+            text = text.replace(f'"{specifier}"', f'"bank/{dependency}"')
         text = text.replace("import.meta.url", json.dumps(f"https://saved.invalid/{name}"))
-        found[f"bank/{name}"] = f"data:text/javascript;base64,{b64encode(text.encode()).decode()}"
-    return found
+        imports[f"bank/{name}"] = f"data:text/javascript;base64,{b64encode(text.encode()).decode()}"
+    return imports
 
 
 def _packed(context: dict[str, Any], path: Path, first: int, last: int) -> str:
@@ -112,10 +112,12 @@ def _packed(context: dict[str, Any], path: Path, first: int, last: int) -> str:
             raise Problem(
                 "conflict", f"This part has more than {EVENTS_MAX:,} events. Choose a shorter one.", "from"
             )
-    about = {**context["recording"], "start": first, "end": last}
+    summary = {**context["recording"], "start": first, "end": last}
     files = {name: json.loads(_text(f"js/{name}")) for name in FILES}
-    whole = msgspec.json.encode({"recording": about, "state": state, "files": files, **in_columns(events)})
-    return b64encode(gzip.compress(whole, compresslevel=6, mtime=0)).decode()
+    payload = msgspec.json.encode(
+        {"recording": summary, "state": state, "files": files, **in_columns(events)}
+    )
+    return b64encode(gzip.compress(payload, compresslevel=6, mtime=0)).decode()
 
 
 def in_columns(events: list[TraceEvent]) -> dict[str, Any]:

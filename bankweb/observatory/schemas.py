@@ -13,14 +13,14 @@ from consensus.trace.transactions import OUTCOMES
 
 
 class SaveRecording(RequestBody):
-    id: Annotated[str | None, about("Left out: the live recording.")] = None
+    id: Annotated[str | None, about("The recording to save; by default the current one.")] = None
 
 
 class RenameRecording(RequestBody):
     name: Annotated[
         str,
         Meta(max_length=NAME_MAX),
-        about("Empty: a name that describes its contents."),
+        about("If empty, the name is derived from the contents."),
         example("The leader dies twice"),
     ]
 
@@ -29,17 +29,17 @@ class Recording(Body):
     id: str
     name: Annotated[str, about("Given by a user, else made from its contents.")]
     opens: Annotated[
-        int, about("Time at which pages open it: all nodes are known, and something happens soon.")
+        int, about("Time at which playback starts: once all nodes are known, shortly before activity.")
     ]
     run: Annotated[str, about("Id in its header.")]
     src: Annotated[str, words(SOURCES)]
-    saved: Annotated[bool, about("Stays until it is deleted.")]
+    saved: Annotated[bool, about("True if it is kept until a user deletes it.")]
     seed: int
     start: int
     end: int
-    first: Annotated[int, about("Its first order number.")]
+    first: Annotated[int, about("The sequence number of its first event.")]
     last: int
-    truncated: Annotated[bool, about("Its start has been deleted.")]
+    truncated: Annotated[bool, about("True if its oldest events have been deleted.")]
     bytes: Annotated[int, about("Size on disk.")]
 
 
@@ -63,16 +63,16 @@ class _RecordedTransaction(Body):
 
     id: str
     ts: Annotated[int, about("Time of its earliest event.")]
-    q: Annotated[int, about("Order number of that event.")]
+    q: Annotated[int, about("Sequence number of that event.")]
     outcome: Annotated[str, about(f"{', '.join(OUTCOMES)}; `unknown`: not recorded.")]
     why: Annotated[str, about("Why it was aborted; empty otherwise.")]
     sender: int = field(name="from")
     receiver: int = field(name="to")
-    amt: Annotated[int, about("0: not recorded, like the two accounts.")]
-    parties: Annotated[int, about("Accounts that it touches, as far as recorded.")]
-    ms: Annotated[float | None, about("From request to answer, at the leader.")]
+    amt: Annotated[int, about("The amount. It is 0 if not recorded, as are `from` and `to`.")]
+    parties: Annotated[int, about("The number of its accounts that appear in the recording.")]
+    ms: Annotated[float | None, about("Milliseconds from request to answer, measured at the leader.")]
     kept: Annotated[bool, about("Recorded in full, because a user sent it.")]
-    ambient: Annotated[bool, about("Sent by the site itself.")]
+    ambient: Annotated[bool, about("Sent by the site itself as background traffic.")]
 
 
 class RecordedTransaction(_RecordedTransaction):

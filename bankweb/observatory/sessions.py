@@ -1,7 +1,7 @@
-"""Closes live sockets when the session that opened them ends.
+"""Closes the websockets of live pages when the login session that opened them ends.
 
-Signing out in any tab closes them at once. A session can also expire, be deleted, or belong to an old token
-of the bank, so the sessions of open sockets are checked every half minute.
+Signing out in any tab closes them immediately. A session can also expire, be deleted, or become invalid
+because the bank's token has changed. So the sessions of open sockets are also checked every half minute.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ from bankweb.identity.sign_in import person_in
 
 _log = logging.getLogger(__name__)
 
-LOOK_S: Final = 30.0
+CHECK_INTERVAL_S: Final = 30.0
 
 End = Callable[[], Awaitable[None]]
 
 
 class OpenSockets:
-    """The functions to call when a session ends, by its key. Use it on one event loop."""
+    """Maps session keys to the callbacks that close their sockets. Use it on one event loop only."""
 
     def __init__(self) -> None:
         self._ends: dict[str, set[End]] = {}
-        self._looking: asyncio.Task[None] | None = None
+        self._poller: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Future[None]] = set()
 
     def add(self, session_key: str, end: End) -> None:
         """Call ``end`` once when the session has ended."""
         self._ends.setdefault(session_key, set()).add(end)
-        if self._looking is None or self._looking.done():
+        if self._poller is None or self._poller.done():
             self._loop = asyncio.get_running_loop()
-            self._looking = self._loop.create_task(self._look_after(), name="sessions")
+            self._poller = self._loop.create_task(self._poll_sessions(), name="sessions")
 
     def remove(self, session_key: str, end: End) -> None:
         """Unregister ``end`` after its socket has closed."""
@@ -50,7 +50,7 @@ class OpenSockets:
             self._ends.pop(session_key, None)
 
     def signed_out(self, sender: Any, request: HttpRequest, **_: Any) -> None:
-        """Receive Django's signal, which any thread may send."""
+        """Handle Django's ``user_logged_out`` signal, which may be sent from any thread."""
         if self._loop is not None and not self._loop.is_closed() and request.session.session_key:
             self._loop.call_soon_threadsafe(self._end, request.session.session_key)
 
@@ -60,23 +60,23 @@ class OpenSockets:
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    async def _look_after(self) -> None:
+    async def _poll_sessions(self) -> None:
         while self._ends:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(CHECK_INTERVAL_S)
             await self.look()
 
     async def look(self) -> None:
         """Close the sockets of sessions that have ended."""
         try:
-            over = await store.read(_over, list(self._ends))
+            ended = await store.read(_ended_sessions, list(self._ends))
         except DatabaseError as error:
             _log.warning("sessions of live pages are looked at again later: %s", error)
             return
-        for session_key in over:
+        for session_key in ended:
             self._end(session_key)
 
 
-def _over(session_keys: list[str]) -> list[str]:
+def _ended_sessions(session_keys: list[str]) -> list[str]:
     """The sessions that have ended: deleted, expired, or no longer valid for their person."""
     return [key for key in session_keys if person_in(key) is None]
 

@@ -26,10 +26,10 @@ from consensus.trace.recorder import SEGMENT_SUFFIX
 
 _log = logging.getLogger(__name__)
 
-KEPT_S: Final = 600.0
+LISTED_S: Final = 600.0
 """An upload stays on the page this long after it has finished."""
 UNDER_WAY_MAX: Final = 4
-"""Each check keeps a core busy and a copy of the file on the disk."""
+"""Maximum number of concurrent checks. Each occupies a core and keeps a copy of its file on disk."""
 
 
 class Upload:
@@ -56,7 +56,7 @@ class Upload:
         return self.ended_s is not None
 
 
-class _Measured(io.RawIOBase):
+class _ProgressReader(io.RawIOBase):
     """A file that notes in ``upload.share`` how much of it is read."""
 
     def __init__(self, file: IO[bytes], size: int, upload: Upload) -> None:
@@ -79,10 +79,10 @@ class Uploads:
         self._uploads: dict[str, Upload] = {}
 
     def rows(self) -> list[Upload]:
-        """Uploads under way and recently ended ones, newest first."""
+        """The uploads that are in progress or finished recently, newest first."""
         now = time.monotonic()
         for upload in list(self._uploads.values()):
-            if upload.ended_s is not None and now - upload.ended_s > KEPT_S:
+            if upload.ended_s is not None and now - upload.ended_s > LISTED_S:
                 del self._uploads[upload.key]
         return list(reversed(self._uploads.values()))
 
@@ -90,13 +90,13 @@ class Uploads:
         """Copy ``body`` and start its check; the returned upload gets the result."""
         upload = Upload(name)
         self._uploads[upload.key] = upload
-        if sum(not each.is_over for each in self.rows()) > UNDER_WAY_MAX:
+        if sum(not other.is_over for other in self.rows()) > UNDER_WAY_MAX:
             self._end(
                 upload, f"{UNDER_WAY_MAX} files are being checked already; send it again once one is done"
             )
             return upload
         try:
-            file = await asyncio.to_thread(_copied, body)
+            file = await asyncio.to_thread(_copy_to_temporary_file, body)
         except (UnreadablePostError, ValueError) as error:
             # ValueError: the request was closed while it was read.
             _log.warning("the upload %s did not arrive: %s", upload.name, error)
@@ -115,9 +115,9 @@ class Uploads:
             self._end(upload, str(error))
         except OSError as error:
             self._end(upload, _write_error_text(error))
-        except Exception:  # nothing awaits this task, so the page would show the check as under way for ever
+        except Exception:  # nothing awaits this task, so the page would show "checking" forever
             _log.exception("the upload %s could not be checked", upload.name)
-            self._end(upload, "the site failed while it checked the file; its log says how")
+            self._end(upload, "the site failed while it checked the file; see its log")
         else:
             self._end(upload)
             await action_log.record(actor, "recording", {"id": upload.recording}, "ok")
@@ -130,7 +130,7 @@ def _write_error_text(error: OSError) -> str:
     return f"the site could not write it to its disk: {error.strerror or error}"
 
 
-def _copied(body: IO[bytes]) -> IO[bytes]:
+def _copy_to_temporary_file(body: IO[bytes]) -> IO[bytes]:
     """Copy ``body`` to an anonymous temporary file, which the OS deletes when this process exits."""
     recordings.folder().mkdir(parents=True, exist_ok=True)
     file = tempfile.TemporaryFile(dir=recordings.folder())  # noqa: SIM115  (_save_recording closes it)
@@ -146,7 +146,7 @@ def _save_recording(file: IO[bytes], upload: Upload) -> str:
     with file:
         size = file.tell()
         file.seek(0)
-        path = recordings.upload(io.BufferedReader(_Measured(file, size, upload)))
+        path = recordings.upload(io.BufferedReader(_ProgressReader(file, size, upload)))
     labels.contents(path)
     return path.name.removesuffix(SEGMENT_SUFFIX)
 

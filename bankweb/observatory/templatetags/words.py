@@ -1,8 +1,9 @@
-"""``{{ reason|in_words }}``: the meaning of a code (:mod:`consensus.trace.words`).
+"""Template filters for reason codes and for the state of a cluster.
 
-``{{ reason|explained }}``: a sentence explaining the code, without its full stop, or "".
-``{{ cluster.nodes|have_majority }}``: whether a majority of them is available.
-``{{ cluster.nodes|lag_of:node }}``: the chosen slots that a node has not applied.
+* ``{{ reason|in_words }}``: the meaning of a code (see :mod:`consensus.trace.words`).
+* ``{{ reason|explained }}``: a sentence that explains the code, without its full stop, or "".
+* ``{{ cluster.nodes|have_majority }}``: whether a majority of the nodes is available.
+* ``{{ cluster.nodes|lag_of:node }}``: the number of chosen slots that a node has not applied.
 """
 
 from __future__ import annotations
@@ -34,14 +35,14 @@ def have_majority(nodes: list[dict[str, Any]]) -> bool:
 
     ``nodes`` are rows as :func:`bankweb.orchestration.nodes.node_row` gives them.
     """
-    away = [node for node in nodes if node["state"] in ("failed", "paused", "killed", "down")]
-    return 2 * len(away) < len(nodes)
+    unavailable = [node for node in nodes if node["state"] in ("failed", "paused", "killed", "down")]
+    return 2 * len(unavailable) < len(nodes)
 
 
 @register.filter
 def lag_of(nodes: list[dict[str, Any]], node: dict[str, Any]) -> int:
-    """The slots that a cluster has chosen and ``node`` has not applied, as ``lagOf`` in ``select.js``.
+    """The number of chosen slots that ``node`` has not applied. It matches ``lagOf`` in ``select.js``.
 
-    The lag that a node reports omits slots that it does not know of yet.
+    The node's reported lag is not enough, because it omits slots that the node has not learned of yet.
     """
     return max(node["lag"], max(row["watermark"] for row in nodes) - node["applied"])
