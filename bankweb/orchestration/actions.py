@@ -1,4 +1,9 @@
-"""User actions on nodes and links. Each is logged before it runs and shown on pages afterwards."""
+"""Carries out user actions on nodes and links: faults, healing and resets.
+
+The REST views and the forms both call these functions. Each action is written to the action log before it
+runs, and is shown on the live pages afterwards. Where a function takes ``scenario``, that is the title of the
+scenario that requested the action, or "".
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,7 @@ from consensus.protocol.faults import LinkFault
 from consensus.protocol.types import NodeId
 
 RESET_DEADLINE_S: Final = 10.0
-_PAST: Final = {
+_RESULT_TEXTS: Final = {
     "fail": "is cut off from all others; it keeps its data",
     "recover": "takes part again",
     "kill": "is killed and stays down until restart",
@@ -33,19 +38,18 @@ _PAST: Final = {
     "resume": "runs on",
 }
 _EVENTS: Final = {"pause": "node.pause", "resume": "node.up"}
-"""Events that the site sends for a stopped process, which cannot report them."""
+"""Trace events that the site emits itself, because a paused process cannot report them."""
 SCENARIO_MAX: Final = 100
+"""Maximum length of a scenario's title."""
 
 
 def scenario_of(request: HttpRequest) -> str:
-    """The title of the scenario whose step sends a request, or "" (:mod:`consensus.cli.site_target`)."""
+    """The title of the scenario that sent this request, or "" (see :mod:`consensus.cli.site_target`)."""
     return unquote(request.headers.get(SCENARIO_HEADER, ""))[:SCENARIO_MAX]
 
 
 async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "") -> str:
     """Fail, recover, kill, restart, pause or resume a node; returns what happened, as a sentence.
-
-    Here and below, ``scenario`` is the title of the scenario that requested the action, or "".
 
     Raises:
         Problem: no such node or action (404), or it could not be done (409, 503).
@@ -55,16 +59,18 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
     if action not in ACTIONS:
         raise Problem("not_found", f"there is no action {action}; known are {', '.join(ACTIONS)}")
     is_process = action in processes.OPERATIONS
-    doing = partial(processes.act, action, node) if is_process else partial(connections().call, node, action)
-    await _logged(actor, action, {"node": node}, doing, scenario)
+    operation = (
+        partial(processes.act, action, node) if is_process else partial(connections().call, node, action)
+    )
+    await _run_logged(actor, action, {"node": node}, operation, scenario)
     if action in ("kill", "restart"):
         faults.forget_links(node)
     if action in ("fail", "recover"):
-        # So that pages show the new state before the next report.
+        # Update the cached status, so that pages show the new state before the node's next report.
         connections().nodes[node].status |= {"state": "failed" if action == "fail" else "up"}
     if action in _EVENTS:
         connections().on_event({"k": _EVENTS[action], "n": node})
-    return f"Node {node} {_PAST[action]}."
+    return f"Node {node} {_RESULT_TEXTS[action]}."
 
 
 async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> str:
@@ -74,7 +80,7 @@ async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> 
         Problem: a node did not confirm its fault (503).
     """
     links = [{"source": link.source, "target": link.target, **link.fault.arguments()} for link in wanted]
-    await _logged(actor, "link", {"links": links}, partial(_set_links, wanted), scenario)
+    await _run_logged(actor, "link", {"links": links}, partial(_set_links, wanted), scenario)
     return f"{'; '.join(link.sentence() for link in wanted)}.".capitalize()
 
 
@@ -95,13 +101,13 @@ def _link_event(link: FaultyLink) -> dict[str, Any]:
 
 
 async def heal(actor: str, scenario: str = "") -> str:
-    """End every fault: links healed, failed nodes recovered, paused ones resumed, killed ones restarted.
+    """End every fault: heal links, and recover, resume or restart the nodes that need it.
 
     Raises:
-        Problem: something could not be healed (503); the rest was.
+        Problem: something could not be healed (503); everything else was healed.
     """
     await processes.refresh()
-    await _logged(actor, "heal", {}, _heal, scenario)
+    await _run_logged(actor, "heal", {}, _heal, scenario)
     return "Every fault is healed."
 
 
@@ -111,7 +117,7 @@ async def _heal() -> None:
     for node in connections().nodes:
         state = state_of(node)
         if state in ("paused", "killed"):
-            work.append(_wake(node, "resume" if state == "paused" else "restart"))
+            work.append(_revive(node, "resume" if state == "paused" else "restart"))
         # A node that is down is only relevant if it may return with link faults.
         elif state != "down" or node in faulty:
             work.append(_heal_node(node, is_failed=state == "failed"))
@@ -121,7 +127,7 @@ async def _heal() -> None:
         raise Problem("unavailable", "; ".join(failures))
 
 
-async def _wake(node: NodeId, operation: str) -> None:
+async def _revive(node: NodeId, operation: str) -> None:
     await processes.act(operation, node)
     if operation in _EVENTS:
         connections().on_event({"k": _EVENTS[operation], "n": node})
@@ -148,19 +154,19 @@ def _forget_links(node: NodeId) -> None:
 
 
 async def reset(actor: str, scenario: str = "") -> str:
-    """Start a new incarnation: every account has its initial balance, logs and sessions are empty.
+    """Reset the bank to a new incarnation, with initial balances and empty logs and sessions.
 
-    Returns when every running node has confirmed. A killed one follows when it is started again.
+    Returns when every running node has confirmed. A killed node resets when it is started again.
 
     Raises:
-        Problem: an experiment uses the bank (409), or a running node did not confirm in time (503) and
-            follows later.
+        Problem: an experiment uses the bank (409), or a running node did not confirm in time (503). That node
+            resets later.
     """
     experiments().require_reset()
     await processes.refresh()
-    known = [int(view.status.get("incarnation") or 0) for view in connections().nodes.values()]
-    incarnation = max(known, default=0) + 1
-    await _logged(actor, "reset", {"incarnation": incarnation}, partial(_reset, incarnation), scenario)
+    reported = [int(view.status.get("incarnation") or 0) for view in connections().nodes.values()]
+    incarnation = max(reported, default=0) + 1
+    await _run_logged(actor, "reset", {"incarnation": incarnation}, partial(_reset, incarnation), scenario)
     return f"The bank begins anew (incarnation {incarnation})."
 
 
@@ -189,7 +195,7 @@ async def reset_counters(actor: str) -> str:
     """
     await processes.refresh()
     nodes = [node for node in connections().connected() if state_of(node) != "paused"]
-    await _logged(actor, "reset-counters", {"nodes": nodes}, partial(_reset_counters, nodes))
+    await _run_logged(actor, "reset-counters", {"nodes": nodes}, partial(_reset_counters, nodes))
     return f"The counters of {len(nodes)} nodes are at zero."
 
 
@@ -197,31 +203,32 @@ async def _reset_counters(nodes: list[NodeId]) -> None:
     await asyncio.gather(*(connections().call(node, "counters", reset=True) for node in nodes))
 
 
-async def _logged(
+async def _run_logged(
     actor: str,
     command: str,
     arguments: dict[str, Any],
-    doing: Callable[[], Awaitable[Any]],
+    operation: Callable[[], Awaitable[Any]],
     scenario: str = "",
 ) -> None:
     """Log an action, carry it out, log its result and show it on pages, even if the browser disconnects."""
-    asked = {**arguments, "scenario": scenario} if scenario else arguments
-    await finish(_act(actor, command, asked, doing))
+    logged_arguments = {**arguments, "scenario": scenario} if scenario else arguments
+    await finish(_act(actor, command, logged_arguments, operation))
 
 
 async def _act(
-    actor: str, command: str, arguments: dict[str, Any], doing: Callable[[], Awaitable[Any]]
+    actor: str, command: str, arguments: dict[str, Any], operation: Callable[[], Awaitable[Any]]
 ) -> None:
-    # Events caused by the action arrive while it runs; in every list the request comes before them.
-    asked_us = time.time_ns() // 1_000
+    # The action's effects are reported while it runs. Its event gets the start time, so that it is listed
+    # before them.
+    requested_us = time.time_ns() // 1_000
     entry = await action_log.begin(actor, command, arguments)
     result = "ok"
     try:
-        await doing()
+        await operation()
     except Problem as problem:
         result = problem.detail
         raise
     finally:
         event = {"actor": actor, "cmd": command, "args": arguments, "result": result}
-        connections().on_event({"k": "ctl", "ts": asked_us, **event})
+        connections().on_event({"k": "ctl", "ts": requested_us, **event})
         await action_log.end(entry, result)

@@ -17,7 +17,7 @@ def topology() -> Topology:
     """The bank's topology, read once per process.
 
     Raises:
-        ImproperlyConfigured: the file cannot be read; the text names file and key.
+        ImproperlyConfigured: the file cannot be read; the message names the file and the key.
     """
     stored = Path(settings.BANK_DATA) / "nodes.yaml"
     default = stored if stored.exists() else Path(settings.BASE_DIR) / "config" / "nodes.yaml"

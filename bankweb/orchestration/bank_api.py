@@ -27,7 +27,7 @@ from consensus.protocol.topology import Cluster
 class Views(BankView):
     @documented("NEW-VIEWs of every cluster (PrintView)", schemas.ViewsPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Every NEW-VIEW since the incarnation began (the last 1,000), and the state of each node."""
+        """Every NEW-VIEW since the last reset of the bank (at most the last 1,000), and each node's state."""
         read_query(request)
         await processes.refresh()
         rows = await asyncio.gather(*(_cluster_views(cluster) for cluster in topology().clusters))
@@ -71,15 +71,15 @@ class Performance(BankView):
         """Latencies at the leaders, from a request's arrival to its reply, and the counters of all nodes."""
         read_query(request)
         await processes.refresh()
-        asked = [node for node in connections().connected() if state_of(node) != "paused"]
-        answers = await asyncio.gather(*(_counters(node) for node in asked))
+        queried = [node for node in connections().connected() if state_of(node) != "paused"]
+        answers = await asyncio.gather(*(_counters(node) for node in queried))
         counters: dict[str, float] = {}
-        for one in answers:
-            for name, value in (one or {}).items():
+        for node_counters in answers:
+            for name, value in (node_counters or {}).items():
                 counters[name] = counters.get(name, 0) + value
         clusters = await asyncio.gather(*(_cluster_latency(cluster) for cluster in topology().clusters))
-        silent = [node for node, one in zip(asked, answers, strict=True) if one is None]
-        missing = sorted({*topology().nodes} - {*asked} | {*silent})
+        silent = [node for node, node_counters in zip(queried, answers, strict=True) if node_counters is None]
+        missing = sorted({*topology().nodes} - {*queried} | {*silent})
         return answer({"clusters": list(clusters), "counters": counters, "unreachable": missing})
 
 
@@ -111,13 +111,13 @@ async def _cluster_latency(cluster: Cluster) -> dict[str, Any]:
 
 class Links(BankView):
     @documented(
-        "Cut, delay or lose what one node sends to another",
+        "Inject a fault into the link from one node to another",
         schemas.Done,
         body=schemas.Link,
         errors=(409, 503),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """The fault replaces earlier ones of the link; with only `from` and `to` the link is healed."""
+        """The fault replaces any earlier fault on this link. A body with only `from` and `to` heals it."""
         read_query(request)
         link = read_body(request, schemas.Link)
         for name, node in (("from", link.source), ("to", link.target)):
@@ -140,11 +140,11 @@ class Heal(BankView):
 
 
 class Reset(BankView):
-    @documented("Begin anew", schemas.ResetDone, errors=(409, 413, 503))
+    @documented("Reset the bank", schemas.ResetDone, errors=(409, 413, 503))
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """A new incarnation: every account has its initial balance, logs and sessions are empty.
+        """Starts a new incarnation: every account has its initial balance, and logs and sessions are empty.
 
-        Answers when every running node has confirmed; killed ones follow when they are started again.
+        Responds when every running node has confirmed. Killed nodes reset when they are started again.
         """
         read_query(request)
         no_body(request, read_bytes(request))

@@ -1,8 +1,9 @@
 """Measures the offset of each node's wall clock from the site's, and the error of event times.
 
-The site requests the node's time. The node reads its clock between request and answer, so the offset is its
-distance from the middle of that interval, with an error of at most half the round trip (Cristian,
-Probabilistic clock synchronization, 1989). The shortest of several rounds is the most accurate.
+The site requests a node's time, and the node reads its clock somewhere between request and answer. The offset
+is the node's time minus the midpoint of that interval, with an error of at most half the round trip
+(Cristian, Probabilistic clock synchronization, 1989). The measurement with the shortest round trip is the
+most accurate.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 EVERY_S: Final = 5.0
 ROUNDS_KEPT: Final = 12
-"""Rounds to keep (one minute's worth); clocks drift, so older ones are less accurate."""
+"""The number of readings kept per node, one minute's worth. Older ones are stale, because clocks drift."""
 ASK_DEADLINE_S: Final = 1.0
 
 
@@ -56,16 +57,16 @@ class Clocks:
 
     async def read(self, node: NodeId) -> None:
         """Request a node's time once; without an answer, its oldest reading is dropped."""
-        asked_us = self._wall_us()
+        sent_us = self._wall_us()
         body: Any = await connections().ask(node, "clock", deadline_s=ASK_DEADLINE_S)
         answered_us = self._wall_us()
         readings = self._readings.setdefault(node, deque(maxlen=ROUNDS_KEPT))
-        if not isinstance(body, dict) or type(body.get("wall_us")) is not int or answered_us < asked_us:
+        if not isinstance(body, dict) or type(body.get("wall_us")) is not int or answered_us < sent_us:
             if readings:
                 readings.popleft()
             return
-        half_us = (answered_us - asked_us + 1) // 2
-        readings.append(Reading(body["wall_us"] - (asked_us + half_us), half_us))
+        half_us = (answered_us - sent_us + 1) // 2
+        readings.append(Reading(body["wall_us"] - (sent_us + half_us), half_us))
 
     async def begin(self) -> None:
         """Request the time of every node repeatedly until :meth:`close`."""

@@ -1,8 +1,8 @@
 """``/ws/worker/``: the control connections of nodes.
 
-Frames are binary, encoded by :mod:`consensus.protocol.codec`. This is the operator protocol, but the node
-opens the connection. It sends ``Hello`` and gets ``Welcome``; then it answers ``Command`` and sends
-``Telemetry``.
+Frames are binary, encoded by :mod:`consensus.protocol.codec`. The protocol is the one that operator tools use
+to send commands to a node, except that here the node opens the connection. The node sends ``Hello`` and gets
+``Welcome``. After that it answers ``Command`` messages and sends ``Telemetry``.
 """
 
 from __future__ import annotations
@@ -100,6 +100,7 @@ class WorkerConsumer(BusySocket):
             hello = f"version {message.version}, role {message.role!r}, node {message.node}"
             await self._refuse(CLOSE_HELLO, f"the hello is not acceptable ({hello})")
             return False
+        # The life is the node's generation number. A replacement for a lost machine has a higher one.
         life = message.place.life if message.place is not None else 0
         view = connections().nodes[message.node]
         if life < view.life:

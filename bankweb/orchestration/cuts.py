@@ -1,4 +1,7 @@
-"""Makes audit cuts over the whole bank, through the nodes' control connections."""
+"""Makes audit cuts: consistent snapshots of the money in all clusters.
+
+The requests are sent over the nodes' control connections.
+"""
 
 from __future__ import annotations
 
@@ -12,33 +15,33 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import NodeId
 from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
 
-TAKERS_MAX: Final = 20
-"""Maximum number of waiting callers. Cuts are made one at a time, so that none replaces another."""
+CALLERS_MAX: Final = 20
+"""Maximum number of waiting callers. Cuts are made one at a time, since a new cut replaces the last."""
 
-_takers = 0
+_callers = 0
 
 
 async def take(*, accounts: bool) -> BankCut:
-    """Make a cut that begins after the call.
+    """Make a cut that begins after this call. With ``accounts``, it includes every balance.
 
     Raises:
         Problem: a cluster cannot make it, or too many callers wait (503).
     """
-    global _takers  # noqa: PLW0603  (one per process)
-    if _takers >= TAKERS_MAX:
-        raise Problem("overloaded", f"{TAKERS_MAX} audits wait for their turn")
-    _takers += 1
+    global _callers  # noqa: PLW0603  (one per process)
+    if _callers >= CALLERS_MAX:
+        raise Problem("overloaded", f"{CALLERS_MAX} audits wait for their turn")
+    _callers += 1
     try:
         async with connections().cutting:
             return await take_cut(topology(), connections().ask, _nodes, accounts=accounts)
     except CutError as error:
         raise Problem("unavailable", str(error)) from None
     finally:
-        _takers -= 1
+        _callers -= 1
 
 
 def _nodes(cluster: Cluster) -> list[NodeId]:
-    """The reachable nodes of a cluster, its leader first. Failed ones are left out: they lack the new cut."""
+    """The reachable nodes of a cluster, leader first. Failed nodes are left out: they would miss the cut."""
     row = cluster_row(cluster)
-    there = [node for node in row["nodes"] if node["connected"] and node["state"] == "up"]
-    return [node["id"] for node in sorted(there, key=lambda node: node["id"] != row["leader"])]
+    reachable = [node for node in row["nodes"] if node["connected"] and node["state"] == "up"]
+    return [node["id"] for node in sorted(reachable, key=lambda node: node["id"] != row["leader"])]

@@ -1,9 +1,11 @@
 """Detects full disks of the site and of local nodes, and describes what to do.
 
-REST, readiness and a banner on all pages show the result. This module checks the bank's data folder, where
-the site writes, and the folders of the nodes on this machine, which may be on other disks. A node whose disk
-fails exits, and the supervisor restarts it until there is room. Its exit status also reveals exceeded quotas
-and limits, which the free space does not.
+REST, the readiness check and a banner on all pages show the result. This module checks the bank's data
+folder, where the site writes. It also checks the folders of the nodes on this machine, which may be on other
+disks.
+
+A node exits when a disk write fails, and the supervisor keeps restarting it until there is room. The node's
+exit status is checked too, because free space alone does not reveal an exceeded quota or limit.
 """
 
 from __future__ import annotations
@@ -30,10 +32,10 @@ _SITE: Final = 0
 
 
 class Trouble(NamedTuple):
-    """Processes that cannot write."""
+    """A disk problem that keeps some processes from writing."""
 
     who: str
-    """``the site``, ``node 3``, ``the site and nodes 1, 2, 3``; any visitor may read it."""
+    """The affected processes, such as ``the site and nodes 1, 2, 3``. It is safe to show to any visitor."""
     text: str
     """A text with the folder and what to do, for signed-in users."""
     stops_site: bool = False
@@ -43,7 +45,7 @@ class Trouble(NamedTuple):
 def troubles() -> list[Trouble]:
     """The current disk problems; empty if every process can write."""
     try:
-        return list(_look())
+        return list(_find_troubles())
     except OSError as error:
         text = f"{error.filename} cannot be checked: {error.strerror}. Is its disk still there?"
         return [Trouble("the site", text, stops_site=True)]
@@ -58,36 +60,36 @@ class Watch:
     async def look(self) -> dict[str, Any] | None:
         """A ``check`` event after a change, else None."""
         await processes.refresh()
-        now = "\n".join(one.text for one in troubles())
-        if now == self._reported:
+        text = "\n".join(problem.text for problem in troubles())
+        if text == self._reported:
             return None
-        self._reported = now
-        return {"k": "check", "name": CHECK, "ok": not now, "detail": now}
+        self._reported = text
+        return {"k": "check", "name": CHECK, "ok": not text, "detail": text}
 
 
-def _look() -> Iterator[Trouble]:
+def _find_troubles() -> Iterator[Trouble]:
     data = Path(settings.BANK_DATA)
     folders = {_SITE: data} | {node: data / f"node-{node}" for node in topology().nodes}
     by_disk: dict[int, list[NodeId]] = {}
-    for user, folder in folders.items():
-        if user == _SITE or folder.is_dir():
-            by_disk.setdefault(folder.stat().st_dev, []).append(user)
-    for users in by_disk.values():
-        folder = folders[users[0]]
+    for process, folder in folders.items():
+        if process == _SITE or folder.is_dir():
+            by_disk.setdefault(folder.stat().st_dev, []).append(process)
+    for on_disk in by_disk.values():
+        folder = folders[on_disk[0]]
         free = _free(folder)
-        ended = [user for user in users if processes.disk_failure(user)]
+        exited = [process for process in on_disk if processes.disk_failure(process)]
         # A running node has reserved its space; one that has exited needs space for a new journal segment.
         needed = ROOM_BYTES + topology().limits.segment_bytes
-        if free < (needed if ended else ROOM_BYTES):
-            who = _names(users if free < ROOM_BYTES else ended)
+        if free < (needed if exited else ROOM_BYTES):
+            who = _names(on_disk if free < ROOM_BYTES else exited)
             text = (
                 f"The disk of {folder} is full: there is no room for {who}. "
                 f"Free {needed / 2**20:.0f} MiB or more there; the bank then continues by itself."
             )
-            stops_site = _SITE in users and free < ROOM_BYTES and connection.vendor == "sqlite"
+            stops_site = _SITE in on_disk and free < ROOM_BYTES and connection.vendor == "sqlite"
             yield Trouble(who, text, stops_site)
             continue
-        for node in ended:
+        for node in exited:
             if connections().is_up(node):
                 continue  # there is room again
             text = f"Node {node} cannot write to {folders[node]}: {processes.disk_failure(node)}."
@@ -96,12 +98,12 @@ def _look() -> Iterator[Trouble]:
 
 def _free(folder: Path) -> int:
     """The bytes that this user can still write."""
-    found = os.statvfs(folder)
-    return (found.f_bfree if os.geteuid() == 0 else found.f_bavail) * found.f_frsize
+    stats = os.statvfs(folder)
+    return (stats.f_bfree if os.geteuid() == 0 else stats.f_bavail) * stats.f_frsize
 
 
-def _names(users: list[NodeId]) -> str:
-    nodes = [str(node) for node in users if node != _SITE]
-    parts = ["the site"] if _SITE in users else []
+def _names(process_ids: list[NodeId]) -> str:
+    nodes = [str(node) for node in process_ids if node != _SITE]
+    parts = ["the site"] if _SITE in process_ids else []
     parts += [f"node{'s' if len(nodes) > 1 else ''} {', '.join(nodes)}"] if nodes else []
     return " and ".join(parts)

@@ -1,10 +1,13 @@
-"""Lets one experiment at a time use the live bank; others wait in a queue.
+"""Lets one experiment at a time use the live bank (the bank that this site shows).
 
-Only a benchmark and a redistribution may share the bank, because a redistribution needs a load. Every other
-experiment waits for its turn (:meth:`Experiments.turn`) or is refused with the name of the running one
-(:meth:`Experiments.take`). Commands with ``--bank`` are experiments, too; they and the site share locks
-(:mod:`consensus.supervisor.experiment_lock`). Pages show the running experiments in a banner, from the
-context and from ``experiment`` events.
+An experiment is a benchmark, a redistribution, a test set or a scenario. Only a benchmark and a
+redistribution may share the bank, because a redistribution needs traffic. Any other experiment either waits
+in a queue (:meth:`Experiments.turn`) or is refused with the name of the running one
+(:meth:`Experiments.take`).
+
+Commands that are run with ``--bank`` are experiments too. They use the same locks as the site
+(:mod:`consensus.supervisor.experiment_lock`). Pages show the running experiments in a banner, which they get
+from the template context and from ``experiment`` events.
 """
 
 from __future__ import annotations
@@ -29,11 +32,14 @@ BENCHMARK: Final = "benchmark"
 REDISTRIBUTION: Final = "redistribution"
 TESTSET: Final = "test set"
 SCENARIO: Final = "scenario"
-_TOGETHER: Final = frozenset((BENCHMARK, REDISTRIBUTION))
+_COMPATIBLE_KINDS: Final = frozenset((BENCHMARK, REDISTRIBUTION))
 
 
 class Experiment(NamedTuple):
-    """``what``: one of the kinds above. ``title``: its name. ``path``: its page, which also identifies it."""
+    """An experiment.
+
+    ``what`` is one of the kinds above. ``path`` is the URL path of its page, which also identifies it.
+    """
 
     what: str
     title: str
@@ -41,7 +47,7 @@ class Experiment(NamedTuple):
 
     def goes_with(self, other: Experiment) -> bool:
         """Whether both may use the bank at the same time."""
-        return {self.what, other.what} == _TOGETHER
+        return {self.what, other.what} == _COMPATIBLE_KINDS
 
 
 class Experiments:
@@ -51,7 +57,7 @@ class Experiments:
         self.holders: list[Experiment] = []
         self._waiting: list[tuple[Experiment, asyncio.Future[None]]] = []
         self._claims: dict[Experiment, ExperimentLock] = {}
-        self._under_way: set[Experiment] = set()
+        self._started_scenarios: set[Experiment] = set()
         self._poll: asyncio.TimerHandle | None = None
 
     @property
@@ -63,47 +69,47 @@ class Experiments:
         return next((holder for holder in self.holders if not wanted.goes_with(holder)), None)
 
     def take(self, wanted: Experiment) -> None:
-        """Reserve the bank until :meth:`give`.
+        """Reserve the bank without waiting. Release it with :meth:`give`.
 
         Raises:
             Problem: another experiment uses it (409).
         """
-        held = self._begin(wanted)
-        if held is not None:
-            where = f" ({held.path})" if held.path else ""
-            detail = f"{held.title} uses the live bank{where}; one experiment at a time"
+        blocker = self._try_reserve(wanted)
+        if blocker is not None:
+            where = f" ({blocker.path})" if blocker.path else ""
+            detail = f"{blocker.title} uses the live bank{where}; one experiment at a time"
             raise Problem("conflict", f"{detail}: wait until it is over, or cancel it")
 
     def require_reset(self) -> None:
-        """Check that no experiment prevents a reset. Scenarios begin with a reset themselves.
+        """Check that no experiment prevents a reset. A scenario may reset the bank before its first step.
 
         Raises:
             Problem: an experiment uses the bank (409).
         """
         for holder in self.holders:
-            if holder.what != SCENARIO or holder in self._under_way:
+            if holder.what != SCENARIO or holder in self._started_scenarios:
                 where = f"cancel it ({holder.path}) or wait until it is over, then reset"
                 raise Problem("conflict", f"{holder.title} uses the live bank; {where}")
 
     def goes_on(self, experiment: Experiment) -> None:
         """Mark that the first step of a scenario has begun, so that later resets are refused."""
-        self._under_way.add(experiment)
+        self._started_scenarios.add(experiment)
 
     async def have(self, wanted: Experiment) -> None:
-        """Wait for the bank (first come, first served), and reserve it until :meth:`give`."""
+        """Wait for the bank (first come, first served) and reserve it. Release it with :meth:`give`."""
         if wanted in self.holders:
             return
-        if not self._waiting and self._begin(wanted) is None:
+        if not self._waiting and self._try_reserve(wanted) is None:
             return
         entry: tuple[Experiment, asyncio.Future[None]] = (wanted, asyncio.get_running_loop().create_future())
         self._waiting.append(entry)
-        self._next()
+        self._start_waiting()
         try:
             await entry[1]
         except asyncio.CancelledError:
             if entry in self._waiting:
                 self._waiting.remove(entry)
-                self._next()
+                self._start_waiting()
             else:
                 self.give(wanted)
             raise
@@ -121,50 +127,50 @@ class Experiments:
         """Release the bank. Does nothing if ``experiment`` has not reserved it."""
         if experiment in self.holders:
             self.holders.remove(experiment)
-            self._under_way.discard(experiment)
+            self._started_scenarios.discard(experiment)
             if claimed := self._claims.pop(experiment, None):
                 claimed.release()
-            _record("end", experiment)
-            self._next()
+            _emit_event("end", experiment)
+            self._start_waiting()
 
-    def _begin(self, wanted: Experiment) -> Experiment | None:
-        """Reserve the bank, or return the experiment that uses it."""
-        held = self.hindrance(wanted) or self._claim(wanted)
-        if held is None:
+    def _try_reserve(self, wanted: Experiment) -> Experiment | None:
+        """Reserve the bank and return None, or return the experiment that prevents that."""
+        blocker = self.hindrance(wanted) or self._claim(wanted)
+        if blocker is None:
             self.holders.append(wanted)
-            _record("begin", wanted)
-        return held
+            _emit_event("begin", wanted)
+        return blocker
 
     def _claim(self, wanted: Experiment) -> Experiment | None:
-        """Lock the bank against commands on this machine, or return the experiment that holds the lock."""
+        """Take the lock shared with command-line experiments and return None, or return its holder."""
         try:
-            found = claim(Path(settings.BANK_DATA), wanted._asdict())
+            result = claim(Path(settings.BANK_DATA), wanted._asdict())
         except OSError as error:
-            _log.warning("commands with --bank are not kept off: %s", error)
+            _log.warning("commands with --bank cannot be locked out: %s", error)
             return None
-        if isinstance(found, ExperimentLock):
-            self._claims[wanted] = found
+        if isinstance(result, ExperimentLock):
+            self._claims[wanted] = result
             return None
-        return Experiment(found["what"], found["title"], found["path"])
+        return Experiment(result["what"], result["title"], result["path"])
 
-    def _next(self) -> None:
+    def _start_waiting(self) -> None:
         """Start the first waiting experiment, and further ones that can share the bank with it."""
         while self._waiting:
-            wanted, freed = self._waiting[0]
-            if freed.done():
+            wanted, granted = self._waiting[0]
+            if granted.done():
                 self._waiting.pop(0)
                 continue
-            if self._begin(wanted) is not None:
+            if self._try_reserve(wanted) is not None:
                 self._schedule_poll()
                 return
             self._waiting.pop(0)
-            freed.set_result(None)
+            granted.set_result(None)
 
     def _schedule_poll(self) -> None:
         """Poll again later, since commands do not notify the site when they exit."""
         if self._poll is not None:
             self._poll.cancel()
-        self._poll = asyncio.get_running_loop().call_later(POLL_S, self._next)
+        self._poll = asyncio.get_running_loop().call_later(POLL_S, self._start_waiting)
 
     def row(self) -> dict[str, Any]:
         """The running and waiting experiments, for REST and pages."""
@@ -174,7 +180,7 @@ class Experiments:
         }
 
 
-def _record(phase: str, experiment: Experiment) -> None:
+def _emit_event(phase: str, experiment: Experiment) -> None:
     connections().on_event({"k": "experiment", "n": 0, "phase": phase, **experiment._asdict()})
 
 

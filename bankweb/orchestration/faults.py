@@ -26,7 +26,7 @@ class FaultyLink(NamedTuple):
 
 
 _links: dict[tuple[NodeId, NodeId], FaultyLink] = {}
-"""Faults caused through this process. A worker has none after a restart."""
+"""The link faults injected through this process. A node loses its link faults when it restarts."""
 
 
 def note_link(link: FaultyLink) -> None:
@@ -49,11 +49,11 @@ def links() -> list[FaultyLink]:
 
 def active() -> list[dict[str, Any]]:
     """Faults in force, as :mod:`bankweb.observatory.context` documents them."""
-    found: list[dict[str, Any]] = []
+    node_faults: list[dict[str, Any]] = []
     for node in topology().nodes:
         state = nodes.state_of(node)
         if state in ("failed", "paused", "killed"):
-            found.append({"kind": state, "node": node, "to": None, "text": f"node {node} {state}"})
-    return found + [
+            node_faults.append({"kind": state, "node": node, "to": None, "text": f"node {node} {state}"})
+    return node_faults + [
         {"kind": "link", "node": link.source, "to": link.target, "text": link.sentence()} for link in links()
     ]

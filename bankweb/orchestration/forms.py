@@ -42,11 +42,13 @@ class LinkForm(forms.Form):
     def links(self) -> list[FaultyLink]:
         """The links of the (valid) form, one for each direction."""
         values = self.cleaned_data
-        given = {argument.name: values[argument.name] for argument in LINK_ARGUMENTS if values[argument.name]}
-        return directions(values["source"], values["target"], LinkFault(**given), both=values["both"])
+        values_set = {
+            argument.name: values[argument.name] for argument in LINK_ARGUMENTS if values[argument.name]
+        }
+        return directions(values["source"], values["target"], LinkFault(**values_set), both=values["both"])
 
 
 def directions(source: int, target: int, fault: LinkFault, *, both: bool) -> list[FaultyLink]:
     """The link from ``source`` to ``target`` with its fault and, if ``both``, the link back."""
-    there = FaultyLink(source, target, fault)
-    return [there, FaultyLink(target, source, fault)] if both else [there]
+    forward = FaultyLink(source, target, fault)
+    return [forward, FaultyLink(target, source, fault)] if both else [forward]

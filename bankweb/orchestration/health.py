@@ -63,7 +63,9 @@ class Ready(BankView):
             raise Problem("unavailable", detail) from error
         await processes.refresh()
         troubles = disks.troubles()
-        disks_shown = [one.text if actor_of(request) else f"no room for {one.who}" for one in troubles]
+        disk_texts = [
+            problem.text if actor_of(request) else f"no room for {problem.who}" for problem in troubles
+        ]
         rows = cluster_rows()
         clusters = [
             {
@@ -73,17 +75,17 @@ class Ready(BankView):
             }
             for row in rows
         ]
-        short = [
+        not_ready = [
             str(row["id"])
             for row, summary in zip(rows, clusters, strict=True)
             if not row["leader"] or summary["up"] < majority(len(row["nodes"]))
         ]
-        details = [f"no leader with a majority in cluster {', '.join(short)}"] if short else []
-        details += ["the disk of the site is full"] if any(one.stops_site for one in troubles) else []
+        details = [f"no leader with a majority in cluster {', '.join(not_ready)}"] if not_ready else []
+        details += ["the disk of the site is full"] if any(problem.stops_site for problem in troubles) else []
         if details:
-            extra = {"clusters": clusters, "disks": disks_shown}
+            extra = {"clusters": clusters, "disks": disk_texts}
             raise Problem("unavailable", "; ".join(details), extra=extra)
-        return answer({"status": "ready", "clusters": clusters, "disks": disks_shown})
+        return answer({"status": "ready", "clusters": clusters, "disks": disk_texts})
 
 
 def _ping() -> None:
@@ -126,7 +128,7 @@ class _BankCollector(Collector):
         )
         yield CounterMetricFamily(
             "bank_site_unlogged_actions",
-            "Actions that the action log lacks: the site's database did not take them.",
+            "Actions missing from the action log because the database write failed.",
             action_log.lost(),
         )
 

@@ -14,9 +14,11 @@ from consensus.protocol.types import NodeId
 
 
 def host_rows() -> list[dict[str, Any]]:
-    """A row per host: ``host``, ``nodes``, ``is_gone`` (no node there answers), ``start`` (restart command).
+    """A row per host, with ``host``, ``nodes``, ``is_gone`` and ``start``.
 
-    Empty for a bank on one host, whose supervisor starts the nodes again.
+    ``is_gone`` is true if no node on the host answers. ``start`` is the command that restarts its nodes.
+
+    The list is empty for a bank on one host, because its supervisor restarts the nodes.
     """
     hosts = nodes_by_host(topology())
     if len(hosts) == 1:
@@ -49,10 +51,10 @@ def older_nodes() -> list[NodeId]:
 
 def topology_conflict() -> str:
     """What to do if the site and a node have different numbers of clusters; "" if all agree."""
-    own = len(topology().clusters)
-    counts = {node: view.status.get("clusters", own) for node, view in connections().nodes.items()}
-    if max(counts.values()) > own:
+    site_count = len(topology().clusters)
+    counts = {node: view.status.get("clusters", site_count) for node, view in connections().nodes.items()}
+    if max(counts.values()) > site_count:
         return "a cluster was added that this site lacks; restart the site with the new topology file"
-    if behind := ", ".join(f"n{node}" for node, count in counts.items() if count < own):
+    if behind := ", ".join(f"n{node}" for node, count in counts.items() if count < site_count):
         return f"a cluster is missing in the topology of {behind}; copy the new file there and run rollout"
     return ""

@@ -1,15 +1,15 @@
 """Detects connected nodes that have stopped reporting, such as nodes on a machine without power.
 
 A machine that loses its power or its network does not close its connections, and TCP retries for minutes. But
-nodes report at least once a second, so a missing report shows the failure. Two other causes of silence must
-not count:
+nodes report at least once a second, so a missing report reveals the failure. Two other causes of silence must
+not count as a failure:
 
-* This process was blocked. :class:`Listening` measures silence excluding the time in which the event loop was
+* This process was blocked. :class:`Listening` is a clock that excludes the time in which the event loop was
   blocked.
-* The node is slow, for example on a busy laptop. A report may be two seconds late. If a node returns soon
-  after it was reported as down, it was only slow, and gets twice the timeout for the next minute: a failure
-  detector that was wrong waits longer (Chandra and Toueg, 1996), so a slow node does not flap between up
-  and down.
+* The node is slow, for example on a busy laptop. So a report may be up to two seconds late. If a node reports
+  again soon after it was declared down, it was only slow, and it gets a longer timeout for the next minute.
+  This keeps a slow node from flapping between up and down. (A failure detector that was wrong should wait
+  longer: Chandra and Toueg, 1996.)
 """
 
 from __future__ import annotations
@@ -23,27 +23,29 @@ LOOK_S: Final = 0.25
 SILENT_S: Final = 3.5
 """The silence timeout: 1 s between reports, plus 2 s of delay, plus 0.5 s for transport."""
 WATCHED_SILENT_S: Final = 2.5
-"""The timeout while a page is open, when reports come at least twice a second."""
+"""The timeout while a live page is open, because nodes then report at least twice a second."""
 PATIENT_S: Final = 2 * SILENT_S
+"""The longer timeout for a node that was recently slow."""
 CALM_S: Final = 60.0
 """How long a slow node keeps the longer timeout."""
 
 
 class Listening:
-    """Measures the time in which this process could receive messages. A timer has to call :meth:`look`."""
+    """A clock that stops while the event loop is blocked. A timer must call :meth:`look` every LOOK_S."""
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
-        self._looked_at = now()
+        self._advanced_at = now()
         self._seconds = 0.0
 
     def seconds(self) -> float:
-        """The time so far. A gap between two calls of :meth:`look` counts as two intervals at most."""
-        return self._seconds + min(self._now() - self._looked_at, 2 * LOOK_S)
+        """The elapsed time. A gap between two calls of :meth:`look` counts as at most ``2 * LOOK_S``."""
+        return self._seconds + min(self._now() - self._advanced_at, 2 * LOOK_S)
 
     def look(self) -> None:
+        """Advance the clock."""
         self._seconds = self.seconds()
-        self._looked_at = self._now()
+        self._advanced_at = self._now()
 
 
 class Pulse:
@@ -51,13 +53,16 @@ class Pulse:
 
     def __init__(self) -> None:
         self._last_s = 0.0
-        self._late_s = -CALM_S
+        self._slow_at_s = -CALM_S
         """When the node was last slow."""
 
     def beat(self, now_s: float, silent_s: float = SILENT_S) -> None:
-        """Record a message from the node. ``silent_s``: the silence timeout."""
+        """Record a message from the node.
+
+        If it arrives just after the timeout ``silent_s``, the node is slow.
+        """
         if silent_s < now_s - self._last_s <= PATIENT_S:
-            self._late_s = now_s
+            self._slow_at_s = now_s
         self._last_s = now_s
 
     def rest(self, now_s: float) -> None:
@@ -65,6 +70,9 @@ class Pulse:
         self._last_s = now_s
 
     def is_silent(self, now_s: float, silent_s: float = SILENT_S) -> bool:
-        """Whether the node counts as down. ``silent_s``: the silence timeout."""
-        patience_s = PATIENT_S if now_s - self._late_s < CALM_S else silent_s
-        return now_s - self._last_s > patience_s
+        """Whether the node counts as down.
+
+        ``silent_s`` is the timeout for a node that was not slow recently.
+        """
+        timeout_s = PATIENT_S if now_s - self._slow_at_s < CALM_S else silent_s
+        return now_s - self._last_s > timeout_s

@@ -1,8 +1,9 @@
 """The control connections of the bank's nodes to this process.
 
 A node connects to ``/ws/worker/`` (:mod:`bankweb.orchestration.consumers`) and stays connected.
-:class:`NodeConnections` sends commands, keeps each node's last status, passes reports on to listeners and
-sets how detailed they are. It closes silent connections (:mod:`bankweb.orchestration.liveness`).
+:class:`NodeConnections` sends commands and keeps each node's last status. It passes the nodes' reports
+(status and trace events) on to listeners, and sets their rate and level of detail. It closes connections that
+have gone silent (:mod:`bankweb.orchestration.liveness`).
 """
 
 from __future__ import annotations
@@ -30,7 +31,9 @@ ASK_DEADLINE_S: Final = 1.0
 OUTSTANDING_MAX: Final = 256
 """Maximum number of unanswered commands per node."""
 IDLE_HZ: Final = 1.0
+"""Reports per second from each node while no live page is open."""
 LIVE_HZ: Final = 10.0
+"""Reports per second from each node while a live page is open."""
 CLOSE_REPLACED: Final = 4409
 CLOSE_SILENT: Final = 4410
 _ENDED: Final = "its control connection ended"
@@ -55,7 +58,7 @@ class Listener(Protocol):
         """The control connection of ``node`` ended."""
 
     def on_event(self, event: dict[str, Any]) -> None:
-        """An event of the site itself, as a trace event without ``q`` and ``ts``."""
+        """An event of the site itself, as a trace event without sequence number and timestamp."""
 
 
 class Connection:
@@ -75,7 +78,10 @@ class NodeView:
     def __init__(self, node: NodeId) -> None:
         self.node = node
         self.life = 0
-        """The highest life that has connected; a replacement has a higher one than its predecessor."""
+        """The highest generation number that has connected.
+
+        A node that replaces a lost one has a higher one.
+        """
         self.feature_level = FEATURE_LEVEL
         self.connection: Connection | None = None
         self.status: dict[str, Any] = {}
@@ -103,7 +109,7 @@ class NodeConnections:
         self.cutting = asyncio.Lock()
         """Held while an audit cut is made."""
         self.listening = Listening()
-        self._looking: asyncio.Task[None] | None = None
+        self._liveness_task: asyncio.Task[None] | None = None
         self._hz = IDLE_HZ
         self._level = 0
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -114,13 +120,15 @@ class NodeConnections:
         """Add a connection whose hello was accepted; an older one of the same node is closed."""
         view = self.nodes[connection.node]
         old, view.connection = view.connection, connection
-        view.status.pop("role", None)  # it may be another process, whose first report is still to come
+        view.status.pop("role", None)  # the role is stale if the node has restarted
         view.pulse.beat(self.listening.seconds())
         if old is not None:
-            old.commands.fail(_away(old.node))
+            old.commands.fail(_not_connected(old.node))
             self._start(old.close(CLOSE_REPLACED))
-        if self._looking is None or self._looking.done():
-            self._looking = asyncio.get_running_loop().create_task(self._look_after(), name="liveness")
+        if self._liveness_task is None or self._liveness_task.done():
+            self._liveness_task = asyncio.get_running_loop().create_task(
+                self._close_silent_connections(), name="liveness"
+            )
         for listener in self.listeners:
             listener.on_connect(connection.node)
         self._start(self._send_watch(connection.node))
@@ -128,7 +136,7 @@ class NodeConnections:
     def detach(self, connection: Connection, why: str = _ENDED) -> None:
         """Remove a connection that has ended; its pending commands fail."""
         view = self.nodes[connection.node]
-        connection.commands.fail(_away(connection.node))
+        connection.commands.fail(_not_connected(connection.node))
         if view.connection is connection:
             view.connection, view.lost = None, why
             for listener in self.listeners:
@@ -146,7 +154,7 @@ class NodeConnections:
         """How long a node may be silent and still count as up."""
         return WATCHED_SILENT_S if self._hz > IDLE_HZ else SILENT_S
 
-    async def _look_after(self) -> None:
+    async def _close_silent_connections(self) -> None:
         """Close silent connections, until no node is connected."""
         while self.connected():
             await asyncio.sleep(LOOK_S)
@@ -201,9 +209,9 @@ class NodeConnections:
             raise Problem("not_found", f"there is no node {node}")
         connection = view.connection
         if connection is None:
-            raise _away(node)
+            raise _not_connected(node)
         if len(connection.commands) >= OUTSTANDING_MAX:
-            raise Problem("overloaded", f"{OUTSTANDING_MAX} questions to node {node} wait for an answer")
+            raise Problem("overloaded", f"{OUTSTANDING_MAX} commands to node {node} wait for an answer")
 
         async def send(command: bytes) -> None:
             await connection.send(codec.frame(0, [command], 1))
@@ -218,7 +226,7 @@ class NodeConnections:
             raise Problem("conflict", f"node {node} refused {error}") from None
 
     async def ask(self, node: NodeId, name: str, *, deadline_s: float = ASK_DEADLINE_S, **args: Any) -> Any:
-        """As :meth:`call`, but returns None instead of raising."""
+        """Like :meth:`call`, but with a shorter default deadline, and returns None instead of raising."""
         try:
             return await self.call(node, name, deadline_s=deadline_s, **args)
         except Problem:
@@ -252,7 +260,7 @@ class NodeConnections:
         task.add_done_callback(self._tasks.discard)
 
 
-def _away(node: NodeId) -> Problem:
+def _not_connected(node: NodeId) -> Problem:
     return Problem("unavailable", f"node {node} is not connected to the site; is it running?")
 
 

@@ -1,6 +1,6 @@
 """The state of each node, as rows for pages and REST.
 
-:func:`node_row` gives a dict:
+:func:`node_row` returns a dict with these keys:
 
 ``id``, ``cluster``, ``host``, ``port``
     from the topology.
@@ -9,17 +9,18 @@
 ``age_s``
     seconds since its last status, None if there was none.
 ``state``
-    ``up``, ``failed`` (by ``fail``), ``paused``, ``killed`` (on purpose), or ``down`` (not connected, or
-    silent).
+    ``up``, ``failed`` (cut off by the ``fail`` action), ``paused``, ``killed`` (on purpose), or ``down`` (not
+    connected, or silent).
 ``role``
-    ``leader``, ``follower``, ``candidate``, ``learner``; "" unknown.
+    ``leader``, ``follower``, ``candidate`` or ``learner``; "" if unknown.
 ``ballot``
     ``[round, node]`` or None.
 ``leader``
-    node it follows, 0 unknown.
+    the node that it follows; 0 if unknown.
 ``watermark``, ``applied``, ``proposed``, ``checkpoint``, ``lag``, ``queue``, ``in_flight``, ``sessions``,
 ``epoch``, ``incarnation``, ``journal_bytes``
-    ints, 0 when unknown.
+    integers from the node's last report, 0 if unknown. ``watermark`` is the slot up to which all slots
+    are known to be chosen.
 ``uptime_s``
     float.
 ``actions``
@@ -107,7 +108,7 @@ def node_row(node: NodeId) -> dict[str, Any]:
 
 
 def _why_down(node: NodeId) -> str:
-    """The reason according to the supervisor, if there is one here, or to the node's control connection."""
+    """Why a node is down: the supervisor's reason if there is one, else the state of its connection."""
     view = connections().nodes[node]
     silence = "it sends no reports" if view.connection is not None else view.lost
     return processes.reason(node) or silence or "it has not connected to the site yet"
@@ -140,12 +141,12 @@ def best_node(cluster: ClusterId) -> NodeId:
     """The node of ``cluster`` with the newest state: its leader, else the connected node furthest ahead.
 
     Raises:
-        Problem: none is connected (503).
+        Problem: no node of the cluster is connected (503).
     """
     row = cluster_row(topology().cluster_by_id[cluster])
     if row["leader"]:
         return int(row["leader"])
-    there = [node for node in row["nodes"] if node["connected"] and node["state"] in ("up", "failed")]
-    if not there:
+    reachable = [node for node in row["nodes"] if node["connected"] and node["state"] in ("up", "failed")]
+    if not reachable:
         raise Problem("unavailable", f"no node of cluster {cluster} is connected to the site")
-    return int(max(there, key=lambda node: (node["state"] == "up", node["applied"]))["id"])
+    return int(max(reachable, key=lambda node: (node["state"] == "up", node["applied"]))["id"])

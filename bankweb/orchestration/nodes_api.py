@@ -22,9 +22,9 @@ from consensus.protocol.faults import BY_NAME
 SLOT: Final = Param(
     "slot",
     "int",
-    "Slot whose state hash is wanted: one is kept every 1,000 slots, of a large bank less often.",
+    "Return the state hash at this slot. Nodes keep one every 1,000 slots, less often in a large bank.",
 )
-NONZERO: Final = Param("nonzero", "bool", "Leave out accounts that hold nothing.", default=False)
+NONZERO: Final = Param("nonzero", "bool", "Leave out accounts with a balance of 0.", default=False)
 LOG_LIMIT: Final = LIMIT._replace(most=500)
 AFTER: Final = Param("after", "int", "Begin after this slot.", 0)
 EXPORT_PIECE: Final = 1_000
@@ -38,7 +38,7 @@ def _require_node(node: int) -> None:
 class Clusters(BankView):
     @documented("List clusters with their nodes", schemas.ClusterPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Ranges are the initial ones; `leader` is the leader with the highest ballot known to the site."""
+        """The account ranges are the initial ones. `leader` is the known leader with the highest ballot."""
         read_query(request)
         await processes.refresh()
         return answer(listed(request, cluster_rows()))
@@ -67,17 +67,17 @@ class NodeDetail(BankView):
             connections().nodes[node].status = await connections().call(node, "status")
         row = node_row(node)
         status = connections().nodes[node].status
-        at = status.get("hash") or {}
+        state_hash = status.get("hash") or {}
         if query["slot"] is not None:
-            at = await connections().call(node, "hash", slot=query["slot"])
+            state_hash = await connections().call(node, "hash", slot=query["slot"])
         return answer(
             {
                 **row,
                 "slots": {name: row[name] for name in ("watermark", "applied", "proposed", "checkpoint")},
                 "counters": status.get("counters") or {},
                 "note": status.get("note") or "",
-                "hash_slot": at.get("slot"),
-                "state_hash": at.get("hash") or None,
+                "hash_slot": state_hash.get("slot"),
+                "state_hash": state_hash.get("hash") or None,
             }
         )
 
@@ -120,7 +120,7 @@ class NodeLog(BankView):
 class NodeLocks(BankView):
     @documented("Locks of a node", schemas.NodeLocks, errors=(404, 409, 503))
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
-        """Accounts that prepared transactions lock, as this node has applied them, and waiting transactions.
+        """The accounts locked by prepared transactions on this node, and the transactions waiting for locks.
 
         Only the leader has waiting transactions; the list is empty on other nodes.
         """
@@ -134,7 +134,7 @@ class NodeWal(BankView):
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
         """For each account that a prepared transaction locks, the change that an abort undoes.
 
-        Also the decisions of this cluster as coordinator that a participant has not acknowledged yet.
+        It also lists this cluster's decisions as coordinator that a participant has not acknowledged yet.
         """
         read_query(request)
         _require_node(node)
@@ -142,7 +142,7 @@ class NodeWal(BankView):
 
 
 class NodeExport(BankView):
-    @documented("Everything a node holds on accounts", schemas.NodeExport, errors=(404, 409, 503))
+    @documented("Export a node's accounts", schemas.NodeExport, errors=(404, 409, 503))
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
         """All accounts of the node as one document."""
         read_query(request)
@@ -196,11 +196,11 @@ def _node_action(action: str, summary: str, text: str) -> Any:
 
 NODE_ACTIONS: Final = {
     "fail": _node_action("fail", "Fail a node (F)", BY_NAME["fail"].about),
-    "recover": _node_action("recover", "Recover a failed node (R)", "It takes part again."),
+    "recover": _node_action("recover", "Recover a failed node (R)", "The node communicates again."),
     "kill": _node_action("kill", "Kill a node's process", BY_NAME["kill"].about),
     "restart": _node_action(
-        "restart", "Start a node's process", "After ending the one that still runs, if any."
+        "restart", "Start a node's process", "If the process is still running, it is stopped first."
     ),
     "pause": _node_action("pause", "Stop a node's process for a while", BY_NAME["pause"].about),
-    "resume": _node_action("resume", "Let a paused process run on", "SIGCONT."),
+    "resume": _node_action("resume", "Resume a paused process", "Sends SIGCONT to the process."),
 }

@@ -19,15 +19,15 @@ _log = logging.getLogger(__name__)
 
 OPERATIONS: Final = ("kill", "restart", "pause", "resume")
 FRESH_S: Final = 1.0
-"""The supervisor is not asked again within this time."""
+"""The supervisor's answer is cached for this long."""
 STATUS_TIMEOUT_S: Final = 1.0
 
 STEADY_S: Final = 15.0
-"""A restarted process is healthy after this time; with a full disk, its next write would have failed."""
+"""A restarted process counts as healthy after this time. On a full disk it would have exited by then."""
 
 _states: dict[NodeId, str] = {}
 _ends: dict[NodeId, tuple[int | None, str]] = {}
-"""Exit status and reason of the last unexpected exit, kept until the process has run steadily again."""
+"""The status and reason of each node's last unexpected exit, kept until it has run for STEADY_S again."""
 _asked_at = 0.0
 
 
@@ -36,19 +36,22 @@ def _socket() -> Path:
 
 
 def state(node: NodeId) -> str:
-    """``killed`` (on purpose), ``paused``, ``down`` (waits to be started again), ``running``; "" unknown."""
+    """The state of a node's process, or "" if it is unknown.
+
+    It is ``running``, ``paused``, ``killed`` (on purpose), or ``down`` (waiting to be restarted).
+    """
     return _states.get(node, "")
 
 
 def reason(node: NodeId) -> str:
-    """The supervisor's reason for an unexpected exit of the process; "" if it runs."""
+    """The supervisor's reason for the process's last unexpected exit; "" once it runs steadily again."""
     return _ends.get(node, (None, ""))[1]
 
 
 def disk_failure(node: NodeId) -> str:
-    """As :func:`reason`, but only if the process exited because of a disk failure; else ""."""
-    status, words = _ends.get(node, (None, ""))
-    return words or "its disk failed" if status == DISK_FAILURE else ""
+    """Like :func:`reason`, but returns "" unless the process exited because of a disk failure."""
+    status, text = _ends.get(node, (None, ""))
+    return text or "its disk failed" if status == DISK_FAILURE else ""
 
 
 async def refresh() -> None:
@@ -70,14 +73,14 @@ async def refresh() -> None:
         _clear()
         return
     for node, status in body["nodes"].items():
-        _note(int(node), status)
+        _update(int(node), status)
 
 
 async def act(operation: str, node: NodeId) -> None:
     """Kill, restart, pause or resume a worker process.
 
     Raises:
-        Problem: no supervisor answers here, or it refused (503, 409).
+        Problem: no supervisor answers on this machine (503), or it refused (409).
     """
     if not _socket().exists():
         text = f"no supervisor runs in {settings.BANK_DATA}, so the site cannot {operation} node {node}"
@@ -90,7 +93,7 @@ async def act(operation: str, node: NodeId) -> None:
         raise Problem("unavailable", str(error)) from error
     except control_socket.ControlError as error:
         raise Problem("conflict", str(error)) from error
-    _note(node, status)
+    _update(node, status)
 
 
 def start_command(nodes: list[NodeId]) -> str:
@@ -99,8 +102,8 @@ def start_command(nodes: list[NodeId]) -> str:
     return f"systemctl restart paxos-bank-node@{numbers if len(nodes) == 1 else f'{{{numbers}}}'}"
 
 
-def _note(node: NodeId, status: dict[str, Any]) -> None:
-    _states[node] = _word(status)
+def _update(node: NodeId, status: dict[str, Any]) -> None:
+    _states[node] = _state_name(status)
     if _states[node] == "down":
         _ends[node] = (status.get("exit"), str(status.get("reason") or ""))
     elif _states[node] == "killed" or float(status.get("uptime_s") or 0.0) >= STEADY_S:
@@ -112,7 +115,7 @@ def _clear() -> None:
     _ends.clear()
 
 
-def _word(status: dict[str, Any]) -> str:
+def _state_name(status: dict[str, Any]) -> str:
     if status.get("state") == "down":
         return "killed" if status.get("wanted") == "down" else "down"
     return str(status.get("state", ""))

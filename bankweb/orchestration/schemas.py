@@ -18,10 +18,10 @@ class Node(Body):
     connected: Annotated[bool, about("Whether its control connection to the site is open.")]
     age_s: Annotated[float | None, about("Seconds since its last report.")]
     state: Literal["up", "failed", "paused", "killed", "down"]
-    role: Annotated[str, about("leader, follower, candidate, learner; empty: unknown.")]
+    role: Annotated[str, about("leader, follower, candidate, learner; empty if unknown.")]
     ballot: Ballot | None
-    leader: Annotated[int, about("The node that it follows; 0: unknown.")]
-    watermark: Annotated[int, about("Highest slot up to which all are chosen.")]
+    leader: Annotated[int, about("The node that it follows; 0 if unknown.")]
+    watermark: Annotated[int, about("Highest slot up to which all slots are chosen.")]
     applied: int
     proposed: int
     checkpoint: int
@@ -35,7 +35,7 @@ class Node(Body):
     uptime_s: float
     clock: Annotated[
         Document | None,
-        about("offset_ms: how far its clock is ahead of the site's; within_ms: the error of that, at most."),
+        about("Its clock is `offset_ms` ahead of the site's, with an error of at most `within_ms`."),
     ]
     actions: Annotated[list[str], about("The actions that are possible now.")]
     reason: Annotated[str, about("Why it is down; empty in every other state.")]
@@ -46,14 +46,14 @@ class NodeDetail(Node):
     counters: Annotated[Document, about("Counters since their last reset.")]
     note: Annotated[str, about("Why a learner does not vote yet; otherwise empty.")]
     hash_slot: Annotated[int | None, about("Slot that state_hash belongs to.")]
-    state_hash: Annotated[str | None, about("Null: the node has none for the slot.")]
+    state_hash: Annotated[str | None, about("Null if the node has no hash for the slot.")]
 
 
 class Cluster(Body):
     id: int
     first_account: int
     last_account: int
-    leader: Annotated[int, about("0: unknown.")]
+    leader: Annotated[int, about("The leader's id; 0 if unknown.")]
     ballot: Ballot | None
     nodes: list[Node]
 
@@ -99,7 +99,7 @@ class NodeLocks(Body):
 
 class UndoRecord(Body):
     account: int
-    delta: Annotated[int, about("The change by the prepare, which an abort takes back.")]
+    delta: Annotated[int, about("The balance change made by the prepare; an abort reverses it.")]
     tx: str
     prepared_in: Annotated[int, about("Slot of the prepare entry.")]
 
@@ -108,7 +108,7 @@ class UnfinishedDecision(Body):
     tx: str
     number: Annotated[int, about("The transaction's number among those of its coordinator.")]
     commit: bool
-    participants: Annotated[list[int], about("Clusters.")]
+    participants: Annotated[list[int], about("The ids of the participant clusters.")]
 
 
 class NodeWal(Body):
@@ -121,7 +121,9 @@ class NodeExport(Body):
     node: int
     cluster: int
     incarnation: int
-    applied: Annotated[int, about("Slot of the first part; later parts may be newer under load.")]
+    applied: Annotated[
+        int, about("The slot at which the export began. Under load, later accounts may be newer.")
+    ]
     accounts: list[StoredAccount]
 
 
@@ -130,7 +132,7 @@ class Done(Body):
 
 
 class ResetDone(Done):
-    incarnation: Annotated[int, about("The incarnation that begins.")]
+    incarnation: Annotated[int, about("The bank's new incarnation number.")]
 
 
 class NewView(Body):
@@ -178,7 +180,7 @@ class Health(Body):
 
 
 class Readiness(Health):
-    clusters: Annotated[list[Document], about("Leader and nodes up, per cluster.")]
+    clusters: Annotated[list[Document], about("For each cluster, its leader and how many nodes are up.")]
     disks: Annotated[
         list[str], about("Processes whose disk is full; folder and advice only for signed-in users.")
     ]

@@ -43,5 +43,5 @@ class FirstWorker:
 
 
 def at_first_worker(work: Callable[[], Awaitable[Any]]) -> None:
-    """Run ``work`` once, on the loop, when the first node connects to this process."""
+    """Run ``work`` once, on the event loop, when the first node connects to this process."""
     connections().listeners.append(FirstWorker(work))

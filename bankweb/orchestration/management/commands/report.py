@@ -1,4 +1,4 @@
-"""``manage.py report``: the fifteen cases of the course's form, as HTML and JSON."""
+"""``manage.py report``: runs the fifteen cases of the course's report form; writes HTML and JSON."""
 
 from __future__ import annotations
 

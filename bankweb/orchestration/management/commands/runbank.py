@@ -29,6 +29,7 @@ WORKER_PATH: Final = "/ws/worker/"
 BROWSER_PAGE: Final = "open.html"
 """The page in the data folder that opens the site, see :mod:`consensus.supervisor.browser`."""
 _WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1", "": "127.0.0.1"}
+"""For each wildcard listen address, the loopback address that connects to it."""
 
 
 class Command(BaseCommand):
@@ -47,7 +48,7 @@ class Command(BaseCommand):
         parser.add_argument(
             "--ambient",
             action=argparse.BooleanOptionalAction,
-            help="let the site send ten transfers a second itself, or not (default: as before)",
+            help="background traffic of ten transfers a second (default: the last setting)",
         )
         parser.add_argument("--no-open", action="store_true", help="do not open a browser")
 
@@ -70,7 +71,7 @@ class Command(BaseCommand):
         self.stdout.flush()
 
     async def _run(self, options: dict[str, Any]) -> None:
-        """Start, announce, wait for a signal, stop."""
+        """Start the bank, print its URL, wait for a signal, and stop the bank."""
         supervisor, site_url = self._make(options)
         stopped = asyncio.Event()
         loop = asyncio.get_running_loop()
@@ -109,18 +110,19 @@ class Command(BaseCommand):
         for warning in topology_file.warnings(topology):
             self._report(f"warning: {warning}")
         _require_site_port(host, port, topology)
-        near = _WILDCARDS.get(host, host)
-        authority = f"[{near}]:{port}" if ":" in near else f"{near}:{port}"
+        connect_host = _WILDCARDS.get(host, host)
+        authority = f"[{connect_host}]:{port}" if ":" in connect_host else f"{connect_host}:{port}"
         bank = LocalBank(
             topology, folder.path, control_url=f"ws://{authority}{WORKER_PATH}", progress=self._report
         )
         for warning in capacity.warnings(len(bank.local_nodes()), capacity.this_machine()):
             self._report(f"warning: {warning}")
-        return self._supervisor(bank, options, near), f"http://{authority}"
+        return self._supervisor(bank, options, connect_host), f"http://{authority}"
 
-    def _supervisor(self, bank: LocalBank, options: dict[str, Any], near: str) -> Supervisor:
+    def _supervisor(self, bank: LocalBank, options: dict[str, Any], connect_host: str) -> Supervisor:
+        # "fresh" means on, unless a user has switched the background traffic off before.
         ambient = {None: "fresh", True: "on", False: "off"}[options["ambient"]]
-        site = _site(bank.folder, options["host"], options["port"], near, ambient)
+        site = _site(bank.folder, options["host"], options["port"], connect_host, ambient)
         return Supervisor(bank, site, report=self._report)
 
     def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_it: bool) -> None:
@@ -135,8 +137,10 @@ class Command(BaseCommand):
         self._report(f"{nodes} nodes in {len(topology.clusters)} clusters, {topology.accounts} accounts")
         self._report(f"data and logs: {folder.path}")
         self._report(f"\n  {url}\n\nCtrl-C stops the bank; nothing is lost.")
-        seen = os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY") or sys.platform == "darwin"
-        if open_it and seen and sys.stdout.isatty():
+        has_display = (
+            os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY") or sys.platform == "darwin"
+        )
+        if open_it and has_display and sys.stdout.isatty():
             try:
                 browser.open_privately(url, folder.path / BROWSER_PAGE)
             except OSError as error:
@@ -164,8 +168,8 @@ def _require_site_port(host: str, port: int, topology: Topology) -> None:
         raise StartError(f"{error}; choose another with --port (make run PORT=…)") from error
 
 
-def _site(folder: DataFolder, host: str, port: int, near: str, ambient: str) -> Site:
-    """The site's process. It gets the bank's data folder, which has its secrets."""
+def _site(folder: DataFolder, host: str, port: int, connect_host: str, ambient: str) -> Site:
+    """Describe the site's process for the supervisor. The site reads its secrets from the data folder."""
     environment = {
         **os.environ,
         "PAXOS_BANK_DATA": str(folder.path),
@@ -175,10 +179,12 @@ def _site(folder: DataFolder, host: str, port: int, near: str, ambient: str) -> 
     if ambient != "fresh":
         environment["PAXOS_BANK_AMBIENT"] = ambient
     environment.setdefault("PAXOS_BANK_AMBIENT", ambient)
-    environment["PAXOS_BANK_HOSTS"] = ",".join(_names(host, near, os.environ.get("PAXOS_BANK_HOSTS", "")))
+    environment["PAXOS_BANK_HOSTS"] = ",".join(
+        _names(host, connect_host, os.environ.get("PAXOS_BANK_HOSTS", ""))
+    )
 
     async def answers() -> bool:
-        return await _answers(near, port)
+        return await _answers(connect_host, port)
 
     return Site(
         command=[sys.executable, "manage.py", "runsite", "--host", host, "--port", str(port)],
@@ -187,17 +193,17 @@ def _site(folder: DataFolder, host: str, port: int, near: str, ambient: str) -> 
     )
 
 
-def _names(host: str, near: str, given: str) -> list[str]:
-    """Host names under which the site answers: those ``given``, and always the host in the printed URL."""
+def _names(host: str, connect_host: str, given: str) -> list[str]:
+    """The host names that the site accepts: those ``given``, and always the host in the printed URL."""
     names = ["localhost", "127.0.0.1", "[::1]"]
     if given:
         names += [name for name in given.split(",") if name not in names]
-        host = near
+        host = connect_host
     if host in _WILDCARDS:
-        own = socket.gethostname()
-        names.append(own)
+        hostname = socket.gethostname()
+        names.append(hostname)
         with contextlib.suppress(OSError):
-            names += sorted({str(info[4][0]) for info in socket.getaddrinfo(own, None, socket.AF_INET)})
+            names += sorted({str(info[4][0]) for info in socket.getaddrinfo(hostname, None, socket.AF_INET)})
     elif host not in names:
         names.append(f"[{host}]" if ":" in host else host)
     return names

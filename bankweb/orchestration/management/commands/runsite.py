@@ -29,7 +29,10 @@ with lazy_imports.without(*(() if _TLS else ("OpenSSL",))):
 
 
 def is_migrated() -> bool:
-    """Whether the database has every migration of the installed apps. Asking Django takes far longer."""
+    """Whether the database has every migration of the installed apps.
+
+    This is much faster than Django's own check.
+    """
     try:
         with connection.cursor() as cursor:
             cursor.execute("SELECT app, name FROM django_migrations")
@@ -59,7 +62,7 @@ class Command(BaseCommand):
             if not is_migrated():
                 call_command("migrate", interactive=False, verbosity=0)
         except DatabaseError as error:
-            # With this status, runbank tries again: the database may be restarting.
+            # runbank restarts the site after this exit status, since the database may only be restarting.
             raise CommandError(f"the site's database failed: {described(error)} ({error})") from error
         connections.close_all()
         address = ["-b", options["host"], "-p", str(options["port"])]

@@ -26,19 +26,19 @@ from consensus.simulation.stepping.rules import RULES, switched_off
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
-EXHAUSTIVE_TOLD_EVERY = 100_000
+PROGRESS_EVERY_STATES = 100_000
 
 
 def seed_range(text: str) -> range:
     """Read ``7`` or ``1..100``, both ends included."""
     first, dots, last = text.partition("..")
     try:
-        found = range(int(first), int(last if dots else first) + 1)
+        seeds = range(int(first), int(last if dots else first) + 1)
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is neither a seed nor a range like 1..100") from None
-    if not found:
+    if not seeds:
         raise argparse.ArgumentTypeError(f"{text!r} holds no seed: the first is above the last")
-    return found
+    return seeds
 
 
 class Command(BaseCommand):
@@ -49,14 +49,14 @@ class Command(BaseCommand):
         which = parser.add_mutually_exclusive_group()
         which.add_argument("--seed", type=int, help="one seed")
         which.add_argument("--seeds", type=seed_range, help="seeds A..B (1)")
-        parser.add_argument("--steps", type=int, help=f"steps of replicas in a run, at least ({STEPS})")
+        parser.add_argument("--steps", type=int, help=f"minimum number of replica steps in a run ({STEPS})")
         parser.add_argument(
             "--schedule",
             type=Path,
-            help="faults (and seed and steps) from this file instead of the seed's own",
+            help="read the faults, the seed and the steps from this file",
         )
         parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes (one per core)")
-        parser.add_argument("--progress", action="store_true", help="each seed as a line of JSON on stderr")
+        parser.add_argument("--progress", action="store_true", help="print a JSON line per seed on stderr")
         parser.add_argument("--json", action="store_true", help="one JSON document on standard output")
         parser.add_argument(
             "--scenario", choices=SCENARIOS, help="runs with one kind of fault instead of mixed ones"
@@ -77,7 +77,7 @@ class Command(BaseCommand):
 
     def handle(self, **options: Any) -> None:
         if options["exhaustive"] is not None:
-            self._exhaust(options["exhaustive"], options["json"], options["without"])
+            self._search_exhaustively(options["exhaustive"], options["json"], options["without"])
             return
         rule = options["without"]
         schedule, scenario = None, options["scenario"] or ""
@@ -114,7 +114,7 @@ class Command(BaseCommand):
         document = report(runs)
         for run, failure in zip([run for run in runs if run.failure], document["failures"], strict=True):
             assert run.failure is not None
-            failure["page"] = self._keep(failed_run(run.failure, rule))
+            failure["page"] = self._store_failure(failed_run(run.failure, rule))
         if options["json"]:
             self.stdout.write(json.dumps(document, indent=1))
         else:
@@ -122,7 +122,7 @@ class Command(BaseCommand):
         if document["failures"]:
             sys.exit(EXIT_FAILED)
 
-    def _keep(self, run: FailedRun) -> str:
+    def _store_failure(self, run: FailedRun) -> str:
         """Store ``run``; returns the URL of the page that opens it one step before its violation."""
         try:
             return failed_runs.keep(run)
@@ -130,7 +130,7 @@ class Command(BaseCommand):
             self.stderr.write(f"simulate: seed {run.seed} cannot be opened on the site: {error}")
             return ""
 
-    def _exhaust(self, name: str, as_json: bool, rule: str) -> None:
+    def _search_exhaustively(self, name: str, as_json: bool, rule: str) -> None:
         names = [*exhaustive.SCOPES, TWO_CLUSTERS] if name == "all" else [name]
         failed = False
         for scope in names:
@@ -141,8 +141,8 @@ class Command(BaseCommand):
             step = step_before(search, rule) if found.violation else None
             page = ""
             if step is not None:
-                board = {"rule": rule} if rule else {"commit": "1"} if step.commit else {}
-                page = link(board | {"search": str(step.searched)}, step.moves, next=step.last)
+                page_query = {"rule": rule} if rule else {"commit": "1"} if step.commit else {}
+                page = link(page_query | {"search": str(step.searched)}, step.moves, next=step.last)
             if as_json:
                 self.stdout.write(json.dumps(msgspec.to_builtins(found) | ({"page": page} if page else {})))
                 continue
@@ -158,10 +158,10 @@ class Command(BaseCommand):
         if failed:
             sys.exit(EXIT_FAILED)
 
-    def _print_search_progress(self, found: exhaustive.Found) -> None:
-        if found.states % EXHAUSTIVE_TOLD_EVERY == 0:
+    def _print_search_progress(self, so_far: exhaustive.Found) -> None:
+        if so_far.states % PROGRESS_EVERY_STATES == 0:
             self.stderr.write(
-                f"{found.scope}: {found.states:,} states, {found.transitions:,} transitions so far"
+                f"{so_far.scope}: {so_far.states:,} states, {so_far.transitions:,} transitions so far"
             )
 
     def _stop(self, sentence: str) -> None:

@@ -27,16 +27,16 @@ _STANDARD_PORTS: Final = {"http": 80, "https": 443}
 
 
 class Command(LightCommand):
-    help = "Serve the site of a bank over several hosts. The nodes are started by themselves."
+    help = "Serve the site of a bank over several hosts. The nodes are started separately."
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument(
             "--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)"
         )
         parser.add_argument(
-            "--host", help="address to listen on (that of the topology's site on this machine)"
+            "--host", help="address to listen on (default: this machine's site in the topology)"
         )
-        parser.add_argument("--port", type=int, help=f"its port (that of the topology's site, or {PORT})")
+        parser.add_argument("--port", type=int, help=f"port (default: from the topology, or {PORT})")
         parser.add_argument(
             "--data-dir",
             default=os.environ.get("PAXOS_BANK_DATA") or "var",
@@ -58,9 +58,9 @@ class Command(LightCommand):
 
     def _become_site(self, topology: Topology, path: Path, secret: str, options: dict[str, Any]) -> NoReturn:
         host, port = options["host"], options["port"]
-        own = _own_site(topology)
-        if own is not None:
-            host, port = host or own[0], port or own[1]
+        local_site = _own_site(topology)
+        if local_site is not None:
+            host, port = host or local_site[0], port or local_site[1]
         host, port = host or "127.0.0.1", port or PORT
         os.environ |= {
             SECRET_VARIABLE: secret,

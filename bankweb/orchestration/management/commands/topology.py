@@ -20,7 +20,7 @@ class Command(BaseCommand):
         parser.add_argument("--clusters", type=int, default=3, help="Paxos groups (3)")
         parser.add_argument("--nodes", type=int, default=3, help="nodes per cluster (3)")
         parser.add_argument("--accounts", type=int, default=9000, help="accounts in all, ids 1..N (9000)")
-        parser.add_argument("--balance", type=int, default=10, help="money on each account at first (10)")
+        parser.add_argument("--balance", type=int, default=10, help="initial balance of each account (10)")
         parser.add_argument("--host", help="address of all nodes (127.0.0.1)")
         parser.add_argument(
             "--hosts",

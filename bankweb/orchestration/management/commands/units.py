@@ -1,4 +1,4 @@
-"""``paxos-bank units``: prints the folder with the systemd units, to copy them from."""
+"""``paxos-bank units``: prints the folder that contains the systemd unit files."""
 
 from __future__ import annotations
 
