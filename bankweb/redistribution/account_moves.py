@@ -1,4 +1,4 @@
-"""Lists the moves of an account by plans of this site, with the reason for each."""
+"""Lists the redistribution plans of this site that moved an account, and explains each move."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from consensus.protocol.types import AccountId
 PLANS_MAX: Final = 50
 """How many of the newest plans are searched for an account."""
 PHASES: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
+"""Maps the stored phase of a batch of moves to its label. "flipped" means that the owner has changed."""
 
 
 class _Moves(msgspec.Struct):
@@ -37,14 +38,14 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     """
     plans = Redistribution.objects.filter(started__gt=reset_at()).order_by("-id")
     rows = await store.read(lambda: list(plans.defer("events", "series")[:PLANS_MAX]))
-    found: list[dict[str, Any]] = []
+    moves: list[dict[str, Any]] = []
     for row in rows:
-        if len(found) == limit:
+        if len(moves) == limit:
             break
         move = await asyncio.to_thread(_move_in, row, account)
         if move is not None:
-            found.append(await _move_row(row, move))
-    return found
+            moves.append(await _move_row(row, move))
+    return moves
 
 
 async def last_moved(most: int = 5) -> list[tuple[AccountId, str]]:
@@ -69,24 +70,24 @@ def _move_in(row: Redistribution, account: AccountId) -> list[int] | None:
 
 
 async def _move_row(row: Redistribution, move: list[int]) -> dict[str, Any]:
-    account, source, target, saved, here, there, _load = move
+    account, source, target, saved, in_old, in_new, _load = move
     part = await records.part_with(row, account)
     began_s = part.began_s if part is not None else 0.0
     return {
         "source": source,
         "target": target,
         "at": datetime.datetime.fromtimestamp(began_s, datetime.UTC) if began_s else None,
-        "text": _reason_text(row, source, target, saved, here, there),
+        "text": _reason_text(row, source, target, saved, in_old, in_new),
         "phase": "" if part is None else PHASES.get(part.phase, "aborted"),
         "url": _why_url(row, account),
     }
 
 
-def _reason_text(row: Redistribution, source: int, target: int, saved: int, here: int, there: int) -> str:
+def _reason_text(row: Redistribution, source: int, target: int, saved: int, in_old: int, in_new: int) -> str:
     if row.undoes:
         return f"An earlier move was taken back, to cluster {target}."
     return (
-        f"{there:,} of its transactions were with accounts of cluster {target}, {here:,} with those of"
+        f"{in_new:,} of its transactions were with accounts of cluster {target}, {in_old:,} with those of"
         f" cluster {source}, where it was. After the move {saved:,} fewer cross clusters."
     )
 
@@ -97,8 +98,8 @@ async def home_in_words(account: AccountId) -> str:
     Raises:
         Problem: the bank has no such account (404).
     """
-    found = await staying(Redistribution(), account)
-    where = f"It lives in cluster {found['cluster']}"
+    traffic = await staying(Redistribution(), account)
+    where = f"It lives in cluster {traffic['cluster']}"
     moves = gatherer().placement.epoch(account)
     first = f"Account {account} has not moved."
     saved = ""
@@ -110,15 +111,18 @@ async def home_in_words(account: AccountId) -> str:
             f" It began in cluster {home}."
         )
         saved = _savings_text(before, now)
-    words = [first]
-    if found["transactions"]:
+    sentences = [first]
+    if traffic["transactions"]:
         partners = ", ".join(
-            f"{row['transactions']:,} with cluster {row['cluster']}" for row in found["clusters"]
+            f"{row['transactions']:,} with cluster {row['cluster']}" for row in traffic["clusters"]
         )
-        words += [f"{where}. Its recent transactions by the cluster of the other account: {partners}.", saved]
+        sentences += [
+            f"{where}. Its recent transactions by the cluster of the other account: {partners}.",
+            saved,
+        ]
     else:
-        words.append(f"{where}, and has no recent transactions.")
-    return " ".join(filter(None, [*words, await reset_in_words()]))
+        sentences.append(f"{where}, and has no recent transactions.")
+    return " ".join(filter(None, [*sentences, await reset_in_words()]))
 
 
 def _savings_text(before: int, now: int) -> str:

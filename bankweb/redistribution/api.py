@@ -39,17 +39,19 @@ class Redistributions(BankView):
         errors=(409, 503),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """The plan uses the nodes' record of the traffic. With `dry_run` false it is carried out at once.
+        """Computes a plan from the traffic that the nodes have recorded.
 
-        If there are too few transactions, it waits up to `wait_s` while there is traffic; else it is refused.
+        If `dry_run` is false, the plan is carried out immediately. If there are too few transactions for a
+        plan, the request waits up to `wait_s` as long as there is traffic. If there are still too few, the
+        plan is refused.
         """
         read_query(request)
-        wanted = read_body(request, schemas.PlanOptions)
-        options = {name: value for name, value in members(wanted).items() if value is not None}
+        body = read_body(request, schemas.PlanOptions)
+        options = {name: value for name, value in members(body).items() if value is not None}
         del options["dry_run"]
         actor = actor_of(request)
         row = await redistributions().plan(options, actor)
-        if not wanted.dry_run and row.status == PLANNED:
+        if not body.dry_run and row.status == PLANNED:
             await redistributions().apply(row, actor)
         return answer(documents.detail(row))
 
@@ -68,7 +70,10 @@ class RedistributionDetail(BankView):
 class RedistributionCommand(BankView):
     @documented("Control a redistribution", schemas.Redistribution, errors=(404, 409))
     async def post(self, request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
-        """`apply` a plan; `pause`, `resume` or `abort` it while it runs; `rollback` starts one to undo it."""
+        """`apply` starts a plan.
+
+        `pause`, `resume` and `abort` control it. `rollback` starts a new redistribution that undoes it.
+        """
         read_query(request)
         no_body(request, read_bytes(request))
         row = await records.find(redistribution)
@@ -93,7 +98,7 @@ class RedistributionMoves(BankView):
 class RedistributionMove(BankView):
     @documented("Why an account moves", schemas.MoveReason, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str, account: int) -> HttpResponse:
-        """Its partners in both clusters, the transactions that the move saves, its load, and its result."""
+        """The account's trading partners in both clusters, its load, and the move's saving and result."""
         read_query(request)
         return answer(await reason(await records.find(redistribution), account))
 
@@ -101,7 +106,7 @@ class RedistributionMove(BankView):
 class RedistributionLevels(BankView):
     @documented("The partitioner's search", schemas.PartitionerLevels, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
-        """Levels, passes, moves with their gains, qualities; and the part of the hypergraph that is drawn."""
+        """The levels, passes, moves and gains of the search, and the part of the hypergraph that is drawn."""
         read_query(request)
         row = await records.find(redistribution)
         plan = records.unpacked(row.plan)
@@ -137,7 +142,7 @@ class AccessStats(BankView):
 class Automatic(BankView):
     @documented("The automatic trigger", schemas.Trigger)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Its settings, and its decision about the last window."""
+        """The settings of the trigger that starts redistributions, and its decision on the latest traffic."""
         read_query(request)
         return answer(trigger_document(await records.trigger()))
 

@@ -7,23 +7,23 @@ from typing import Any, Final
 
 from bankweb.redistribution.observing import load
 
-FAR: Final = 1.3
-"""A throughput that differs from the predicted one by this factor is explained."""
-SHARE_FAR: Final = 3.0
+DEVIATION_FACTOR: Final = 1.3
+"""An explanation is given if the throughput differs from the prediction by more than this factor."""
+SHARE_TOLERANCE_PCT: Final = 3.0
 """The cross-cluster share matches the prediction if it is within this many percentage points."""
-FULL: Final = 1.0
+BUSY_LOAD_AVERAGE: Final = 1.0
 """Load average per CPU above which the machine counts as busy."""
 
 
 def conditions() -> dict[str, Any]:
     """The factors besides placement that affect the measured throughput.
 
-    ``load``: name of the running load, or "". ``processes_per_cpu``: the one-minute load average of the
-    site's machine, divided by its CPU count.
+    ``load`` is the name of the running benchmark, or "". ``processes_per_cpu`` is the one-minute load average
+    of the site's machine, divided by its CPU count.
     """
     running = load()
-    waiting = os.getloadavg()[0] / (os.cpu_count() or 1)
-    return {"load": "" if running is None else running.name, "processes_per_cpu": round(waiting, 1)}
+    per_cpu = os.getloadavg()[0] / (os.cpu_count() or 1)
+    return {"load": "" if running is None else running.name, "processes_per_cpu": round(per_cpu, 1)}
 
 
 def why_not_as_predicted(
@@ -40,11 +40,15 @@ def why_not_as_predicted(
     """
     if not before or not predicted or not observed:
         return []
-    forecast, found = predicted.get("throughput_tps"), observed.get("throughput_tps")
-    if not forecast or found is None or forecast / FAR <= found <= forecast * FAR:
+    forecast, measured = predicted.get("throughput_tps"), observed.get("throughput_tps")
+    if (
+        not forecast
+        or measured is None
+        or forecast / DEVIATION_FACTOR <= measured <= forecast * DEVIATION_FACTOR
+    ):
         return []
     first = (
-        f"{found:,.0f} transactions a second were measured and {forecast:,.0f} predicted. The prediction"
+        f"{measured:,.0f} transactions a second were measured and {forecast:,.0f} predicted. The prediction"
         " assumes the load and the processor time that the bank had before."
     )
     sentences = [first]
@@ -53,7 +57,7 @@ def why_not_as_predicted(
     share, expected = observed["cross_shard_pct"], predicted["cross_shard_pct"]
     if left:
         sentences.append(f"{left:,} accounts of the plan did not move.")
-    if abs(share - expected) < SHARE_FAR:
+    if abs(share - expected) < SHARE_TOLERANCE_PCT:
         sentences.append(
             f"It is not the placement: {share:.1f} % of the transactions cross clusters, {expected:.1f} %"
             " were predicted."
@@ -77,7 +81,7 @@ def _explain_load(before: str | None, after: str | None) -> list[str]:
 
 
 def _explain_cpu_usage(before: float | None, after: float | None) -> list[str]:
-    if before is None or after is None or after <= FULL:
+    if before is None or after is None or after <= BUSY_LOAD_AVERAGE:
         return []
-    wanted = f"{after:.1f} processes wanted each of its processors, {before:.1f} before the plan"
-    return [f"The machine of this site was busy: {wanted}."]
+    demand = f"{after:.1f} processes wanted each of its processors, {before:.1f} before the plan"
+    return [f"The machine of this site was busy: {demand}."]

@@ -12,9 +12,9 @@ from bankweb.redistribution.traffic import RECENT_S, gatherer
 
 CELLS_MAX: Final = 20_000
 METHODS: Final = {
-    "flat": "Tries to move each account alone, the one that saves most first.",
-    "multilevel": "Merges accounts that trade much into groups, places the groups, and then divides them"
-    " again level by level, moving smaller groups and at last single accounts.",
+    "flat": "Tries to move one account at a time, starting with the move that saves the most.",
+    "multilevel": "Merges accounts that trade a lot into groups and places the groups. Then it splits them"
+    " again level by level, moving smaller groups and finally single accounts.",
     "v-cycle": "Begins with the best placement so far, merges accounts within their clusters, and improves it"
     " level by level.",
 }
@@ -23,11 +23,11 @@ METHODS: Final = {
 
 def summary(row: Redistribution) -> dict[str, Any]:
     """A redistribution as a list item, without moves and levels."""
-    carrying = redistributions().carrying
-    live = carrying is not None and carrying.row.key == row.key
-    mover = carrying.mover if carrying is not None and live else None
+    execution = redistributions().carrying
+    is_running = execution is not None and execution.row.key == row.key
+    mover = execution.mover if execution is not None and is_running else None
     planning, observing = redistributions().planning, redistributions().observing
-    waits = observing if planning is not None and planning.key == row.key else None
+    traffic_wait = observing if planning is not None and planning.key == row.key else None
     return {
         "id": row.key,
         "plan": row.digest,
@@ -40,7 +40,7 @@ def summary(row: Redistribution) -> dict[str, Any]:
         "started": row.started.isoformat() if row.started else None,
         "ended": row.ended.isoformat() if row.ended else None,
         "options": row.options,
-        "observing": waits.document() if waits is not None else None,
+        "observing": traffic_wait.document() if traffic_wait is not None else None,
         "progress": {
             "moved": len(mover.moved) if mover is not None else row.moved,
             "total": row.total,
@@ -71,23 +71,24 @@ def moves(row: Redistribution) -> list[dict[str, Any]]:
 
 
 def search(row: Redistribution) -> list[dict[str, Any]]:
-    """The partitioner's search by method and level, coarsest level first: moves, and the weight they saved.
+    """The partitioner's search as one row per method and level, coarsest level first.
 
-    ``trial``: for the trial plan, which uses a part of the window and is checked on the rest. Level 0 is that
-    of the accounts. ``means``: what the method does. Only moves that were sent as events are counted
-    (``planning.MOVES_TRACED_MAX``).
+    Level 0 has the individual accounts. ``moves`` and ``saved`` are the number of moves and the weight that
+    they saved. They count only moves that were sent as events (see ``planning.MOVES_TRACED_MAX``). ``means``
+    describes the method. ``trial`` marks the rows of the trial plan, which is computed from a part of the
+    traffic and evaluated on the rest.
     """
     plan = records.unpacked(row.plan)
     if not plan or "scale" not in plan:
         return []
     vertices: dict[tuple[bool, str, int], int] = {}
-    found: dict[tuple[bool, str], dict[int, list[int]]] = {}
+    counts_by_method: dict[tuple[bool, str], dict[int, list[int]]] = {}
     for event in records.unpacked(row.events) or []:
         trial, method, level = event.get("trial", False), event.get("method", ""), event.get("level", 0)
         if event["k"] == "hg.level":
             vertices[trial, method, level] = event["vertices"]
         elif event["k"] == "hg.moves":
-            counts = found.setdefault((trial, method), {}).setdefault(level, [0, 0])
+            counts = counts_by_method.setdefault((trial, method), {}).setdefault(level, [0, 0])
             counts[0] += len(event["moves"])
             counts[1] += sum(move[3] for move in event["moves"])
     accounts = gatherer().placement.accounts
@@ -101,7 +102,7 @@ def search(row: Redistribution) -> list[dict[str, Any]]:
             "moves": counts[0],
             "saved": counts[1] // plan["scale"],
         }
-        for (trial, method), levels in found.items()
+        for (trial, method), levels in counts_by_method.items()
         for level, counts in sorted(levels.items(), reverse=True)
     ]
 
@@ -110,9 +111,9 @@ async def shard_map(cells: int) -> dict[str, Any]:
     """The document of ``shard-map/``: owners as ranges, and the figures of each cell of the map."""
     import numpy as np
 
-    here = gatherer()
-    recent = await here.recent()
-    placement = here.placement
+    traffic = gatherer()
+    recent = await traffic.recent()
+    placement = traffic.placement
     blocks = placement.blocks
     per_cell = max(1, -(-placement.accounts // cells))
     edges = np.arange(0, placement.accounts, per_cell)

@@ -11,17 +11,17 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
 
 PER_ACCOUNT_MAX: Final = 20
-"""Only the newest transactions are used: at most this many times the number of accounts."""
-DRAWN: Final = 20_000
+"""At most this many of the newest transactions are used per account of the bank."""
+SAMPLE_PAIRS: Final = 20_000
 """Sample size: the number of random pairs of accounts that have a common partner."""
 EXCESS: Final = 1.5
 EXCESS_LEAST: Final = 0.01
 """Groups exist if the share of sampled pairs that trade with each other exceeds the chance level both by the
 factor ``EXCESS`` and by this absolute margin."""
 SETTLED_PCT: Final = 25.0
-"""Below this share across clusters, groups are already together. The planner uses the same threshold."""
+"""Below this cross-cluster share, the groups are already together. The planner has the same threshold."""
 UNEVEN_PCT: Final = 5.0
-"""The planner also plans for the load alone, if the busiest cluster is this far above the mean."""
+"""If the busiest cluster is this far above the mean, the planner makes a plan just to balance the load."""
 ANYBODY: Final = "accounts trade with all others alike, not in groups that a plan could bring together"
 SETTLED: Final = "accounts that trade with each other share a cluster already"
 
@@ -35,6 +35,7 @@ def doubt(sample: Sample, blocks: Ids, k: int) -> str:
         k: the number of clusters.
     """
     load = sample.load(blocks, k)
+    # The imbalance that sampling noise alone can cause: two standard deviations, in percent.
     chance_pct = 200 * (k / max(int(load.sum()), 1)) ** 0.5
     if 100 * (load.max() / max(float(load.mean()), 1.0) - 1) > UNEVEN_PCT + chance_pct:
         return ""
@@ -53,6 +54,7 @@ def has_groups(sample: Sample, blocks: Ids, k: int) -> bool:
 
     start = sample.start[-PER_ACCOUNT_MAX * sample.vertices - 1 :]
     payers, payees = sample.accounts[start[:-1]], sample.accounts[start[1:] - 1]
+    # Edges in both directions, as parallel arrays: account `one[i]` traded with `other[i]`.
     one = np.concatenate((payers, payees)).astype(np.int64)
     other = np.concatenate((payees, payers)).astype(np.int64)
     if not len(one):
@@ -61,23 +63,25 @@ def has_groups(sample: Sample, blocks: Ids, k: int) -> bool:
     one, other = one[order], other[order]
     first, last = _partners_of(one, sample.vertices)
     rng = np.random.default_rng(0)
-    drawn = rng.integers(0, len(one), DRAWN)
-    middle = one[drawn]
-    left, right = other[drawn], other[rng.integers(first[middle], last[middle])]
+    # Sample paths left - middle - right, and test whether left and right have traded with each other.
+    sampled = rng.integers(0, len(one), SAMPLE_PAIRS)
+    middle = one[sampled]
+    left, right = other[sampled], other[rng.integers(first[middle], last[middle])]
     distinct = left != right
     left, right = left[distinct], right[distinct]
     if not len(left):
         return False
     pairs = np.unique(one * sample.vertices + other)
-    wanted = left * sample.vertices + right
-    found = pairs[np.minimum(np.searchsorted(pairs, wanted), len(pairs) - 1)] == wanted
+    candidates = left * sample.vertices + right
+    have_traded = pairs[np.minimum(np.searchsorted(pairs, candidates), len(pairs) - 1)] == candidates
+    # The probability of such a trade if partners were random.
     with_cluster = np.bincount(one * k + blocks[other], minlength=sample.vertices * k)
     between = np.bincount(blocks[one] * k + blocks[other], minlength=k * k)
     here, there = blocks[left], blocks[right]
     ends = with_cluster[left * k + there] * with_cluster[right * k + here]
     expected = ends / np.maximum(between[here * k + there], 1)
     by_chance = float((1 - np.exp(-expected)).mean())
-    return float(found.mean()) > max(EXCESS * by_chance, by_chance + EXCESS_LEAST)
+    return float(have_traded.mean()) > max(EXCESS * by_chance, by_chance + EXCESS_LEAST)
 
 
 def _partners_of(sorted_accounts: Any, vertices: int) -> tuple[Any, Any]:

@@ -1,4 +1,4 @@
-"""Computes the present latency and throughput from the windows that leaders report."""
+"""Computes the current latency and throughput from the statistics that leaders report periodically."""
 
 from __future__ import annotations
 
@@ -12,15 +12,19 @@ from consensus.protocol.types import NodeId
 from consensus.trace.events import hist_bound_us
 
 SPAN_S: Final = 2.0
-LEAST: Final = 50
+REPLIES_MIN: Final = 50
 """Minimum number of replies needed to compute a 99th percentile."""
 
 
 class LatencyWatch:
-    """A :class:`bankweb.orchestration.node_connections.Listener` with the histograms of the last seconds."""
+    """Keeps the latency histograms and commit counts of the last few seconds.
+
+    It is a :class:`bankweb.orchestration.node_connections.Listener`.
+    """
 
     def __init__(self) -> None:
         self._windows: deque[tuple[float, dict[str, int], int]] = deque(maxlen=4_096)
+        """One entry per reported interval: arrival time, latency histogram, committed transactions."""
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
@@ -48,12 +52,12 @@ class LatencyWatch:
             if at >= since:
                 for bucket, count in hist.items():
                     counts[int(bucket)] += count
-        left = counts.total() / 100
-        if counts.total() < LEAST:
+        tail_left = counts.total() / 100
+        if counts.total() < REPLIES_MIN:
             return None
         for slowest in sorted(counts, reverse=True):
-            left -= counts[slowest]
-            if left <= 0:
+            tail_left -= counts[slowest]
+            if tail_left <= 0:
                 return round(hist_bound_us(slowest) / 1_000, 2)
         return None
 
@@ -67,6 +71,6 @@ class LatencyWatch:
 @cache
 def watch() -> LatencyWatch:
     """The process-wide :class:`LatencyWatch`; it starts listening on first use."""
-    found = LatencyWatch()
-    connections().listeners.append(found)
-    return found
+    listener = LatencyWatch()
+    connections().listeners.append(listener)
+    return listener

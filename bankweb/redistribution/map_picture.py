@@ -9,11 +9,14 @@ from consensus.redistribution.plans import Placement
 
 CELLS_MAX: Final = 2_500
 """Maximum number of cells: fewer than on the script's map, since the paths are part of the page."""
-WIDE: Final = 10 / 6
+ASPECT_RATIO: Final = 10 / 6
 
 
 def picture(placement: Placement) -> dict[str, Any]:
-    """``columns`` and ``rows``; ``paths``: rows of cluster and SVG path; ``text``: the same in words.
+    """The map as a dict for the template.
+
+    ``columns`` and ``rows`` give the size of the grid. ``paths`` has pairs of a cluster and its SVG path.
+    ``text`` describes the map in words.
 
     One cell is one account, or several adjacent accounts, coloured by the owner of the first.
     """
@@ -21,7 +24,7 @@ def picture(placement: Placement) -> dict[str, Any]:
 
     per_cell = max(1, -(-placement.accounts // CELLS_MAX))
     cells = placement.blocks[::per_cell].tolist()
-    columns = max(1, math.ceil(math.sqrt(len(cells) * WIDE)))
+    columns = max(1, math.ceil(math.sqrt(len(cells) * ASPECT_RATIO)))
     sizes = np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist()
     paths = _paths(cells, columns, len(placement.clusters))
     counts = (f"{size:,} in C{cluster}" for cluster, size in zip(placement.clusters, sizes, strict=True))
@@ -35,12 +38,12 @@ def picture(placement: Placement) -> dict[str, Any]:
 
 def _paths(cells: list[int], columns: int, clusters: int) -> list[str]:
     """One path for each cluster: a rectangle for each run of its cells in a row."""
-    drawn: list[list[str]] = [[] for _ in range(clusters)]
+    by_cluster: list[list[str]] = [[] for _ in range(clusters)]
     first = 0
-    for at in range(1, len(cells) + 1):
-        if at < len(cells) and cells[at] == cells[first] and at % columns:
+    for index in range(1, len(cells) + 1):
+        if index < len(cells) and cells[index] == cells[first] and index % columns:
             continue
-        width = at - first
-        drawn[cells[first]].append(f"M{first % columns} {first // columns}h{width}v1h-{width}z")
-        first = at
-    return ["".join(rectangles) for rectangles in drawn]
+        width = index - first
+        by_cluster[cells[first]].append(f"M{first % columns} {first // columns}h{width}v1h-{width}z")
+        first = index
+    return ["".join(rectangles) for rectangles in by_cluster]

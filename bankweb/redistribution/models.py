@@ -10,7 +10,8 @@ from bankweb.runs.records import Run
 class Redistribution(models.Model):
     """A redistribution, from the request for a plan to its end.
 
-    ``key`` is its public id and names its parts in the nodes' logs, so it is never used for other moves.
+    ``key`` is its public id. The key also identifies its batches of moves in the nodes' logs, so it must
+    never be reused for other moves.
     """
 
     key = models.CharField(max_length=32, unique=True)
@@ -20,7 +21,7 @@ class Redistribution(models.Model):
     reason = models.TextField(default="")
     """Why it was refused or failed."""
     origin = models.CharField(max_length=10)
-    """``hand``, ``automatic``, or ``rollback``."""
+    """What started it: ``hand`` (a user), ``automatic`` (the trigger), or ``rollback``."""
     undoes = models.CharField(max_length=32, default="")
     """For a rollback: the key of the redistribution that it undoes."""
     actor = models.CharField(max_length=150)
@@ -41,14 +42,14 @@ class Redistribution(models.Model):
     events = models.BinaryField(null=True)
     """The partitioner's trace events ``hg.*``, a JSON list compressed with zlib."""
     series = models.JSONField(default=list)
-    """Measurements: seconds since the start, percent across clusters in the last second, accounts moved."""
+    """Measurements as rows of: seconds since the start, cross-cluster share in percent, accounts moved."""
 
     def __str__(self) -> str:
         return f"{self.key} {self.status}"
 
 
 class Part(models.Model):
-    """A numbered batch of a plan, with its accounts. It is stored before any node gets its number."""
+    """A numbered batch of a plan's moves. It is stored before its number is sent to any node."""
 
     redistribution = models.ForeignKey(Redistribution, models.CASCADE)
     number = models.IntegerField()
@@ -56,7 +57,9 @@ class Part(models.Model):
     target = models.IntegerField()
     accounts = models.JSONField()
     phase = models.CharField(max_length=16, default="")
+    """How the batch ended, such as ``flipped`` (moved) or ``rolled_back``; "" while it is in progress."""
     taken = models.JSONField(default=list)
+    """The accounts that the source cluster accepted for the migration."""
     began_s = models.FloatField(default=0.0)
     took_ms = models.FloatField(default=0.0)
 
@@ -68,11 +71,11 @@ class Part(models.Model):
 
 
 class Trigger(models.Model):
-    """The one row of the automatic trigger's settings; off by default."""
+    """The settings of the trigger that starts redistributions automatically. There is one row."""
 
     on = models.BooleanField(default=False)
     high_pct = models.FloatField(default=30.0)
-    """The share across clusters above which the trigger fires, if two successive windows exceed it."""
+    """The trigger fires if the cross-cluster share exceeds this in two successive windows."""
     low_pct = models.FloatField(default=20.0)
     """The trigger fires again only after the share has dropped below this."""
     load_high_pct = models.FloatField(default=60.0)
@@ -99,6 +102,6 @@ class Reset(models.Model):
 class Partition(Run):
     """A run of ``manage.py partition`` on an uploaded hypergraph; ``name`` is the file's name.
 
-    ``parameters``: ``parts``, ``imbalance_pct``, ``seed``; ``vertices``, ``nets`` and ``pins`` of the file;
-    ``file``, its name in the data folder.
+    ``parameters`` has the options (``parts``, ``imbalance_pct``, ``seed``), the size of the hypergraph
+    (``vertices``, ``nets``, ``pins``) and the name of its ``file`` in the data folder.
     """

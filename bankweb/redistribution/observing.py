@@ -1,4 +1,8 @@
-"""Estimates when there will be enough traffic for a plan."""
+"""Estimates when there will be enough traffic for a redistribution plan, and waits for it.
+
+The *window* is the sample of recent transactions from which a plan is computed. A *load* is a benchmark that
+generates traffic on the bank that this site shows.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,9 @@ RATE_S: Final = 3.0
 """Seconds of traffic from which the growth of the window is computed."""
 LOOK_S: Final = 0.5
 MINUTES_FROM_S: Final = 100.0
-_LIFE_S: Final = HALF_LIVES_S[-1] / math.log(2)
+"""Durations from this length on are shown in minutes."""
+_MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
+"""The mean time for which a transaction stays in the window."""
 
 
 class Outlook(NamedTuple):
@@ -62,26 +68,28 @@ def outlook(sample: Sample, rate: float) -> Outlook:
     Old traffic is thinned out, so under a steady load the window has at most ``half_life / ln 2`` seconds of
     it.
     """
-    seen = covered(sample)
-    if seen.is_enough:
-        return Outlook(seen.transactions, min(seen.needed, seen.transactions), 0.0, True, rate)
-    most = rate * _LIFE_S
-    if most <= seen.needed or not seen.active:
-        return Outlook(seen.transactions, seen.needed, None, False, rate)
-    left_s = _LIFE_S * math.log((most - seen.transactions) / (most - seen.needed))
-    return Outlook(seen.transactions, seen.needed, round(max(left_s, LOOK_S), 1), False, rate)
+    coverage = covered(sample)
+    if coverage.is_enough:
+        return Outlook(coverage.transactions, min(coverage.needed, coverage.transactions), 0.0, True, rate)
+    size_limit = rate * _MEAN_LIFETIME_S
+    if size_limit <= coverage.needed or not coverage.active:
+        return Outlook(coverage.transactions, coverage.needed, None, False, rate)
+    left_s = _MEAN_LIFETIME_S * math.log(
+        (size_limit - coverage.transactions) / (size_limit - coverage.needed)
+    )
+    return Outlook(coverage.transactions, coverage.needed, round(max(left_s, LOOK_S), 1), False, rate)
 
 
 async def outlook_now() -> tuple[Outlook, Sample]:
     """The outlook of the live bank, and the window that it describes."""
-    here = gatherer()
-    await here.gather()
-    sample = await here.window()
+    traffic = gatherer()
+    await traffic.gather()
+    sample = await traffic.window()
     # The rate covers the time from the start of the load to the last answer of a node. While all nodes are
     # too busy to answer, it is the last known one.
-    until_ms = here.answered_ms or now_ms()
+    until_ms = traffic.answered_ms or now_ms()
     span_s = min(RATE_S, max(LOOK_S, (until_ms - loads().began_ms) / 1_000))
-    return outlook(sample, here.share(span_s, (now_ms() - until_ms) / 1_000)[1] / span_s), sample
+    return outlook(sample, traffic.share(span_s, (now_ms() - until_ms) / 1_000)[1] / span_s), sample
 
 
 async def look() -> tuple[Outlook, Sample]:
@@ -89,8 +97,8 @@ async def look() -> tuple[Outlook, Sample]:
 
     Until the load's first transaction completes, the window and the rate reflect earlier traffic.
     """
-    found, sample = await outlook_now()
-    return (found._replace(eta_s=None, enough=False) if starts() else found), sample
+    estimate, sample = await outlook_now()
+    return (estimate._replace(eta_s=None, enough=False) if starts() else estimate), sample
 
 
 class Observing:
@@ -140,13 +148,13 @@ class Observing:
 
 
 def load() -> Benchmark | None:
-    """The running or waiting benchmark on the live bank, or None."""
+    """The benchmark that is running or queued on the bank that this site shows, or None."""
     running = benchmarks().running
     candidates = [*([running] if running is not None else []), *benchmarks().waiting]
     return next((row for row in candidates if row.bank == SHOWN), None)
 
 
 def starts() -> bool:
-    """Whether there is a load without a completed transaction yet."""
+    """Whether a load is starting: it exists, but has not completed a transaction yet."""
     row = load()
     return row is not None and not (row.progress or {}).get("ended")

@@ -1,8 +1,8 @@
 """Adds missing moves to the trace, such as those from before the site started.
 
-Nodes report each move while it happens (``mig.flip``, ``map.epoch``). Once moves have paused for a while,
-the site reads the shard map from the clusters and records rows that the live state lacks as ``map.moved``.
-Without moves it sends no requests.
+Nodes report each move while it happens (``mig.flip``, ``map.epoch``), but the site can miss those events.
+Once no account has moved for a while, the site reads the shard map from the clusters. It emits ``map.moved``
+events for the moves that the live feed's state lacks. If no account has moved, it sends no requests.
 """
 
 from __future__ import annotations
@@ -23,18 +23,19 @@ from consensus.trace.fold_moves import OWNERS_MAX
 _log = logging.getLogger(__name__)
 
 QUIET_S: Final = 1.5
-"""Longer than the time between two reports of a node: by then all events of a move have arrived."""
+"""How long to wait after a move. It exceeds the report interval, so all its events have arrived by then."""
 TRIES_MAX: Final = 5
-"""Maximum number of attempts if a cluster does not answer; the next move starts again."""
+"""Maximum number of attempts while a cluster does not answer. The next move triggers new attempts."""
 ROWS_MAX: Final = 1_000
 """Maximum number of rows per event."""
 _NEVER: Final = (0, 0)
+"""The (cluster, epoch) assumed for an account that has no move in the live state."""
 _FULL: Final = (0, INT64_MAX)
-"""Placeholder for an account that the live state has no room for, so that its move is not reported again."""
+"""Replaces ``_NEVER`` once the state's table of owners is full, so that moves are not emitted forever."""
 
 
 class OwnersWatch:
-    """A :class:`bankweb.orchestration.node_connections.Listener`."""
+    """Triggers the update after moves. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
 
     def __init__(self) -> None:
         self._seen: dict[NodeId, tuple[int, int]] = {}
@@ -69,14 +70,14 @@ class OwnersWatch:
             while (wait_s := self._changed_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110 (for quiet)
                 await asyncio.sleep(wait_s)
             try:
-                whole = await gatherer().place()
+                all_answered = await gatherer().place()
                 add_missing_moves()
             except Exception:
                 _log.exception("the shard map was not added to the trace")
                 return
-            if whole and time.monotonic() - self._changed_at >= QUIET_S:
+            if all_answered and time.monotonic() - self._changed_at >= QUIET_S:
                 return
-            if not whole:
+            if not all_answered:
                 await asyncio.sleep(QUIET_S)
 
     async def close(self) -> None:
@@ -88,23 +89,23 @@ class OwnersWatch:
 
 def add_missing_moves() -> None:
     """Add the moves that the live state lacks to the trace."""
-    here, state = gatherer(), live_feed().state
-    if here.incarnation < state["inc"]:
+    traffic, state = gatherer(), live_feed().state
+    if traffic.incarnation < state["inc"]:
         return
-    known = state["owners"] if here.incarnation == state["inc"] else {}
+    known = state["owners"] if traffic.incarnation == state["inc"] else {}
     missing = [
-        (account, here.placement.owner(account), epoch)
-        for account, epoch in sorted(here.placement.epochs.items())
+        (account, traffic.placement.owner(account), epoch)
+        for account, epoch in sorted(traffic.placement.epochs.items())
         if epoch > known.get(str(account), _NEVER if len(known) < OWNERS_MAX else _FULL)[1]
     ]
     for start in range(0, len(missing), ROWS_MAX):
         rows = [value for row in missing[start : start + ROWS_MAX] for value in row]
-        connections().on_event({"k": "map.moved", "n": 0, "inc": here.incarnation, "rows": rows})
+        connections().on_event({"k": "map.moved", "n": 0, "inc": traffic.incarnation, "rows": rows})
 
 
 @cache
 def watch() -> OwnersWatch:
     """The process-wide :class:`OwnersWatch`."""
-    made = OwnersWatch()
-    connections().listeners.append(made)
-    return made
+    listener = OwnersWatch()
+    connections().listeners.append(listener)
+    return listener

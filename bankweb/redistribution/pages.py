@@ -42,8 +42,8 @@ from bankweb.tasks import start
 from consensus.redistribution.plans import TIMEOUT_S
 
 LISTED: Final = 50
-PATIENCE_S: Final = 0.3
-"""The longest time that the page of the shard map waits for the nodes' traffic."""
+TRAFFIC_TIMEOUT_S: Final = 0.3
+"""How long the shard map page waits for the nodes' traffic statistics."""
 MOVES_SHOWN: Final = 300
 LOAD: Final[dict[str, Any]] = {
     "preset": "communities",
@@ -52,10 +52,10 @@ LOAD: Final[dict[str, Any]] = {
     "amount": 1,
     "warmup": 0.0,
 }
-"""The load that the page starts.
+"""The benchmark that the page starts to generate traffic.
 
-It is a closed loop, so that throughput can rise, with few clients, so that the site keeps enough processor
-time on a small machine.
+It is a closed-loop load, so that throughput can rise after the moves. It has few clients, so that the site
+keeps enough CPU time on a small machine.
 """
 LOAD_NAME: Final = "communities, from the redistribution page"
 OBSERVE_S: Final = 900.0
@@ -71,7 +71,7 @@ COMMANDS: Final = {
     ABORTED: ("rollback",),
     FAILED: ("rollback",),
 }
-WORDS: Final = {
+BUTTON_LABELS: Final = {
     "apply": "Redistribute",
     "pause": "Pause",
     "resume": "Resume",
@@ -87,27 +87,33 @@ async def shards(request: HttpRequest) -> HttpResponse:
     The page shows the placement as last read, without waiting for slow nodes, and then loads new figures.
 
     Context:
-        stats: as ``access-stats/`` gives them; ``is_new``: they include the nodes' latest answers.
+        stats: the body of ``/api/access-stats/``.
+        is_new: whether ``stats`` includes the latest answers of the nodes.
         moved: the number of accounts that are not in their initial cluster.
         map: :func:`bankweb.redistribution.map_picture.picture`.
     """
-    here = gatherer()
+    traffic = gatherer()
     fragment = bool(request.headers.get("HX-Request"))
-    asked = start(here.gather())
-    await asyncio.wait((asked,), timeout=None if fragment else PATIENCE_S)
-    context = {"stats": await here.stats(), "is_new": asked.done(), "moved": len(here.placement.epochs)}
+    gathering = start(traffic.gather())
+    await asyncio.wait((gathering,), timeout=None if fragment else TRAFFIC_TIMEOUT_S)
+    context = {
+        "stats": await traffic.stats(),
+        "is_new": gathering.done(),
+        "moved": len(traffic.placement.epochs),
+    }
     if fragment:
         return render(request, "partials/shard_tables.html", context)
-    return render(request, "shards.html", {**context, "map": picture(here.placement)})
+    return render(request, "shards.html", {**context, "map": picture(traffic.placement)})
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def redistributions(request: HttpRequest) -> HttpResponse:
     """``/redistributions/``: the present traffic, a new plan, the trigger, and earlier redistributions.
 
-    POST: ``do`` is ``plan``, ``redistribute``, ``load``, ``load-plan``, ``stop`` or ``automatic``. Template
-    ``redistributions.html``; with ``HX-Request`` ``partials/traffic_now.html``. ``?account=`` redirects to
-    the plan that moved that account last, or shows why none did.
+    In a POST, the field ``do`` is ``plan``, ``redistribute``, ``load``, ``load-plan``, ``stop`` or
+    ``automatic``. The template is ``redistributions.html``, or ``partials/traffic_now.html`` with
+    ``HX-Request``. ``?account=`` redirects to the plan that last moved that account, or explains why no plan
+    did.
 
     Context:
         traffic: :func:`bankweb.redistribution.traffic_now.traffic_now`.
@@ -122,26 +128,26 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
     plan_form, trigger_form = PlanForm(), None
     settings = await records.trigger()
     if request.method == "POST":
-        done = request.POST.get("do", "")
+        action = request.POST.get("do", "")
         try:
-            if done in ("plan", "redistribute", "load-plan"):
+            if action in ("plan", "redistribute", "load-plan"):
                 plan_form = PlanForm(request.POST)
                 if plan_form.is_valid():
-                    if done == "load-plan":
+                    if action == "load-plan":
                         await _start_load(actor_of(request))
                     options = {**plan_form.options(), "wait_s": OBSERVE_S}
                     row = await service().begin_plan(options, actor_of(request))
-                    service().plan_on(row, apply_as=actor_of(request) if done == "redistribute" else None)
+                    service().plan_on(row, apply_as=actor_of(request) if action == "redistribute" else None)
                     return redirect("redistribution", row.key)
-            elif done == "load":
+            elif action == "load":
                 await _start_load(actor_of(request))
                 return redirect("redistributions")
-            elif done == "stop":
+            elif action == "stop":
                 running = load()
                 if running is not None:
                     await benchmarks().cancel(running, actor_of(request))
                 return redirect("redistributions")
-            elif done == "automatic":
+            elif action == "automatic":
                 trigger_form = TriggerForm(request.POST, instance=settings)
                 if trigger_form.is_valid():
                     settings = trigger_form.save(commit=False)
@@ -152,12 +158,12 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
             messages.error(request, problem.detail)
     if request.headers.get("HX-Request"):
         return render(request, "partials/traffic_now.html", {"traffic": await traffic_now()})
-    asked = request.GET.get("account", "")
-    why = await _why_moved(asked) if asked else None
+    account_text = request.GET.get("account", "")
+    why = await _why_moved(account_text) if account_text else None
     if why is not None and why["url"]:
         return redirect(why["url"])
-    carrying = service().carrying
-    busy = service().planning or (carrying and carrying.row)
+    execution = service().carrying
+    busy = service().planning or (execution and execution.row)
     context = {
         "traffic": await traffic_now(),
         "plan_form": plan_form,
@@ -173,18 +179,21 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
     return render(request, "redistributions.html", context, status=422 if request.method == "POST" else 200)
 
 
-async def _why_moved(asked: str) -> dict[str, str]:
-    """Why account ``asked`` moved: ``account``, as typed, and the ``url`` of the answer or its ``text``."""
+async def _why_moved(account_text: str) -> dict[str, str]:
+    """Explain why an account moved.
+
+    The result has ``account`` (as typed), and either the ``url`` of the explanation or its ``text``.
+    """
     try:
-        if not asked.isdecimal():
+        if not account_text.isdecimal():
             raise Problem("invalid", "an account is a number")
-        account = int(asked[:12])
+        account = int(account_text[:12])
         moves = await moves_of(account, 1)
         if moves:
-            return {"account": asked, "url": moves[0]["url"], "text": ""}
-        return {"account": asked, "url": "", "text": await home_in_words(account)}
+            return {"account": account_text, "url": moves[0]["url"], "text": ""}
+        return {"account": account_text, "url": "", "text": await home_in_words(account)}
     except Problem as problem:
-        return {"account": asked, "url": "", "text": problem.detail}
+        return {"account": account_text, "url": "", "text": problem.detail}
 
 
 async def _start_load(actor: str) -> None:
@@ -197,14 +206,15 @@ async def _start_load(actor: str) -> None:
 async def redistribution(request: HttpRequest, redistribution: str) -> HttpResponse:
     """``/redistributions/<id>/``: a redistribution, from observing the traffic to its results.
 
-    Template ``redistribution.html``; ``HX-Request``: ``partials/redistribution_state.html``, or with
-    ``?account=`` ``partials/move_why.html``. Context: see :func:`_context` and :func:`_why`; ``key``.
+    The template is ``redistribution.html``. With ``HX-Request`` it is ``partials/redistribution_state.html``,
+    or ``partials/move_why.html`` if ``?account=`` is given. The context has ``key`` and the results of
+    :func:`_context` and :func:`_why`.
     """
     row = await _get_or_404(redistribution)
-    asked = request.GET.get("account", "")
-    why = {"key": row.key, **await _why(row, asked)}
+    account_text = request.GET.get("account", "")
+    why = {"key": row.key, **await _why(row, account_text)}
     if request.headers.get("HX-Request"):
-        if asked:
+        if account_text:
             return render(request, "partials/move_why.html", why)
         response = render(request, "partials/redistribution_state.html", _context(row))
         if row.ended is not None and not row.total:
@@ -213,8 +223,8 @@ async def redistribution(request: HttpRequest, redistribution: str) -> HttpRespo
     return render(request, "redistribution.html", {**_context(row), **why})
 
 
-async def _why(row: Redistribution, asked: str) -> dict[str, Any]:
-    """The plan's explanation for the account ``asked``.
+async def _why(row: Redistribution, account_text: str) -> dict[str, Any]:
+    """The plan's explanation for the account in ``account_text``.
 
     Context:
         why: :func:`bankweb.redistribution.reasons.reason`, or None. Its extra key ``halfway_us`` is a time
@@ -224,25 +234,25 @@ async def _why(row: Redistribution, asked: str) -> dict[str, Any]:
         first_moved: the first account that the plan moves, or "".
     """
     plan = records.unpacked(row.plan)
-    found = {
+    context = {
         "why": None,
         "stays": None,
         "why_error": "",
         "first_moved": plan["moves"][0][0] if plan and plan["moves"] else "",
     }
-    if not asked:
-        return found
+    if not account_text:
+        return context
     try:
-        if not asked.isdecimal():
+        if not account_text.isdecimal():
             raise Problem("invalid", "an account is a number")
-        account = int(asked[:12])
+        account = int(account_text[:12])
         if plan and account not in {move[0] for move in plan["moves"]}:
-            return {**found, "stays": await staying(row, account)}
+            return {**context, "stays": await staying(row, account)}
         why = await reason(row, account)
         halfway_us = round((why["began_us"] or 0) + 500 * (why["took_ms"] or 0))
-        return {**found, "why": {**why, "halfway_us": halfway_us}}
+        return {**context, "why": {**why, "halfway_us": halfway_us}}
     except Problem as problem:
-        return {**found, "why_error": problem.detail}
+        return {**context, "why_error": problem.detail}
 
 
 @require_POST
@@ -287,22 +297,23 @@ def _context(row: Redistribution) -> dict[str, Any]:
     """
     plan = records.unpacked(row.plan)
     moves = documents.moves(row)
-    shown = {**documents.summary(row), "reason": reason_in_words(row)}
-    progress = shown["progress"]
+    summary = {**documents.summary(row), "reason": reason_in_words(row)}
+    progress = summary["progress"]
     commands = COMMANDS.get(row.status, ())
-    if _planning(row) or shown["observing"]:
+    if _planning(row) or summary["observing"]:
         commands = ("abort",)
     if row.status in (DONE, ABORTED, FAILED) and (row.ended is None or not row.moved):
         commands = ()
     return {
-        "row": shown,
+        "row": summary,
         "compiling": service().compiling and row.status == PLANNING,
-        "waits": in_words(eta_s) if (eta_s := (shown["observing"] or {}).get("eta_s")) else "",
+        "waits": in_words(eta_s) if (eta_s := (summary["observing"] or {}).get("eta_s")) else "",
         "planning": _planning(row),
         "advice": advice(row),
         "steps": _steps(row),
         "commands": [
-            (name, WORDS[name], reverse(f"redistribution-{name}", args=[row.key])) for name in commands
+            (name, BUTTON_LABELS[name], reverse(f"redistribution-{name}", args=[row.key]))
+            for name in commands
         ],
         "over": row.ended is not None or row.status == PLANNED,
         "percent": round(100 * progress["moved"] / progress["total"]) if progress["total"] else 0,
@@ -324,7 +335,7 @@ def _context(row: Redistribution) -> dict[str, Any]:
 def _planning(row: Redistribution) -> dict[str, int] | None:
     """The partitioner's progress (``done`` steps out of ``of``); None unless it is running.
 
-    ``seconds``: how long it has run; ``most``: its timeout in minutes.
+    ``seconds`` is how long it has run, and ``most`` is its timeout in minutes.
     """
     if row.status != PLANNING or service().observing is not None:
         return None
@@ -339,25 +350,26 @@ def _planning(row: Redistribution) -> dict[str, int] | None:
 
 def _steps(row: Redistribution) -> list[tuple[str, str]]:
     """Each step and its state."""
-    carrying = service().carrying
-    at = {PLANNING: _planning_step(), REFUSED: 4, PLANNED: 5, RUNNING: 5, PAUSED: 5}.get(
+    execution = service().carrying
+    # The numbers are indexes into STEPS.
+    step = {PLANNING: _planning_step(), REFUSED: 4, PLANNED: 5, RUNNING: 5, PAUSED: 5}.get(
         row.status, len(STEPS)
     )
-    if row.status == RUNNING and carrying is not None and carrying.phase == "verify":
-        at = 6
+    if row.status == RUNNING and execution is not None and execution.phase == "verify":
+        step = 6
     if row.status in (FAILED, ABORTED):
-        at = 5 if row.started else 4 if row.plan else int(row.reason == SEARCH_STOPPED)
+        step = 5 if row.started else 4 if row.plan else int(row.reason == SEARCH_STOPPED)
     if row.origin == "rollback":
         names = STEPS[5:]
-        at = max(0, at - 5)
+        step = max(0, step - 5)
     else:
         names = STEPS
     word = {REFUSED: "failed", FAILED: "failed", ABORTED: "failed", PLANNED: "next"}.get(row.status, "now")
-    return [(name, "done" if i < at else word if i == at else "later") for i, name in enumerate(names)]
+    return [(name, "done" if i < step else word if i == step else "later") for i, name in enumerate(names)]
 
 
 def _planning_step() -> int:
-    """The partitioner's current step, for the plan or its trial."""
+    """The index in :data:`STEPS` that the partitioner has reached, in the plan or in its trial run."""
     events = service().planned_events
     trial = all(event.get("trial", False) for event in events)
     kinds = {event["k"] for event in events if event.get("trial", False) == trial}

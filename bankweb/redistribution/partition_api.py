@@ -1,4 +1,4 @@
-"""REST: partitions of hypergraphs in hMETIS format."""
+"""REST: partitions an uploaded hypergraph (hMETIS format) with the partitioner that places accounts."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ from bankweb.rest.views import BankView, answer
 _PARAMS: Final = (
     Param("parts", "int", "How many parts.", *NUMBERS["parts"]),
     Param(
-        "imbalance_pct", "int", "By how many percent a part may be above the mean.", *NUMBERS["imbalance_pct"]
+        "imbalance_pct",
+        "int",
+        "How far a part's weight may exceed the mean, in percent.",
+        *NUMBERS["imbalance_pct"],
     ),
     Param("seed", "int", "The same seed gives the same parts.", *NUMBERS["seed"]),
 )
@@ -67,7 +70,7 @@ class PartitionDetail(BankView):
 
     @documented("Cancel a partition", schemas.Partition, errors=(404,))
     async def delete(self, request: HttpRequest, partition: int) -> HttpResponse:
-        """Stops a running one or removes it from the queue. A finished one does not change."""
+        """Stops a running job or removes a waiting one from the queue. A finished job does not change."""
         read_query(request)
         no_body(request, read_bytes(request))
         return answer(

@@ -38,8 +38,13 @@ EXAMPLE: Final = b"""% two groups of four, and one net that joins them
 async def start(request: HttpRequest) -> HttpResponse:
     """``/partitions/``: upload a file to partition. Template ``partition.html``; POST opens the result.
 
-    POST ``do=example`` takes :data:`EXAMPLE`. Context: ``form``; ``rows``: the newest, as models;
-    ``example``: its text; ``text_max``, ``vertices_max``: limits.
+    A POST with ``do=example`` partitions :data:`EXAMPLE` instead of an upload.
+
+    Context:
+        form: :class:`PartitionForm`.
+        rows: the newest partitions, as model instances.
+        example: the text of the example.
+        text_max, vertices_max: the limits on a file's size and on its number of vertices.
     """
     form = PartitionForm()
     if request.method == "POST":
@@ -73,8 +78,8 @@ async def result(request: HttpRequest, partition: int) -> HttpResponse:
         form = AgainForm(request.POST)
         if form.is_valid():
             try:
-                begun = await partitions.partitions().again(row, form.numbers(), actor_of(request))
-                return redirect("partition", begun.pk)
+                new_row = await partitions.partitions().again(row, form.numbers(), actor_of(request))
+                return redirect("partition", new_row.pk)
             except Problem as problem:
                 form.add_error(problem.field if problem.field in form.fields else None, problem.detail)
     if request.headers.get("HX-Request"):
@@ -120,8 +125,8 @@ async def _result(row: Partition) -> dict[str, Any]:
         picture: see :func:`bankweb.redistribution.partition_picture.picture`, or None.
         shell: the equivalent shell command.
     """
-    found = row.result or {}
-    sizes = found.get("sizes", [])
+    document = row.result or {}
+    sizes = document.get("sizes", [])
     mean = sum(sizes) / max(len(sizes), 1) or 1.0
     return {
         "row": row,
@@ -129,10 +134,12 @@ async def _result(row: Partition) -> dict[str, Any]:
         "compiling": row.status == RUNNING and row.parameters["pins"] > SMALL_PINS and not await is_warm(),
         "blocks": [
             (number, vertices, weight, 100 * weight / mean)
-            for number, (vertices, weight) in enumerate(zip(found.get("vertices", sizes), sizes, strict=True))
+            for number, (vertices, weight) in enumerate(
+                zip(document.get("vertices", sizes), sizes, strict=True)
+            )
         ],
-        "uneven": 100 * found.get("imbalance", 0.0),
-        "too_uneven": 100 * found.get("imbalance", 0.0) > row.parameters["imbalance_pct"] + 1e-4,
+        "uneven": 100 * document.get("imbalance", 0.0),
+        "too_uneven": 100 * document.get("imbalance", 0.0) > row.parameters["imbalance_pct"] + 1e-4,
         "picture": await asyncio.to_thread(_picture, row) if row.status == DONE else None,
         "shell": partitions.shell_line(row),
     }

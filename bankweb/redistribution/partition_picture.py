@@ -16,6 +16,7 @@ SIZE: Final = 1_000
 HUES: Final = 6
 """The number of colours; further parts repeat them."""
 GOLDEN: Final = math.pi * (3 - math.sqrt(5))
+"""The golden angle in radians. Turning by it from dot to dot fills a disc evenly."""
 
 
 def is_small(vertices: int, pins: int) -> bool:
@@ -26,8 +27,8 @@ def is_small(vertices: int, pins: int) -> bool:
 def picture(text: Text, parts: list[int]) -> dict[str, Any]:
     """SVG paths in a square of :data:`SIZE`.
 
-    ``within`` and ``across``: nets, as lines from their first vertex to the others; ``parts``: rows of hue
-    and dots; ``labels``: rows of number, x, y.
+    ``within`` and ``across`` draw the nets inside one part and across parts, as lines from a net's first
+    vertex to its others. ``parts`` has a (hue, dots) pair per part, and ``labels`` a (number, x, y) tuple.
     """
     numbers = sorted(set(parts))
     places, labels = _places(parts, numbers)
@@ -47,32 +48,33 @@ def picture(text: Text, parts: list[int]) -> dict[str, Any]:
 
 
 def _dots(places: list[str], parts: list[int], number: int) -> str:
-    """Lines of length 0, which their round ends turn into dots."""
+    """The vertices of one part, as lines of length 0. Round line caps turn them into dots."""
     return "".join(f"M{place}h0" for place, part in zip(places, parts, strict=True) if part == number)
 
 
 def _places(parts: list[int], numbers: list[int]) -> tuple[list[str], list[tuple[int, int, int]]]:
     """Positions of the vertices (in a spiral around the centre of each part) and of the part labels."""
     count = max(len(numbers), 1)
+    # The parts' discs lie on a ring around the centre. Both radii are fractions of SIZE.
     ring = 0.0 if count == 1 else 0.31
     disc = 0.4 if count == 1 else min(0.13, ring * math.sin(math.pi / count) * 0.85)
     centres = {}
-    for at, number in enumerate(numbers):
-        angle = 2 * math.pi * at / count - math.pi / 2
+    for index, number in enumerate(numbers):
+        angle = 2 * math.pi * index / count - math.pi / 2
         centres[number] = (0.5 + ring * math.cos(angle), 0.5 + ring * math.sin(angle), angle)
-    most = max(Counter(parts).values(), default=1)
-    seen: Counter[int] = Counter()
+    largest = max(Counter(parts).values(), default=1)
+    placed: Counter[int] = Counter()
     places = []
     for part in parts:
-        radius, turn = disc * math.sqrt((seen[part] + 0.5) / most), seen[part] * GOLDEN
-        seen[part] += 1
+        radius, turn = disc * math.sqrt((placed[part] + 0.5) / largest), placed[part] * GOLDEN
+        placed[part] += 1
         x, y, _ = centres[part]
         places.append(
             f"{SIZE * (x + radius * math.cos(turn)):.0f} {SIZE * (y + radius * math.sin(turn)):.0f}"
         )
-    away = disc + 0.03
+    offset = disc + 0.03
     labels = [
-        (number, round(SIZE * (x + away * math.cos(angle))), round(SIZE * (y + away * math.sin(angle))))
+        (number, round(SIZE * (x + offset * math.cos(angle))), round(SIZE * (y + offset * math.sin(angle))))
         for number, (x, y, angle) in centres.items()
     ]
     return places, labels

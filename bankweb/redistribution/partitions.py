@@ -26,11 +26,11 @@ TEXT_BYTES_MAX: Final = 32 << 20
 """Maximum file size after decompression."""
 VERTICES_MAX: Final = 1_000_000
 UNUSED_S: Final = 3_600.0
-"""Age at which a file without a row is removed; the row of a newer one may not be stored yet."""
+"""A file without a database row is deleted at this age. A newer file's row may not be stored yet."""
 NICE: Final = "10"
-"""The priority of the partitioner, below the bank's."""
+"""The nice value of the partitioner's process, so that the bank gets the CPU first."""
 SMALL_PINS: Final = 500
-"""Up to this many pins, the interpreter is faster than loading the compiled partitioner."""
+"""Up to this many pins (vertices summed over all nets), interpreting is faster than loading Numba code."""
 records: Final = Records(Partition, "partition", kept_max=KEPT_MAX)
 
 
@@ -49,10 +49,10 @@ class Partitions(Processes[Partition]):
             Problem: it is not a hypergraph, or too large (400), or the queue is full (503).
         """
         name = re.sub(r"[^\w.+-]+", "-", Path(name).name)[-80:] or "graph.hgr"
-        found = await asyncio.to_thread(_validate_file, data, name)
+        counts = await asyncio.to_thread(_validate_file, data, name)
         file = f"{secrets.token_hex(8)}.hgr"
         await asyncio.to_thread(_write, file, data)
-        row = await self._begin(name, {**parameters, **found, "file": file}, actor)
+        row = await self._begin(name, {**parameters, **counts, "file": file}, actor)
         await _prune()
         return row
 
@@ -73,16 +73,16 @@ class Partitions(Processes[Partition]):
         return await self.queue(Partition(actor=actor, name=name, parameters=parameters))
 
     def options(self, row: Partition) -> list[str]:
-        asked = row.parameters
+        given = row.parameters
         return [
-            *("partition", str(path(asked["file"])), "--k", str(asked["parts"])),
-            *("--epsilon", f"{asked['imbalance_pct'] / 100:g}", "--seed", str(asked["seed"])),
+            *("partition", str(path(given["file"])), "--k", str(given["parts"])),
+            *("--epsilon", f"{given['imbalance_pct'] / 100:g}", "--seed", str(given["seed"])),
             *("--output", str(parts_path(row)), "--json", "--progress"),
         ]
 
     def command(self, row: Partition) -> list[str]:
-        switch = ["env", "NUMBA_DISABLE_JIT=1"] if row.parameters["pins"] <= SMALL_PINS else []
-        return [*switch, "nice", "-n", NICE, *super().command(row)]
+        prefix = ["env", "NUMBA_DISABLE_JIT=1"] if row.parameters["pins"] <= SMALL_PINS else []
+        return [*prefix, "nice", "-n", NICE, *super().command(row)]
 
     def on_progress(self, row: Partition, line: dict[str, Any]) -> None:
         row.progress = line["progress"]
@@ -90,8 +90,8 @@ class Partitions(Processes[Partition]):
 
 def shell_line(row: Partition) -> str:
     """The shell command for the same partition."""
-    asked = row.parameters
-    options = f"--k {asked['parts']} --epsilon {asked['imbalance_pct'] / 100:g} --seed {asked['seed']}"
+    given = row.parameters
+    options = f"--k {given['parts']} --epsilon {given['imbalance_pct'] / 100:g} --seed {given['seed']}"
     return f"{project.command('partition')} {row.name} {options} --output {parts_name(row)}"
 
 
@@ -151,14 +151,14 @@ def _write(file: str, data: bytes) -> None:
 async def _prune() -> None:
     """Remove the files of deleted rows."""
     rows = Partition.objects.values_list("pk", "parameters__file")
-    named = await store.read(lambda: {name for pk, file in rows for name in (file, f"{pk}.part")})
-    await asyncio.to_thread(_remove_all_but, named)
+    in_use = await store.read(lambda: {name for pk, file in rows for name in (file, f"{pk}.part")})
+    await asyncio.to_thread(_remove_all_but, in_use)
 
 
-def _remove_all_but(named: set[str]) -> None:
+def _remove_all_but(in_use: set[str]) -> None:
     for file in path("").iterdir():
         with contextlib.suppress(FileNotFoundError):  # another upload may remove it at the same time
-            if file.name not in named and time.time() - file.stat().st_mtime > UNUSED_S:
+            if file.name not in in_use and time.time() - file.stat().st_mtime > UNUSED_S:
                 file.unlink()
 
 

@@ -1,4 +1,4 @@
-"""Makes plans, one at a time: waits for enough traffic, runs the partitioner, stores its result."""
+"""Makes redistribution plans, one at a time: waits for traffic, runs the partitioner, stores the plan."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Planning(ABC):
         self.search_began = records.now()
         """When the current plan began, or stopped waiting for traffic."""
         self.compiling = False
-        """The current plan waits while its partitioner is compiled, once per installation."""
+        """Whether the current plan is waiting for the partitioner to compile (once per installation)."""
         self.planned_events: list[dict[str, Any]] = []
         """The partitioner's events for the current plan, so far."""
         self._search: asyncio.Future[tuple[dict[str, Any], list[dict[str, Any]]]] | None = None
@@ -63,7 +63,7 @@ class Planning(ABC):
 
     @abstractmethod
     def _free(self) -> None:
-        """Raise Problem if a redistribution is under way, or nodes have another topology (409)."""
+        """Raise a 409 Problem if a redistribution is in progress, or if nodes have a different topology."""
 
     @abstractmethod
     async def apply(self, row: Redistribution, actor: str) -> None:
@@ -72,10 +72,10 @@ class Planning(ABC):
     async def plan(
         self, options: dict[str, Any], actor: str, origin: str = "hand", locked: set[int] | None = None
     ) -> Redistribution:
-        """Make a plan and wait for it. ``locked``: accounts that stay.
+        """Make a plan and wait for it. The accounts in ``locked`` must not move.
 
         Raises:
-            Problem: one is being made or carried out (409), or making it failed (503).
+            Problem: another plan is being made or carried out (409), or planning failed (503).
         """
         row = await self.begin_plan(options, actor, origin)
         # The plan is completed even if the client disconnects or the request times out.
@@ -83,7 +83,7 @@ class Planning(ABC):
         return row
 
     async def begin_plan(self, options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
-        """A row with status ``planning``, to be shown while :meth:`plan_on` makes the plan."""
+        """Store a row with the status ``planning``, which pages show while :meth:`plan_on` makes the plan."""
         self._free()
         row = Redistribution(
             key=secrets.token_hex(16),
@@ -111,7 +111,10 @@ class Planning(ABC):
         return self._search is not None and self._search.cancel()
 
     def plan_on(self, row: Redistribution, apply_as: str | None = None) -> None:
-        """Make the plan of ``row`` in the background, and carry it out in the name of ``apply_as``."""
+        """Make the plan of ``row`` in the background.
+
+        If ``apply_as`` names a user, then apply it as that user.
+        """
         self._start(self._plan_in_background(row, apply_as))
 
     async def _plan_in_background(self, row: Redistribution, apply_as: str | None) -> None:
@@ -134,20 +137,20 @@ class Planning(ABC):
                 await action_log.record(row.actor, "redistribution-plan", arguments, row.status)
 
     async def _plan(self, row: Redistribution, locked: set[int]) -> None:
-        here = gatherer()
+        traffic = gatherer()
         try:
             sample = await self._collect_traffic(row)
             if sample is None:
                 await _finish(row, ABORTED, STOPPED)
                 return
-            now_tps, now = watch().tps(BEFORE_S), conditions()
+            now_tps, current_conditions = watch().tps(BEFORE_S), conditions()
             refusal = refusal_of(sample)
-            found = (
-                (_refused_plan(refusal, here.figures_of(sample)), [])
+            result = (
+                (_refused_plan(refusal, traffic.figures_of(sample)), [])
                 if refusal
                 else await self._run_search(row, sample, locked)
             )
-            if found is None:
+            if result is None:
                 await _finish(row, ABORTED, SEARCH_STOPPED)
                 return
         except PlanError as error:
@@ -162,22 +165,22 @@ class Planning(ABC):
         finally:
             self.planning = None
             if self.compiling:
-                # A plan compiles only the functions that it calls.
+                # Planning compiled only the functions that it called. Compile the others now.
                 self.compiling = False
                 self._start(self._compile_the_rest())
-        made, events = found
-        refused = made["status"] == "refused"
-        with_throughput(made["before"], made["predicted"], now_tps)
-        made["before"] |= now
+        plan, events = result
+        refused = plan["status"] == "refused"
+        with_throughput(plan["before"], plan["predicted"], now_tps)
+        plan["before"] |= current_conditions
         await _change(
             row,
             status=REFUSED if refused else PLANNED,
-            reason=made["reason"],
-            digest=made["id"],
-            total=len(made["moves"]),
-            before=made["before"],
-            predicted=made["predicted"],
-            plan=records.packed(made),
+            reason=plan["reason"],
+            digest=plan["id"],
+            total=len(plan["moves"]),
+            before=plan["before"],
+            predicted=plan["predicted"],
+            plan=records.packed(plan),
             events=records.packed(events),
             ended=records.now() if refused else None,
         )
@@ -203,11 +206,11 @@ class Planning(ABC):
                 await asyncio.gather(search, return_exceptions=True)
         if search.cancelled():
             return None
-        made, events = search.result()
-        if made["status"] == "refused":
+        plan, events = search.result()
+        if plan["status"] == "refused":
             # Report the same cause that the page showed before planning.
-            made["cause"] = await asyncio.to_thread(doubt, sample, placement.blocks, len(placement.clusters))
-        return made, events
+            plan["cause"] = await asyncio.to_thread(doubt, sample, placement.blocks, len(placement.clusters))
+        return plan, events
 
     async def _compile_the_rest(self) -> None:
         try:
@@ -251,21 +254,21 @@ class Planning(ABC):
 
 def refusal_of(sample: Sample) -> str:
     """Why ``sample`` is too small for a plan; "" if it is not. This needs no search."""
-    seen = covered(sample)
-    return "" if seen.is_enough else seen.refusal
+    coverage = covered(sample)
+    return "" if coverage.is_enough else coverage.refusal
 
 
-def _refused_plan(reason: str, now: dict[str, Any]) -> dict[str, Any]:
+def _refused_plan(reason: str, figures: dict[str, Any]) -> dict[str, Any]:
     """A refused plan, in the form in which the planner returns one."""
-    made = {"id": "", "status": "refused", "reason": reason, "moves": [], "table": [], "method": ""}
-    return {**made, "before": dict(now), "predicted": dict(now)}
+    plan = {"id": "", "status": "refused", "reason": reason, "moves": [], "table": [], "method": ""}
+    return {**plan, "before": dict(figures), "predicted": dict(figures)}
 
 
 async def _change(row: Redistribution, **values: Any) -> None:
     """Update ``row``, retrying until the database accepts it.
 
     Raises:
-        Problem: that takes too long (503); the update is still retried.
+        Problem: the database has not confirmed it in time (503). The retries continue.
     """
     await decided(insist(partial(records.change, row, **values)))
 

@@ -1,4 +1,8 @@
-"""Explains why an account moved or stayed, by its partners, the savings and its load."""
+"""Explains why an account moved or stayed, from its trading partners, the savings and its load.
+
+An account's partners are the accounts that it has had transactions with. The partitioner numbers accounts
+from 0, hence the offsets of 1.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +29,19 @@ async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
         Problem: the plan does not move that account (404).
     """
     moves = documents.moves(row)
-    place = next((i for i, move in enumerate(moves) if move["account"] == account), None)
-    if place is None:
+    index = next((i for i, move in enumerate(moves) if move["account"] == account), None)
+    if index is None:
         raise Problem("not_found", f"plan {row.key[:8]} does not move account {account}")
     plan = records.unpacked(row.plan)
-    move = moves[place]
+    move = moves[index]
     return {
         **move,
-        "place": place + 1,
+        "place": index + 1,
         "of": len(moves),
         "window": (row.before or {}).get("window"),
-        "partners": await _partners(plan, moves, place),
-        "from_plan": place < len(plan.get("partners", ())),
-        "load_pct": _loads(plan, moves, place),
+        "partners": await _partners(plan, moves, index),
+        "from_plan": index < len(plan.get("partners", ())),
+        "load_pct": _loads(plan, moves, index),
         "undoes": row.undoes or None,
         **await _move_result(row, account),
     }
@@ -54,81 +58,83 @@ async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
     Raises:
         Problem: the bank has no such account (404).
     """
-    here = gatherer()
-    if not 1 <= account <= here.placement.accounts:
-        raise Problem("not_found", f"the bank has accounts 1 to {here.placement.accounts}, not {account}")
-    await here.gather(fresh_s=FRESH_S)
-    sample = await here.lately()
-    found = await asyncio.to_thread(sample.partners, account - 1, here.placement.accounts)
-    goes = {move["account"]: move["to"] for move in documents.moves(row)}
+    traffic = gatherer()
+    if not 1 <= account <= traffic.placement.accounts:
+        raise Problem("not_found", f"the bank has accounts 1 to {traffic.placement.accounts}, not {account}")
+    await traffic.gather(fresh_s=FRESH_S)
+    sample = await traffic.lately()
+    partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
+    targets = {move["account"]: move["to"] for move in documents.moves(row)}
     shared: Counter[int] = Counter()
-    for other, count in found:
-        shared[goes.get(other + 1, here.placement.owner(other + 1))] += count
-    own = here.placement.owner(account)
-    ordered = sorted(shared.items(), key=lambda each: (-each[1], each[0] != own, each[0]))
+    for other, count in partners:
+        shared[targets.get(other + 1, traffic.placement.owner(other + 1))] += count
+    own_cluster = traffic.placement.owner(account)
+    ordered = sorted(shared.items(), key=lambda item: (-item[1], item[0] != own_cluster, item[0]))
     return {
         "account": account,
-        "cluster": own,
+        "cluster": own_cluster,
         "clusters": [{"cluster": cluster, "transactions": count} for cluster, count in ordered],
         "transactions": sum(shared.values()),
-        "best": not ordered or ordered[0][0] == own,
+        "best": not ordered or ordered[0][0] == own_cluster,
     }
 
 
 async def crossed(account: AccountId) -> tuple[ClusterId, int, int]:
-    """Where ``account`` was at first, and how many of its recent transactions cross clusters.
+    """The initial cluster of ``account``, and how many of its recent transactions cross clusters.
 
     Returns:
         Its initial cluster, the count under the initial placement, and the count under the current one.
     """
-    bank, here = topology(), gatherer()
-    sample = await here.lately()
-    found = await asyncio.to_thread(sample.partners, account - 1, here.placement.accounts)
-    home, owner = bank.home(account), here.placement.owner(account)
+    bank, traffic = topology(), gatherer()
+    sample = await traffic.lately()
+    partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
+    home, owner = bank.home(account), traffic.placement.owner(account)
     assert home is not None, "the caller has checked the number"
-    before = sum(count for other, count in found if bank.home(other + 1) is not home)
-    now = sum(count for other, count in found if here.placement.owner(other + 1) != owner)
+    before = sum(count for other, count in partners if bank.home(other + 1) is not home)
+    now = sum(count for other, count in partners if traffic.placement.owner(other + 1) != owner)
     return home.id, before, now
 
 
-async def _partners(plan: dict[str, Any], moves: list[dict[str, Any]], place: int) -> list[dict[str, Any]]:
-    """The most frequent partners of the account in ``moves[place]``, and their clusters when it moves.
+async def _partners(plan: dict[str, Any], moves: list[dict[str, Any]], index: int) -> list[dict[str, Any]]:
+    """The most frequent partners of the account in ``moves[index]``, and their clusters when it moves.
 
-    The plan has them for its first moves; for later ones they come from the present traffic.
+    The plan stores the partners only for its first moves. For later moves they come from the current traffic.
     """
-    account = moves[place]["account"]
-    goes = {move["account"]: (i, move["to"]) for i, move in enumerate(moves)}
+    account = moves[index]["account"]
+    planned = {move["account"]: (i, move["to"]) for i, move in enumerate(moves)}
     partners: list[tuple[int, int, int]]
 
     def cluster_then(other: AccountId) -> int:
-        if other not in goes:
+        if other not in planned:
             return gatherer().placement.owner(other)
-        turn, target = goes[other]
-        return target if turn < place else int(moves[turn]["from"])
+        position, target = planned[other]
+        return target if position < index else int(moves[position]["from"])
 
-    if place < len(plan.get("partners", ())):
-        partners = [(row[0], row[1], row[2]) for row in plan["partners"][place]]
+    if index < len(plan.get("partners", ())):
+        partners = [(row[0], row[1], row[2]) for row in plan["partners"][index]]
     else:
-        here = gatherer()
-        await here.gather(fresh_s=FRESH_S)
-        sample = await here.lately()
-        found = await asyncio.to_thread(sample.partners, account - 1, PARTNERS)
-        partners = [(other + 1, count, cluster_then(other + 1)) for other, count in found]
+        traffic = gatherer()
+        await traffic.gather(fresh_s=FRESH_S)
+        sample = await traffic.lately()
+        counts = await asyncio.to_thread(sample.partners, account - 1, PARTNERS)
+        partners = [(other + 1, count, cluster_then(other + 1)) for other, count in counts]
     return [
         {
             "account": other,
             "transactions": count,
             "cluster": cluster,
             # Whether the partner moves to the same cluster later.
-            "follows": other in goes and goes[other][0] > place and goes[other][1] == moves[place]["to"],
-            "preceded": other in goes and goes[other][0] < place,
+            "follows": other in planned
+            and planned[other][0] > index
+            and planned[other][1] == moves[index]["to"],
+            "preceded": other in planned and planned[other][0] < index,
         }
         for other, count, cluster in partners
     ]
 
 
-def _loads(plan: dict[str, Any], moves: list[dict[str, Any]], place: int) -> list[dict[str, Any]] | None:
-    """Percent of the load of both clusters before and after the move; None if the plan lacks it."""
+def _loads(plan: dict[str, Any], moves: list[dict[str, Any]], index: int) -> list[dict[str, Any]] | None:
+    """The load share of both clusters before and after the move; None if the plan has no weights."""
     if "weights" not in plan:
         return None
     clusters = gatherer().placement.clusters
@@ -138,15 +144,18 @@ def _loads(plan: dict[str, Any], moves: list[dict[str, Any]], place: int) -> lis
     def shares() -> dict[int, float]:
         return {cluster: round(100 * load[cluster] / total, 2) for cluster in (move["from"], move["to"])}
 
-    move = moves[place]
-    for one in moves[:place]:
-        load[one["from"]] -= one["load"]
-        load[one["to"]] += one["load"]
+    move = moves[index]
+    for earlier in moves[:index]:
+        load[earlier["from"]] -= earlier["load"]
+        load[earlier["to"]] += earlier["load"]
     before = shares()
     load[move["from"]] -= move["load"]
     load[move["to"]] += move["load"]
     after = shares()
-    return [{"cluster": each, "before": before[each], "after": after[each]} for each in before]
+    return [
+        {"cluster": cluster_id, "before": before[cluster_id], "after": after[cluster_id]}
+        for cluster_id in before
+    ]
 
 
 async def _move_result(row: Redistribution, account: AccountId) -> dict[str, Any]:

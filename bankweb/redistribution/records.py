@@ -52,7 +52,10 @@ Logged = tuple[store.Handler, Any]
 
 
 async def decide(write: Awaitable[None], row: Redistribution, status: str) -> None:
-    """Await ``write``, which saves ``status`` for ``row`` (:func:`bankweb.decisions.stored`)."""
+    """Await ``write``, which saves ``status`` for ``row``, and check the row if it is not acknowledged.
+
+    See :func:`bankweb.decisions.stored`.
+    """
     await stored(write, Redistribution.objects.filter(key=row.key, status=status).exists)
 
 
@@ -89,7 +92,7 @@ async def begin(row: Redistribution, *logged: Logged) -> None:
 
 
 async def steer(row: Redistribution, status: str, *logged: Logged) -> None:
-    """Store that a user paused, resumed or aborted ``row``, unless it has ended meanwhile.
+    """Store that a user paused, resumed or aborted ``row``, unless it has already ended.
 
     Raises:
         StoreError: that could not be stored.
@@ -139,8 +142,8 @@ async def newest_automatic() -> Redistribution | None:
 
 async def unfinished() -> list[Redistribution]:
     """Redistributions of an earlier process that were planning, running, paused, or still aborting."""
-    wanted = (PLANNING, RUNNING, PAUSED, ABORTED)
-    rows = Redistribution.objects.filter(status__in=wanted, ended=None).order_by("id")
+    statuses = (PLANNING, RUNNING, PAUSED, ABORTED)
+    rows = Redistribution.objects.filter(status__in=statuses, ended=None).order_by("id")
     return await store.read(lambda: list(rows))
 
 
@@ -164,7 +167,7 @@ async def parts_of(row: Redistribution) -> list[mover.MoveBatch]:
 
 
 async def part_with(row: Redistribution, account: AccountId) -> mover.MoveBatch | None:
-    """The batch that moved ``account``, else the last that tried to; None before the first."""
+    """The batch that moved ``account``, else the last batch that tried to; None if none has tried."""
     tried = [part for part in await parts_of(row) if account in part.accounts]
     return next((part for part in tried if account in part.moved), tried[-1] if tried else None)
 

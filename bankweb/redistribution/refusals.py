@@ -14,9 +14,9 @@ EXAMPLE: Final = "learn-and-move"
 
 
 def reason_in_words(row: Redistribution) -> str:
-    """Why ``row`` was refused or failed, with the figures of the page's table.
+    """Why ``row`` was refused or failed, using the same figures as the page's table.
 
-    The planner's own message quotes the shares measured on the held-out traffic instead.
+    The planner's own message could confuse, because it quotes the shares measured on held-out traffic.
     """
     from consensus.redistribution.partitioner.request import NO_STRUCTURE  # imported here: it needs NumPy
 
@@ -31,27 +31,28 @@ def reason_in_words(row: Redistribution) -> str:
 
 
 def advice(row: Redistribution) -> dict[str, str] | None:
-    """The next step after a refused plan; None for any other.
+    """What to do after a plan was refused for too little or unstructured traffic; otherwise None.
 
-    Keys: ``text``, ``button`` (a label), ``do`` (the action it posts), ``example`` (a scenario name, or "").
+    The result has the ``text``, the label of a ``button``, the action that the button posts (``do``), and the
+    name of an ``example`` scenario or "".
     """
     # Imported here, since it needs NumPy.
     from consensus.redistribution.partitioner.request import NO_STRUCTURE, TOO_THIN
 
     if row.status != REFUSED or not row.reason.startswith((TOO_THIN, NO_STRUCTURE)):
         return None
-    is_thin, runs = row.reason.startswith(TOO_THIN), load() is not None
-    if is_thin and runs:
+    too_little_traffic, has_load = row.reason.startswith(TOO_THIN), load() is not None
+    if too_little_traffic and has_load:
         text = "A load runs and adds the missing transactions; a new plan waits for them."
-    elif is_thin:
+    elif too_little_traffic:
         text = "Start the load: it adds the missing transactions within minutes, and the plan waits for them."
-    elif runs:
+    elif has_load:
         text = "A load runs; a new plan also uses the transactions that it has sent since."
     else:
         text = "Start the “communities” load: its accounts trade in groups, which a plan can bring together."
     return {
         "text": text,
-        "button": "Plan again" if runs else "Start the load and plan again",
-        "do": "plan" if runs else "load-plan",
-        "example": "" if is_thin else EXAMPLE,
+        "button": "Plan again" if has_load else "Start the load and plan again",
+        "do": "plan" if has_load else "load-plan",
+        "example": "" if too_little_traffic else EXAMPLE,
     }

@@ -11,7 +11,7 @@ from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, exampl
 
 
 class PlanOptions(RequestBody):
-    dry_run: Annotated[bool, about("False: carry the plan out at once."), example(True)] = True
+    dry_run: Annotated[bool, about("If false, the plan is carried out immediately."), example(True)] = True
     max_moves: Annotated[int, Meta(ge=0, le=10_000_000)] | UnsetType = UNSET
     price: Annotated[float, Meta(ge=0, le=1_000)] | UnsetType = UNSET
     epsilon: Annotated[float, Meta(ge=0.001, le=1)] | UnsetType = UNSET
@@ -21,7 +21,7 @@ class PlanOptions(RequestBody):
         Annotated[
             float,
             Meta(ge=0, le=WAIT_MAX_S),
-            about("Seconds to wait, while there is traffic, until the window is large enough."),
+            about("The longest wait, in seconds, for enough traffic to plan from."),
         ]
         | UnsetType
     ) = UNSET
@@ -44,14 +44,13 @@ class Figures(Body):
     throughput_tps: (
         Annotated[
             float | None,
-            about("Committed per second; predicted: under full load. Null: there is no traffic."),
+            about("Commits per second; null without traffic. A prediction assumes full load."),
         ]
         | UnsetType
     ) = UNSET
-    load: Annotated[str, about("The load that ran; empty without one.")] | UnsetType = UNSET
+    load: Annotated[str, about("The name of the running benchmark, or empty.")] | UnsetType = UNSET
     processes_per_cpu: (
-        Annotated[float, about("Processes that wanted each processor of the site's machine, last minute.")]
-        | UnsetType
+        Annotated[float, about("The one-minute load average of the site's machine, per CPU.")] | UnsetType
     ) = UNSET
 
 
@@ -62,9 +61,9 @@ class MoveProgress(Body):
 
 
 class ObservationProgress(Body):
-    transactions: Annotated[int, about("Transactions in the window.")]
+    transactions: Annotated[int, about("Recent transactions that a plan could use.")]
     needed: Annotated[int, about("Transactions that a plan needs, roughly.")]
-    eta_s: Annotated[float | None, about("Null: never, at this rate.")]
+    eta_s: Annotated[float | None, about("Seconds until there are enough; null if this rate is too low.")]
 
 
 class Redistribution(Body):
@@ -79,10 +78,10 @@ class Redistribution(Body):
     started: Time | None
     ended: Time | None
     options: Document
-    observing: Annotated[ObservationProgress | None, about("While it waits for traffic.")]
+    observing: Annotated[ObservationProgress | None, about("Set while the plan waits for traffic.")]
     progress: MoveProgress
     before: Figures | None
-    predicted: Annotated[Figures | None, about("Expected on traffic that the plan was not made from.")]
+    predicted: Annotated[Figures | None, about("Estimated on held-out traffic, which planning did not use.")]
     observed: Annotated[Figures | None, about("Measured in the seconds after the last move.")]
 
 
@@ -92,7 +91,8 @@ class RedistributionDetail(Redistribution):
     series: Annotated[
         list[list[float | None]],
         about(
-            "Seconds since the start, percent across clusters, accounts moved, commits per second, p99 in ms."
+            "Rows of [seconds since the start, cross-cluster percentage, accounts moved, "
+            "commits per second, p99 in ms]."
         ),
     ]
 
@@ -109,11 +109,14 @@ class Move(Body):
 
 class PartitionerLevels(Body):
     method: str | None
-    events: Annotated[list[Document], about("hg.level, hg.moves, hg.quality.")]
-    snapshot: Annotated[Document | None, about("Busiest accounts, heaviest nets: vertices, nets.")]
+    events: Annotated[list[Document], about("Trace events of the kinds hg.level, hg.moves and hg.quality.")]
+    snapshot: Annotated[Document | None, about("The busiest accounts (`vertices`) and the heaviest `nets`.")]
     course: Annotated[
         list[list[float]],
-        about("Moves made, km1 then, percent of the heaviest cluster above the mean: load, accounts."),
+        about(
+            "Rows of [moves made, cut (km1), load imbalance, account imbalance]. An imbalance is the "
+            "percentage by which the heaviest cluster exceeds the mean."
+        ),
     ]
 
 
@@ -123,7 +126,7 @@ class ShardMap(Body):
     accounts: int
     clusters: list[Document]
     ranges: Annotated[list[list[int]], about("[first, last, cluster].")]
-    per_cell: Annotated[int, about("Accounts of one cell.")]
+    per_cell: Annotated[int, about("The number of accounts per cell.")]
     cells: Annotated[list[int], about("Cluster of each cell.")]
     heat: Annotated[list[int], about("Accesses of each cell.")]
     recent_s: Annotated[float, about("Seconds that heat covers.")]
@@ -131,17 +134,19 @@ class ShardMap(Body):
 
 
 class AccessStats(Body):
-    half_life_s: Annotated[float, about("Age at which traffic counts half: 60 s, more on a slow bank.")]
-    transactions: Annotated[int, about("Transactions in the fading window.")]
-    active: Annotated[int, about("Accounts in them.")]
+    half_life_s: Annotated[float, about("Age at which traffic has half weight: 60 s, or more at low rates.")]
+    transactions: Annotated[int, about("Transactions in the sample, which thins out with age.")]
+    active: Annotated[int, about("The number of accounts in these transactions.")]
     reads: int
     silent: Annotated[list[int], about("Nodes that did not answer; their traffic is missing.")]
     missed: Annotated[int, about("Entries that nodes dropped before the site read them.")]
     cross_shard_pct: float | None
     clusters: list[Document]
     recent_s: float
-    hot: Annotated[list[Document], about("account, cluster, count.")]
-    history: Annotated[Document, about("Rows by age from the newest, columns of neighbouring accounts.")]
+    hot: Annotated[list[Document], about("The most accessed accounts: account, cluster, count.")]
+    history: Annotated[
+        Document, about("Access counts: a row per interval, newest first; a column per account range.")
+    ]
 
 
 class MoveReason(Body):
@@ -150,19 +155,21 @@ class MoveReason(Body):
     of: int
     saved: Annotated[int, about("Transactions of the window that no longer cross clusters.")]
     partners_here: Annotated[int, about("Transactions shared with accounts of its old cluster.")]
-    partners_there: Annotated[int, about("The same for its new cluster, when its turn comes.")]
+    partners_there: Annotated[int, about("The same for its new cluster, at the time of its move.")]
     load: Annotated[int, about("Accesses to the account.")]
     window: int | None
     partners: Annotated[list[Document], about("The accounts that it shares most transactions with.")]
-    from_plan: Annotated[bool, about("False: partners are those of the traffic now.")]
-    load_pct: Annotated[list[Document] | None, about("cluster, before, after: percent of the load.")]
+    from_plan: Annotated[bool, about("False if `partners` comes from current traffic, not from the plan.")]
+    load_pct: Annotated[
+        list[Document] | None, about("Each cluster's load in percent, before and after the move.")
+    ]
     undoes: str | None
     part: int | None
     phase: str | None
     moved: bool
     began_us: Annotated[int | None, about("UTC microseconds.")]
     took_ms: float | None
-    together: Annotated[int, about("Accounts that were moved in the same part.")]
+    together: Annotated[int, about("The number of accounts in its batch (`part`).")]
 
 
 class Partition(Body):
@@ -175,7 +182,7 @@ class Partition(Body):
     started: Time | None
     ended: Time | None
     parameters: Annotated[Document, about("parts, imbalance_pct, seed; vertices, nets and pins of the file.")]
-    progress: Annotated[Document, about("Searches done, their total, and the least km1 so far.")]
+    progress: Annotated[Document, about("Searches done, their total, and the lowest cut (km1) so far.")]
     result: Annotated[Document | None, about("The document of `partition --json`.")]
 
 
@@ -187,7 +194,7 @@ class Trigger(Body):
     window_s: float
     cooldown_s: float
     armed: bool
-    said: Annotated[str, about("Its judgement of the last window.")]
+    said: Annotated[str, about("The trigger's decision after its latest check.")]
 
 
 RedistributionPage = page_of(Redistribution)

@@ -1,8 +1,8 @@
-"""Plans redistributions of the live bank, carries them out, pauses and undoes them, one at a time.
+"""Plans, carries out, pauses and undoes redistributions of the site's bank, one at a time.
 
-Decisions of users and of the trigger are stored before they are answered, and before a plan is carried out.
-After a restart, the site continues: running redistributions continue, paused ones stay paused, aborted ones
-complete their open batches, and unfinished plans are marked as failed.
+A decision of a user or of the automatic trigger is stored before it is answered or acted on. So the site can
+continue after a restart. Running redistributions resume and paused ones stay paused. Aborted ones complete
+the batches of moves that they had begun. Unfinished plans are marked as failed.
 """
 
 from __future__ import annotations
@@ -48,13 +48,13 @@ SERIES_MAX: Final = 600
 VERIFY_S: Final = 5.0
 """The time after the last move over which the observed figures are measured."""
 LOOKBACK_S: Final = 10
-STEERED: Final = {
+ALLOWED_STATES: Final = {
     "pause": (RUNNING, PAUSED),
     "resume": (RUNNING, PAUSED),
     "abort": (RUNNING, PAUSED, ABORTED),
 }
-"""Commands, and the mover's states in which they are possible."""
-STEERED_TO: Final = {"pause": PAUSED, "resume": RUNNING, "abort": ABORTED}
+"""For each command, the states of the mover in which it is allowed."""
+STATUS_AFTER: Final = {"pause": PAUSED, "resume": RUNNING, "abort": ABORTED}
 
 
 def experiment(row: Redistribution) -> Experiment:
@@ -64,7 +64,10 @@ def experiment(row: Redistribution) -> Experiment:
 
 
 class Carrying:
-    """A running redistribution."""
+    """A redistribution that is being carried out.
+
+    ``phase`` is ``migrate``, and ``verify`` after the moves.
+    """
 
     def __init__(self, row: Redistribution, mover: Mover) -> None:
         self.row = row
@@ -86,7 +89,7 @@ class Redistributions(Planning):
         """Carry out a plan exactly as stored.
 
         Raises:
-            Problem: its status does not allow that, or another one is under way (409).
+            Problem: its status does not allow that, or another one is in progress (409).
         """
         self._free()
         if row.status != PLANNED:
@@ -104,19 +107,22 @@ class Redistributions(Planning):
         except BaseException:
             experiments().give(experiment(row))
             raise
-        self._carry(row, [])
+        self._start_moving(row, [])
 
     async def rollback(self, row: Redistribution, actor: str) -> Redistribution:
         """Move the accounts of ``row`` back, latest first, as a new redistribution.
 
         Raises:
-            Problem: it runs, or has moved nothing (409), or another is under way (409).
+            Problem: ``row`` is still running or moved nothing, or another redistribution is in progress
+                (409).
         """
         self._free()
         if row.status not in (DONE, ABORTED, FAILED) or row.ended is None or not row.moved:
             raise Problem("conflict", "only a finished redistribution that has moved accounts can be undone")
         parts = await records.parts_of(row)
-        back = [
+        reversed_moves = [
+            # A plan's move is [account, from, to] and four figures that explain it. A rollback has no
+            # figures.
             [account, part.target, part.source, 0, 0, 0, 0]
             for part in reversed(parts)
             for account in reversed(part.moved)
@@ -129,21 +135,21 @@ class Redistributions(Planning):
             actor=actor,
             created=records.now(),
             started=records.now(),
-            total=len(back),
-            plan=records.packed({"moves": back, "table": [], "method": "rollback"}),
+            total=len(reversed_moves),
+            plan=records.packed({"moves": reversed_moves, "table": [], "method": "rollback"}),
         )
         entry = action_log.entry(
-            actor, "redistribution-rollback", {"id": row.key, "moves": len(back)}, "begun"
+            actor, "redistribution-rollback", {"id": row.key, "moves": len(reversed_moves)}, "begun"
         )
         adding = records.add(undoing, entry)
         await decided(self._begin(undoing, lambda: records.decide(adding, undoing, RUNNING)))
         return undoing
 
     async def steer(self, row: Redistribution, command: str, actor: str) -> None:
-        """``apply``, ``pause``, ``resume`` or ``abort``.
+        """Run a user's command on ``row``: ``apply``, ``pause``, ``resume`` or ``abort``.
 
-        After an abort, no further batch begins. Moved accounts stay; :meth:`rollback` moves them back. A plan
-        that is being made is given up.
+        After an abort, no further batch begins. Accounts that have moved stay where they are;
+        :meth:`rollback` moves them back. Aborting a plan that is still being made cancels the planning.
 
         Raises:
             Problem: its status does not allow that (409).
@@ -156,7 +162,7 @@ class Redistributions(Planning):
             return
         carrying = self._running(row)
         mover = carrying.mover
-        if mover.state not in STEERED[command]:
+        if mover.state not in ALLOWED_STATES[command]:
             raise Problem("conflict", f"cannot {command}: moving is {mover.state}")
         await decided(self._steer(carrying, command, actor))
         row.status = carrying.row.status
@@ -164,14 +170,14 @@ class Redistributions(Planning):
     async def _steer(self, carrying: Carrying, command: str, actor: str) -> None:
         """Store the command with its entry in the action log, then carry it out."""
         row, mover = carrying.row, carrying.mover
-        takes = command == "resume" and mover.state == PAUSED
-        if takes:
+        reserves_bank = command == "resume" and mover.state == PAUSED
+        if reserves_bank:
             experiments().take(experiment(row))
         entry = action_log.entry(actor, f"redistribution-{command}", {"id": row.key}, "ok")
         try:
-            await records.steer(row, STEERED_TO[command], entry)
+            await records.steer(row, STATUS_AFTER[command], entry)
         except BaseException:
-            if takes:
+            if reserves_bank:
                 experiments().give(experiment(row))
             raise
         if command == "pause":
@@ -187,7 +193,7 @@ class Redistributions(Planning):
                 )
             elif self.carrying is None:
                 _log.info("redistribution %s goes on", row.key)
-                self._carry(row, await records.parts_of(row))
+                self._start_moving(row, await records.parts_of(row))
 
     def _is_planning(self, row: Redistribution) -> bool:
         return self.planning is not None and self.planning.key == row.key
@@ -204,7 +210,7 @@ class Redistributions(Planning):
         if conflict := topology_conflict():
             raise Problem("conflict", conflict)
 
-    def _carry(self, row: Redistribution, parts: list[MoveBatch]) -> None:
+    def _start_moving(self, row: Redistribution, parts: list[MoveBatch]) -> None:
         moves = records.unpacked(row.plan)["moves"]
         steps = [AccountMove(move[0], move[1], move[2]) for move in moves]
         mover = self._mover(row, steps, parts)
@@ -232,9 +238,9 @@ class Redistributions(Planning):
             if mover.state != PAUSED:
                 await experiments().have(experiment(row))
             async with asyncio.TaskGroup() as group:
-                watching = group.create_task(self._watch(carrying))
+                watching = group.create_task(self._record_measurements(carrying))
                 state = await mover.run()
-                over_ms = now_ms()
+                finished_ms = now_ms()
                 carrying.phase = "verify"
                 if state != ABORTED and mover.moved:
                     await asyncio.sleep(VERIFY_S)
@@ -249,7 +255,7 @@ class Redistributions(Planning):
                 "reason": reason,
                 "moved": len(mover.moved),
                 "ended": records.now(),
-                "observed": _metrics_since(over_ms),
+                "observed": _metrics_since(finished_ms),
                 "series": row.series,
             }
             await insist(lambda: records.change(row, **values))
@@ -274,22 +280,22 @@ class Redistributions(Planning):
             self.carrying = None
             experiments().give(experiment(row))
 
-    async def _watch(self, carrying: Carrying) -> None:
+    async def _record_measurements(self, carrying: Carrying) -> None:
         """Add a row of measurements every second while accounts move."""
-        row, here = carrying.row, gatherer()
+        row, traffic = carrying.row, gatherer()
         if not row.series:
-            await here.gather(fresh_s=0.0)
+            await traffic.gather(fresh_s=0.0)
             row.series = lookback()
         while True:
-            await here.gather(fresh_s=0.0)
-            share, _count = here.share(2.0)
+            await traffic.gather(fresh_s=0.0)
+            share, _count = traffic.share(2.0)
             at_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)
             row.series = [
                 *row.series[-SERIES_MAX:],
                 [at_s, share, len(carrying.mover.moved), watch().tps(), watch().p99_ms()],
             ]
-            seen = {"moved": len(carrying.mover.moved), "series": row.series}
-            await insist(partial(records.change, row, **seen))
+            progress = {"moved": len(carrying.mover.moved), "series": row.series}
+            await insist(partial(records.change, row, **progress))
             await asyncio.sleep(SAMPLE_S)
 
     # --- queries -----------------------------------------------------------------------
@@ -317,16 +323,16 @@ class Redistributions(Planning):
 
 def lookback() -> list[list[Any]]:
     """Measurements for the last seconds before now, from the collected traffic."""
-    here = gatherer()
+    traffic = gatherer()
     return [
-        [-float(ago), here.share(1.0, ago)[0], 0, watch().tps(1.0, ago), None]
+        [-float(ago), traffic.share(1.0, ago)[0], 0, watch().tps(1.0, ago), None]
         for ago in range(LOOKBACK_S, 0, -1)
     ]
 
 
-def _metrics_since(over_ms: float) -> dict[str, Any] | None:
-    """Metrics since the last move, independent of the delay of the nodes' reports."""
-    span_s = max(VERIFY_S, (now_ms() - over_ms) / 1_000)
+def _metrics_since(finished_ms: float) -> dict[str, Any] | None:
+    """The metrics since ``finished_ms``, when the last move ended. Late reports do not shift that start."""
+    span_s = max(VERIFY_S, (now_ms() - finished_ms) / 1_000)
     figures = gatherer().figures(span_s)
     if figures is None:
         return None

@@ -1,4 +1,9 @@
-"""Collects the recent traffic of the bank's nodes on request."""
+"""Collects recent transactions from the bank's nodes, and the current placement of the accounts.
+
+The planner and the traffic pages call :meth:`Gatherer.gather` when they need fresh data. A *window* is the
+sample that a plan is computed from; it is thinned out with age, by a half-life. A *load* is a benchmark that
+generates traffic. An *incarnation* is the period between two resets of the bank.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +28,12 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ints, Sample
 
 HALF_LIVES_S: Final = (60.0, 600.0, 6_000.0)
-"""A window uses the first half-life with enough transactions for a plan, so a slow bank gets more time."""
+"""A window uses the first half-life that yields enough transactions, so light traffic gets a longer one."""
 HALF_LIFE_S: Final = HALF_LIVES_S[0]
 FRESH_S: Final = 0.5
 ASK_DEADLINE_S: Final = 2.0
 HOT: Final = 20
+"""The number of most accessed accounts that the statistics list."""
 HISTORY_BUCKETS: Final = 30
 HISTORY_BUCKET_S: Final = 2.0
 HISTORY_BINS: Final = 90
@@ -36,7 +42,7 @@ LATELY_S: Final = 600.0
 
 
 class Gatherer:
-    """Traffic and placement of the live bank, updated on request."""
+    """The traffic and the account placement of the site's bank, updated on request."""
 
     def __init__(self) -> None:
         from consensus.redistribution.partitioner.traffic import Traffic
@@ -49,12 +55,12 @@ class Gatherer:
         """When a node last answered such a request."""
         self._gathered_at = -1e9
         self._incarnation = -1
-        self._placed: list[Any] | None = None
-        """Incarnation and epoch of each node when the whole map was read last."""
+        self._epochs_read: list[Any] | None = None
+        """The incarnation and epoch of each node when the whole shard map was last read."""
         self._lock = asyncio.Lock()
 
     async def gather(self, *, fresh_s: float = FRESH_S) -> None:
-        """Read new traffic from every connected node; at most once at a time.
+        """Read new traffic from every connected node. Concurrent calls run one after the other.
 
         Args:
             fresh_s: do nothing if the data is newer than this many seconds. 0 also rereads the shard map
@@ -74,10 +80,10 @@ class Gatherer:
             self._gathered_at = time.monotonic()
 
     async def place(self) -> bool:
-        """Read the map again if accounts have moved; False: a cluster did not answer."""
+        """Read the shard map again if accounts have moved. Returns False if a cluster did not answer."""
         async with self._lock:
             await self._place(always=False)
-            return self._placed is not None
+            return self._epochs_read is not None
 
     @property
     def incarnation(self) -> int:
@@ -87,7 +93,7 @@ class Gatherer:
     async def _place(self, *, always: bool) -> None:
         """Read the moved accounts from a node of every cluster.
 
-        The map of each cluster has every move, so the others are enough if one does not answer.
+        Each cluster's map has every move, so the other clusters suffice if one does not answer.
         """
         incarnation = max(
             (connections().nodes[n].status.get("incarnation", 0) for n in connections().nodes), default=0
@@ -95,19 +101,19 @@ class Gatherer:
         if incarnation != self._incarnation:
             self._incarnation = incarnation
             self.placement.clear()
-        known = [
+        epochs = [
             (view.status.get("incarnation"), view.status.get("epoch"))
             for view in connections().nodes.values()
         ]
-        if known == self._placed and not always:
+        if epochs == self._epochs_read and not always:
             return
-        whole = True
+        all_answered = True
         for cluster in self.placement.clusters:
             try:
-                whole &= await self.placement.read(best_node(cluster), ask)
+                all_answered &= await self.placement.read(best_node(cluster), ask)
             except Problem:
-                whole = False
-        self._placed = known if whole else None
+                all_answered = False
+        self._epochs_read = epochs if all_answered else None
 
     def share(self, span_s: float, until_s: float = 0.0) -> tuple[float | None, int]:
         """Percent of an interval's transactions that would cross clusters now, and their total count.
@@ -116,18 +122,18 @@ class Gatherer:
             span_s: the length of the interval.
             until_s: how long ago it ended.
         """
-        seen = self.traffic.since(now_ms(), span_s, until_s)
-        if not seen.count:
+        sample = self.traffic.since(now_ms(), span_s, until_s)
+        if not sample.count:
             return None, 0
-        return round(seen.cross_shard_pct(self.placement.blocks), 2), seen.count
+        return round(sample.cross_shard_pct(self.placement.blocks), 2), sample.count
 
     def figures(self, span_s: float) -> dict[str, Any] | None:
         """Metrics of the last ``span_s`` seconds, in the format that plans use; None without traffic."""
-        seen = self.traffic.since(now_ms(), span_s)
-        return self.figures_of(seen) if seen.count else None
+        sample = self.traffic.since(now_ms(), span_s)
+        return self.figures_of(sample) if sample.count else None
 
     def figures_of(self, seen: Sample) -> dict[str, Any]:
-        """The figures of the present placement on the traffic ``seen``."""
+        """The cross-cluster share and the imbalance of the current placement under the traffic ``seen``."""
         import numpy as np
 
         k = len(self.placement.clusters)
@@ -219,8 +225,8 @@ class Loads:
 
     It is a :class:`bankweb.orchestration.node_connections.Listener`.
 
-    Plans use the traffic since the load began: transfers of the site or of an earlier load do not show which
-    accounts trade now.
+    Plans use only the traffic since the load began. Background transfers and earlier loads do not show which
+    accounts trade with each other now.
     """
 
     def __init__(self) -> None:
@@ -259,9 +265,9 @@ class Loads:
 @cache
 def loads() -> Loads:
     """The process-wide :class:`Loads`; it starts listening on first use."""
-    found = Loads()
-    connections().listeners.append(found)
-    return found
+    listener = Loads()
+    connections().listeners.append(listener)
+    return listener
 
 
 def covered(sample: Sample) -> Coverage:

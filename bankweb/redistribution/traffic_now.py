@@ -1,4 +1,4 @@
-"""The panel of the present traffic: its share across clusters, the load, and whether a plan would help."""
+"""The panel of current traffic: the cross-cluster share, the benchmark, and whether a plan would help."""
 
 from __future__ import annotations
 
@@ -13,10 +13,15 @@ from consensus.benchmark.options import chosen
 
 
 async def traffic_now() -> dict[str, Any]:
-    """``share`` and ``count`` of the last ten seconds, ``stats``, ``load``: the load's row or None.
+    """The template context of the panel.
 
-    ``outlook``: :class:`bankweb.redistribution.observing.Outlook` on a window for a plan. ``doubt``: why a
-    plan of that window would probably be refused, or "". ``ends``: when the load will have ended, or None.
+    Context:
+        share, count: the cross-cluster percentage and the number of transactions in the last ten seconds.
+        stats: the body of ``/api/access-stats/``.
+        load: the benchmark that generates the traffic, or None.
+        ends: when that benchmark will end, or None.
+        outlook: whether there is enough traffic for a plan, see :class:`.observing.Outlook`.
+        doubt: why a plan would probably be refused, or "".
     """
     outlook, window = await look()
     if starts():
@@ -24,12 +29,12 @@ async def traffic_now() -> dict[str, Any]:
     share, count = gatherer().share(10.0)
     stats = await gatherer().stats(window)
     placement = gatherer().placement
-    doubted = ""
+    objection = ""
     if outlook.enough:
-        doubted = await asyncio.to_thread(doubt, window, placement.blocks, len(placement.clusters))
-    if doubted == SETTLED:
-        # The share of the last seconds, which the page shows too, may differ from this.
-        doubted += f": {stats['cross_shard_pct']:.1f} % of the transactions that it can use cross clusters"
+        objection = await asyncio.to_thread(doubt, window, placement.blocks, len(placement.clusters))
+    if objection == SETTLED:
+        # Quote the share in the planner's sample. The page also shows the last seconds, which may differ.
+        objection += f": {stats['cross_shard_pct']:.1f} % of the transactions that it can use cross clusters"
     return {
         "share": share,
         "count": count,
@@ -37,7 +42,7 @@ async def traffic_now() -> dict[str, Any]:
         "load": load(),
         "ends": _load_end_time(),
         "outlook": outlook,
-        "doubt": doubted,
+        "doubt": objection,
     }
 
 
@@ -46,8 +51,8 @@ def _load_end_time() -> datetime.datetime | None:
     row = load()
     if row is None or row.started is None:
         return None
-    wanted = chosen(row.parameters)
+    options = chosen(row.parameters)
     steps = (row.progress or {}).get("steps", 1)
     return (
-        None if wanted.transactions else row.started + datetime.timedelta(seconds=steps * wanted.duration_s)
+        None if options.transactions else row.started + datetime.timedelta(seconds=steps * options.duration_s)
     )

@@ -1,6 +1,8 @@
-"""The automatic trigger: redistributes when two successive windows of traffic exceed a threshold.
+"""Starts a redistribution automatically when traffic exceeds a threshold in two successive windows.
 
-After that it waits until the share is below a lower threshold. An account that was moved stays for a while.
+There is one threshold for the cross-cluster share and one for the load imbalance. After it has fired, the
+trigger is disarmed until the share drops below a lower threshold and the load is balanced again. An account
+that has moved is not moved again during the cooldown.
 """
 
 from __future__ import annotations
@@ -61,7 +63,7 @@ class AutomaticTrigger:
             self.start()
 
     def start(self) -> None:
-        """Start the checks on the running loop, unless they are already running."""
+        """Start the checks on the event loop, unless they are already running."""
         if self._task is None or self._task.done():
             self._task = asyncio.ensure_future(self._run())
 
@@ -111,9 +113,9 @@ class AutomaticTrigger:
         service = redistributions()
         if service.carrying is not None or service.planning is not None:
             return
-        taken = next((one for one in experiments().holders if one.what != BENCHMARK), None)
-        if taken is not None:
-            self.decision = f"waits: {taken.title} is using the bank"
+        blocker = next((holder for holder in experiments().holders if holder.what != BENCHMARK), None)
+        if blocker is not None:
+            self.decision = f"waits: {blocker.title} is using the bank"
             return
         self.high_windows = 0
         self._not_before = time.monotonic() + settings.cooldown_s
