@@ -1,4 +1,8 @@
-"""REST: benchmarks. They run one after the other."""
+"""REST: benchmarks. They run one after the other.
+
+A benchmark runs on a ``private`` bank that is started for it, or on the live bank, which the site shows. The
+value for the live bank is ``shown``.
+"""
 
 from __future__ import annotations
 
@@ -43,41 +47,41 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
         Problem: a parameter is wrong, or two exclude each other (400).
     """
     given = members(bodies.checked(body, BenchmarkRequest))
-    found = {name: given[name] for name in BY_NAME if given.get(name) is not None}
-    _check_engine(found)
+    parameters = {name: given[name] for name in BY_NAME if given.get(name) is not None}
+    _check_engine(parameters)
     if given["sweep"]:
-        if "rate" in found:
+        if "rate" in parameters:
             raise invalid("sweep", "derives its rates from the first run; leave the rate out")
-        found["sweep"] = True
-    if "transactions" in found and "duration" in found:
+        parameters["sweep"] = True
+    if "transactions" in parameters and "duration" in parameters:
         raise invalid("duration", "give transactions or duration, not both")
-    if "skewness" in found and chosen(found).distribution != ZIPF:
+    if "skewness" in parameters and chosen(parameters).distribution != ZIPF:
         raise invalid("skewness", f"goes with distribution {ZIPF} only")
     if given["replay"] is not None:
-        replays.check(found)
-        found["replay"] = given["replay"]
+        replays.check(parameters)
+        parameters["replay"] = given["replay"]
     for name in names(FILE):
-        if name in found and "replay" not in found:
+        if name in parameters and "replay" not in parameters:
             raise invalid(name, "goes with a file to replay only")
-    if "\x00" in found.get("columns", ""):
-        raise invalid("columns", f"must be text without zero bytes, not {brief(found['columns'])}")
+    if "\x00" in parameters.get("columns", ""):
+        raise invalid("columns", f"must be text without zero bytes, not {brief(parameters['columns'])}")
     try:
-        chosen(found).check()
+        chosen(parameters).check()
     except LoadError as error:
         name, _, text = str(error).partition(": ")
         raise invalid(name.replace("-", "_"), text) from error
-    return found
+    return parameters
 
 
-def _check_engine(found: dict[str, Any]) -> None:
+def _check_engine(parameters: dict[str, Any]) -> None:
     """Check that an engine other than the bank supports the parameters.
 
     Raises:
         Problem: it does not (400).
     """
-    if found.get("engine", PAXOS) == PAXOS:
+    if parameters.get("engine", PAXOS) == PAXOS:
         return
-    if found.get("generators", 1) > 1:
+    if parameters.get("generators", 1) > 1:
         raise invalid("generators", f"more than one goes with engine {PAXOS} only")
 
 
@@ -101,7 +105,9 @@ def checked(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
 
 
 def with_workload(body: dict[str, Any]) -> tuple[dict[str, Any], set[str]]:
-    """Add the load of the body's property file; also returns the names of the parameters from the file.
+    """Merge the YCSB property file in ``workload`` into the body.
+
+    Returns the merged body and the names of the parameters that came from the file.
 
     Raises:
         Problem: the text is not a property file, or has operations that the bank does not offer (400).
@@ -114,17 +120,20 @@ def with_workload(body: dict[str, Any]) -> tuple[dict[str, Any], set[str]]:
         if name in given:
             raise invalid(name, "the property file decides the load; leave it out")
     try:
-        found = parse_workload(text)
+        properties = parse_workload(text)
     except LoadError as error:
         raise invalid("workload", str(error)) from error
-    if found.impossible:
-        raise invalid("workload", refusal(found))
-    merged = load_of(found, given)
+    if properties.impossible:
+        raise invalid("workload", refusal(properties))
+    merged = load_of(properties, given)
     return merged, merged.keys() - given.keys()
 
 
 def load_of(found: PropertyFile, given: Mapping[str, Any]) -> dict[str, Any]:
-    """The load of a property file, overridden by ``given``; the size of the live bank does not change."""
+    """The parameters of a property file, overridden by ``given``.
+
+    On the live bank, the file's number of accounts is ignored, because that bank has a fixed size.
+    """
     merged = found.under(given)
     if given.get("bank") == SHOWN and "accounts" not in given:
         merged.pop("accounts", None)
@@ -156,20 +165,20 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
     if name:
         return name
     kind = "replay" if "replay" in parameters else "YCSB" if parameters.get("mix") == ANY else "custom"
-    words = [parameters.get("preset", kind)]
+    parts = [parameters.get("preset", kind)]
     engine = parameters.get("engine", PAXOS)
     if engine != PAXOS:
-        words.insert(0, TITLES[engine])
-    words += [
+        parts.insert(0, TITLES[engine])
+    parts += [
         f"{key.replace('_', ' ')} {value:g}"
         for key, value in parameters.items()
         if key in BY_NAME and BY_NAME[key].is_number
     ][:4]
-    return ", ".join(words)[:NAME_MAX]
+    return ", ".join(parts)[:NAME_MAX]
 
 
 def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
-    """``private`` or ``shown``.
+    """The bank to run on: ``private``, or ``shown`` for the live bank.
 
     Raises:
         Problem: a parameter does not apply to the live bank (400).
@@ -222,7 +231,10 @@ class BenchmarkList(BankView):
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """Runs on a private bank, unless `bank` is `shown`. Runs wait in a queue; `GET` has the progress."""
+        """Runs on a temporary bank, or on the site's bank if `bank` is `shown`.
+
+        Runs wait in a queue; poll the benchmark's URL for its progress.
+        """
         read_query(request)
         try:
             body = members(read_body(request, BenchmarkRequest))
@@ -285,13 +297,13 @@ class BenchmarkHtml(BankView):
         """A self-contained HTML file with results, tables and charts: 5 MB, most of it Plotly."""
         read_query(request)
         row = await _with_result(benchmark)
-        about = {
+        facts = {
             "began": row.created.isoformat(timespec="seconds"),
             "commit": row.commit,
             "machine": row.machine,
         }
         title = f"Benchmark {row.pk}: {row.name}"
-        content = await asyncio.to_thread(htmlfile.text, row.result, title, about)
+        content = await asyncio.to_thread(htmlfile.text, row.result, title, facts)
         return _file(content, "text/html", f"benchmark-{benchmark}.html")
 
 

@@ -9,8 +9,8 @@ from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.explain import number
 from consensus.benchmark.words import FIGURES, label, meaning
 
-ALIKE: Final = 1.05
-"""Two runs of the same load differ by up to this factor."""
+NOISE_FACTOR: Final = 1.05
+"""Throughputs within this factor count as equal, because repeated runs vary that much."""
 
 
 def title(row: dict[str, Any]) -> str:
@@ -22,10 +22,10 @@ def title(row: dict[str, Any]) -> str:
 
 def differing(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
     """Parameters in which the runs differ: the label of each, and its value for every run."""
-    everything = [row["result"]["parameters"] for row in rows]
-    names = {name for parameters in everything for name in parameters}
-    listed = [*(name for name in FIGURES if name in names), *sorted(names - FIGURES.keys())]
-    table = [(name, [parameters.get(name) for parameters in everything]) for name in listed]
+    per_run = [row["result"]["parameters"] for row in rows]
+    names = {name for parameters in per_run for name in parameters}
+    ordered = [*(name for name in FIGURES if name in names), *sorted(names - FIGURES.keys())]
+    table = [(name, [parameters.get(name) for parameters in per_run]) for name in ordered]
     return [
         (label(name), [meaning(name, value) for value in values])
         for name, values in table
@@ -34,13 +34,13 @@ def differing(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
 
 
 def finding(rows: Sequence[dict[str, Any]]) -> str:
-    """The run with the highest throughput, and how far it is above the lowest; empty for one run."""
+    """A sentence that compares the highest throughput with the lowest; empty for a single run."""
     ordered = sorted(rows, key=lambda row: float(row["result"]["throughput_tps"]))
     if len(ordered) < 2:
         return ""
-    least, most = ordered[0], ordered[-1]
-    low, high = (float(row["result"]["throughput_tps"]) for row in (least, most))
-    if high <= low * ALIKE:
+    slowest, fastest = ordered[0], ordered[-1]
+    low, high = (float(row["result"]["throughput_tps"]) for row in (slowest, fastest))
+    if high <= low * NOISE_FACTOR:
         return f"All did about {number(high)} operations a second."
-    times = f", {high / low:.1f} times as many as “{title(least)}” ({number(low)})" if low else ""
-    return f"“{title(most)}” did most: {number(high)} operations a second{times}."
+    times = f", {high / low:.1f} times as many as “{title(slowest)}” ({number(low)})" if low else ""
+    return f"“{title(fastest)}” did most: {number(high)} operations a second{times}."

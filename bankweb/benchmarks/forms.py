@@ -59,9 +59,9 @@ class BenchmarkForm(forms.Form):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._offer_engines()
-        for one in PARAMETERS:
-            if one.at_site and one.name not in self.fields:
-                self.fields[one.name] = _field(one)
+        for parameter in PARAMETERS:
+            if parameter.at_site and parameter.name not in self.fields:
+                self.fields[parameter.name] = _field(parameter)
 
     def _offer_engines(self) -> None:
         """Offer the installed engines; the help text says what to install for the others."""
@@ -81,7 +81,7 @@ class BenchmarkForm(forms.Form):
         )
 
     def show(self, plan: Plan) -> None:
-        """Show in each empty field the value that will be used."""
+        """Show the value that will be used as the placeholder of each empty field."""
         for name in ("preset", *names(LOAD), *names(DRAWN), *names(BANK), "speed"):
             field = self.fields[name]
             if isinstance(field, forms.ChoiceField):
@@ -91,15 +91,15 @@ class BenchmarkForm(forms.Form):
 
     def point_out(self) -> None:
         """Focus the first field with an error."""
-        wrong = next((name for name in self.fields if name in self.errors), None)
-        if wrong is not None:
-            self.fields[wrong].widget.attrs["autofocus"] = True
+        first_invalid = next((name for name in self.fields if name in self.errors), None)
+        if first_invalid is not None:
+            self.fields[first_invalid].widget.attrs["autofocus"] = True
 
     @property
     def unseen_preset(self) -> bool:
         """Whether a preset was chosen whose values the page did not show.
 
-        The field ``shown_for`` names the preset whose values the page shows; programs do not send it.
+        The hidden field ``shown_for`` names the preset whose values the page shows. Scripts do not send it.
         """
         return "shown_for" in self.data and self.data["shown_for"] != self.data.get("preset", "")
 
@@ -107,8 +107,8 @@ class BenchmarkForm(forms.Form):
     def given(self) -> dict[str, Any]:
         """The fields that are filled in and valid."""
         # Zero is a value. The preset applies only to empty fields and unticked boxes.
-        found = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
-        return {name: value for name, value in found.items() if value is not False}
+        filled = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
+        return {name: value for name, value in filled.items() if value is not False}
 
     def clean_replay(self) -> str | None:
         """The file's text."""
@@ -116,30 +116,31 @@ class BenchmarkForm(forms.Form):
         if upload is None:
             return None
         try:
-            read = as_text(upload.file).read(TEXT_CHARS_MAX + 1)
+            content = as_text(upload.file).read(TEXT_CHARS_MAX + 1)
         except NoTextError as error:
             raise forms.ValidationError(f"{upload.name} {error}") from error
         except BROKEN as error:
             raise forms.ValidationError(f"{upload.name} cannot be unpacked: {error}") from error
-        if len(read) > TEXT_CHARS_MAX:
+        if len(content) > TEXT_CHARS_MAX:
             raise forms.ValidationError(
                 f"{upload.name} has more than {TEXT_CHARS_MAX >> 20} MB when unpacked"
             )
-        text = printable(read)
-        # A table in an old code page begins with a letter; a binary file may begin with any byte.
-        if "\udc80" <= read[:1] <= "\udcff" and not text[:1].isalpha():
+        text = printable(content)
+        # The first byte is not valid UTF-8. Accept the file only if that byte is a letter in a legacy code
+        # page; otherwise it is probably binary.
+        if "\udc80" <= content[:1] <= "\udcff" and not text[:1].isalpha():
             raise forms.ValidationError("must be text in UTF-8 or UTF-16")
         return text
 
     def replace_preset(self) -> None:
-        """Show that a file replaces the preset."""
+        """Clear the preset in the form, because an uploaded file defines the load."""
         self.data = self.data.copy()
         self.data["preset"] = ""
 
     def bodies(self, given: dict[str, Any] | None = None) -> list[dict[str, Any]]:
-        """The equivalent bodies for POST over REST: one for the bank and, if chosen, one for another engine.
+        """The equivalent REST bodies: one for the bank and, if another engine is chosen, one for that engine.
 
-        ``given``: used instead of :attr:`given` if a file has changed it.
+        Pass ``given`` to use it instead of :attr:`given`, when an uploaded file has changed the values.
         """
         body = self.given if given is None else given
         if "engine" not in body:
@@ -155,20 +156,22 @@ class BenchmarkForm(forms.Form):
 
     @property
     def drawn(self) -> list[Any]:
+        """The fields that control the random choice of operations and accounts."""
         return self.group(names(DRAWN))
 
     @property
     def size(self) -> list[Any]:
+        """The fields that describe the bank to start."""
         return self.group(names(BANK))
 
 
 def _field(parameter: Parameter) -> forms.Field:
     """The form field of a parameter; if it is left empty, the preset's value applies."""
-    words = {"required": False, "label": parameter.label, "help_text": parameter.hint}
+    common = {"required": False, "label": parameter.label, "help_text": parameter.hint}
     if parameter.choices:
         choices = [("", parameter.zero), *((word, word) for word in parameter.choices)]
-        return forms.ChoiceField(choices=choices, **words)
+        return forms.ChoiceField(choices=choices, **common)
     number = forms.IntegerField if parameter.kind is int else forms.FloatField
-    field = number(min_value=parameter.least, max_value=parameter.most, **words)
+    field = number(min_value=parameter.least, max_value=parameter.most, **common)
     field.widget.attrs["step"] = "any"
     return field

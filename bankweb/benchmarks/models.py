@@ -11,7 +11,7 @@ class Benchmark(Run):
     """One run: its parameters, machine, version and result."""
 
     bank = models.CharField(max_length=8)
-    """``private`` or ``shown``."""
+    """``private`` for a bank that was started for this run, or ``shown`` for the site's own bank."""
     commit = models.CharField(max_length=40, default="")
     machine = models.JSONField(default=dict)
     course = models.JSONField(default=list)

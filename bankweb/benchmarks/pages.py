@@ -32,10 +32,10 @@ LISTED: Final = 100
 COMPARED_MAX: Final = 8
 MEASUREMENTS_LISTED: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
-FIRST: Final = "default"
+DEFAULT_PRESET: Final = "default"
 """The preset that the form offers first."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
-"""Plotly creates style elements, and its PNG from a blob; nothing else on its pages needs these rules."""
+"""Plotly creates style elements, and exports PNG files through a blob. Only Plotly needs these rules."""
 KINDS: Final = (
     ("all", "all"),
     ("intra", "within a cluster"),
@@ -53,18 +53,19 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         plan: what the form would run, :class:`bankweb.benchmarks.plan.Plan`.
         file: an uploaded file, see :mod:`bankweb.benchmarks.uploads`, or None.
         shown_for: the preset whose values are shown.
-        waits: nothing was started, because the page has to show the plan first.
+        waits: true if nothing was started, because the user has to see the plan first.
         rows: newest first, as :func:`bankweb.benchmarks.api.summary`.
         unfinished: whether any run is queued or running; the page then refreshes the rows.
 
-    POST starts a run and goes to its page; a form with errors comes back with status 422. Nothing starts, and
-    the page shows the plan, for a form with the field ``look``, with a preset whose values the page did not
-    show, or with a file that cannot run without changes.
-    ``HX-Request``: ``partials/benchmark_rows.html`` with ``rows`` and ``unfinished``; for a POST
-    ``partials/benchmark_plan.html`` with ``form``, ``plan`` and ``file``.
+    A POST starts a run and redirects to its page. A form with errors comes back with status 422. In three
+    cases nothing starts and the page shows the plan instead: the form has the field ``look`` (preview), its
+    preset has values that the page did not show, or its file cannot run without changes.
+
+    With ``HX-Request``, a GET returns ``partials/benchmark_rows.html`` with ``rows`` and ``unfinished``. A
+    POST returns ``partials/benchmark_plan.html`` with ``form``, ``plan`` and ``file``.
     """
-    form = BenchmarkForm(initial={"preset": FIRST, "bank": "private"})
-    plan, file, waits = planned({"preset": FIRST}), None, False
+    form = BenchmarkForm(initial={"preset": DEFAULT_PRESET, "bank": "private"})
+    plan, file, waits = planned({"preset": DEFAULT_PRESET}), None, False
     if request.method == "POST":
         form = BenchmarkForm(request.POST, request.FILES)
         await asyncio.to_thread(form.is_valid)  # it reads the file
@@ -73,7 +74,7 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         waits = file.waits if file else form.unseen_preset
         if not form.errors and not waits and not request.POST.keys() & {"look", "forget"}:
             try:
-                return await _begun(request, form, file)
+                return await _start_runs(request, form, file)
             except Problem as problem:
                 _add_error(form, problem)
     form.show(plan)
@@ -124,7 +125,7 @@ def _add_error(form: BenchmarkForm, problem: Problem) -> None:
     form.add_error(field, problem.detail.removeprefix(f"{field}: "))
 
 
-async def _begun(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:
+async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:
     bodies = form.bodies(file.body(form.given) if file else None)
     for body in bodies:
         await asyncio.to_thread(api.checked, body)  # validate all before queuing any
@@ -133,15 +134,15 @@ async def _begun(request: HttpRequest, form: BenchmarkForm, file: File | None) -
 
 
 async def _counterpart_id(row: dict[str, Any]) -> int | None:
-    """The id of the run just before or after if it had the same load on another system."""
+    """The id of the previous or next run, if it ran the same load on another engine."""
 
     def load(parameters: dict[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in parameters.items() if name != "engine"}
 
-    for one in await records.found([row["id"] - 1, row["id"] + 1]):
-        engines = {each.get("engine", PAXOS) for each in (one.parameters, row["parameters"])}
-        if len(engines) == 2 and load(one.parameters) == load(row["parameters"]):
-            return int(one.pk)
+    for neighbour in await records.found([row["id"] - 1, row["id"] + 1]):
+        engines = {values.get("engine", PAXOS) for values in (neighbour.parameters, row["parameters"])}
+        if len(engines) == 2 and load(neighbour.parameters) == load(row["parameters"]):
+            return int(neighbour.pk)
     return None
 
 
@@ -152,9 +153,9 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     Context:
         row: as :func:`bankweb.benchmarks.api.detail`.
         over: whether the run has ended.
-        on_show: whether it runs on the live bank.
+        on_show: whether it runs on the site's own bank rather than a private one.
         percent: its progress, or None.
-        load, now: its load and its progress in words.
+        load, now: sentences that describe its load and its progress.
         measurements: some rows of its measurements.
         beside: id of the run with the same load on another system, or None.
         sentences: explanations of the results, the most important first.
@@ -194,10 +195,14 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 def _kinds(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
     """The metrics of all operations, and of each kind that occurred."""
-    found = {"all": result, **result["by_kind"]}
-    kinds = [(word, found[name]) for name, word in KINDS if found[name]["latency_ms"]["mean"] is not None]
+    metrics = {"all": result, **result["by_kind"]}
+    kinds = [
+        (label, metrics[name]) for name, label in KINDS if metrics[name]["latency_ms"]["mean"] is not None
+    ]
     # Results stored before there were mixes have no "by_operation".
-    return kinds + [(name.replace("_", " "), one) for name, one in result.get("by_operation", {}).items()]
+    return kinds + [
+        (name.replace("_", " "), figures) for name, figures in result.get("by_operation", {}).items()
+    ]
 
 
 def _sentences(row: dict[str, Any]) -> list[str]:
@@ -233,9 +238,14 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
 async def compare(request: HttpRequest) -> HttpResponse:
     """``/benchmarks/compare/?run=1&run=2``: metrics side by side, curves overlaid.
 
-    Template ``compare.html``. Context: ``rows``: the chosen runs that have a result, each with ``title``;
-    ``runs``: all runs with a result, likewise; ``chosen``: the chosen ids; ``differing``: labels and values
-    of parameters that differ; ``finding``: the result in a sentence.
+    Template ``compare.html``.
+
+    Context:
+        rows: the chosen runs that have a result, each with a ``title``.
+        runs: the newest runs that have a result, each with a ``title``.
+        chosen: the ids of ``rows``.
+        differing: the labels and values of the parameters that differ.
+        finding: the result of the comparison, in a sentence.
     """
     chosen_ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal()][:COMPARED_MAX]
     rows = [api.detail(row) for row in await records.found(chosen_ids) if row.result is not None]

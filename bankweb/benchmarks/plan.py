@@ -1,4 +1,4 @@
-"""Describes the load of a form before it starts: in a sentence, and as the value of each empty field."""
+"""Previews a benchmark form: describes its load, and gives the value that each empty field will get."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NO_PRESET: Final = "none: as below"
 
 
 class Plan(NamedTuple):
-    """``words``: the load in sentences; ``values``: for each field, the value that is used if it is empty."""
+    """The preview. ``words`` describes the load; ``values`` has the value used for each empty field."""
 
     words: str
     values: dict[str, str]
@@ -28,20 +28,23 @@ class Plan(NamedTuple):
 
 
 def planned(given: Mapping[str, Any]) -> Plan:
-    """The plan for these parameters, which :func:`chosen` evaluates as for ``manage.py bench``."""
+    """The preview for these parameters, with presets and defaults applied as in ``manage.py bench``."""
     load = chosen(given)
-    words = announced(load)
+    text = announced(load)
     if given.get("sweep"):
-        words += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
+        text += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
     source = "preset" if given.get("preset") else "usual"
-    chosen_words = {
+    choice_texts = {
         name: f"{source}: {getattr(load, name)}" for name in ("mix", "distribution", "consistency")
     }
-    return Plan(words, {**_values(load), **chosen_words})
+    return Plan(text, {**_values(load), **choice_texts})
 
 
 def _values(load: BenchOptions) -> dict[str, str]:
-    values = {one.name: _value_text(one, getattr(load, one.field, one.default)) for one in PARAMETERS}
+    values = {
+        parameter.name: _value_text(parameter, getattr(load, parameter.field, parameter.default))
+        for parameter in PARAMETERS
+    }
     if load.transactions:
         values["duration"] = "until they end"
     if load.distribution != ZIPF:

@@ -14,9 +14,9 @@ def share(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
     """The completed fraction of a run, 0 to 1; None before anything is measured."""
     if not progress:
         return None
-    of = progress.get("of")
-    done = progress["ended"] / of if of else progress["seconds"] / load.duration_s
-    # Progress that older releases have stored has no steps.
+    total = progress.get("of")
+    done = progress["ended"] / total if total else progress["seconds"] / load.duration_s
+    # Progress stored by older releases has no steps.
     return float(progress.get("step", 1) - 1 + min(1.0, done)) / progress.get("steps", 1)
 
 
@@ -25,14 +25,12 @@ def now(progress: Mapping[str, Any], measurements: Sequence[Sequence[float | Non
     if not progress:
         system = "the bank" if engine == PAXOS else TITLES[engine]
         return f"Starting {system}, then a short warm-up; measuring begins in some seconds."
-    words = f"{progress['ended']:,} operations in {progress['seconds']:.1f} s"
+    text = f"{progress['ended']:,} operations in {progress['seconds']:.1f} s"
     if progress.get("steps", 1) > 1:
         rate = progress.get("rate")
         pace = f"{number(rate)} a second are asked for" if rate else "as fast as it goes"
-        words = f"Step {progress['step']} of {progress['steps']}, {pace}: {words}"
+        text = f"Step {progress['step']} of {progress['steps']}, {pace}: {text}"
     if not measurements:
-        return f"{words}."
-    _, rate, half, most = measurements[-1]
-    return (
-        f"{words}; now {number(rate or 0)} a second, half within {time(half)}, 99 of 100 within {time(most)}."
-    )
+        return f"{text}."
+    _, rate, p50, p99 = measurements[-1]
+    return f"{text}; now {number(rate or 0)} a second, half within {time(p50)}, 99 of 100 within {time(p99)}."

@@ -1,7 +1,7 @@
 """Stores uploaded files of transfers in the data folder, under a hash of their content.
 
-A file is stored once, and deleted when no benchmark uses it. ``parameters["replay"]`` is its name, with which
-it can be run again.
+Identical uploads share one file, which is deleted when no benchmark uses it. A run has the file's name in
+``parameters["replay"]``, so it can be repeated.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ NAME: Final = re.compile(r"[0-9a-f]{16}\.csv")
 RUN_MAX_S: Final = 3_600.0
 """Maximum duration of a replay, since it holds up the queue."""
 UNUSED_S: Final = 3_600.0
-"""Age at which a file without a benchmark is deleted; a younger one may belong to a run not yet stored."""
+"""A file that no benchmark uses is deleted at this age. A newer file's run may not be stored yet."""
 
 
 def path(name: str) -> Path:
@@ -38,7 +38,7 @@ def path(name: str) -> Path:
 
 
 def take(text: str, parameters: dict[str, Any] | None = None) -> str:
-    """Store a file and return its name; the name of a stored file is returned unchanged. Blocks.
+    """Store a file and return its name. If ``text`` is already such a name, return it. This blocks.
 
     Args:
         text: a table of transfers, or a name.
@@ -49,7 +49,7 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
     """
     parameters = parameters or {}
     name, trace = look(text, parameters)
-    # Files in the project's own format have no limit, as in the first release.
+    # Files in the project's own format (numeric accounts) are exempt, as in the first release.
     if trace.accounts and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
         proposed = proposal(trace.length_s).replace("--", "")
         raise invalid(
@@ -62,8 +62,9 @@ def look(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trac
     """Store a file as :func:`take` does, and return its name and a description. Blocks.
 
     Raises:
-        Problem: it cannot be replayed with these parameters (400). If only its columns were not recognised,
-            the file is stored: ``extra`` has its name as ``replay``, its ``columns``, and the ones ``found``.
+        Problem: it cannot be replayed with these parameters (400). If the only problem is that some columns
+            were not recognised, the file is stored anyway. ``extra`` then has its name (``replay``), its
+            ``columns``, and the recognised ones (``found``).
     """
     if NAME.fullmatch(text):
         if not path(text).is_file():
@@ -72,18 +73,18 @@ def look(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trac
         return text, _read(path(text), text, parameters or {})
     data = text.encode(errors="replace")
     name = f"{hashlib.sha256(data).hexdigest()[:16]}.csv"
-    kept = path(name)
-    kept.parent.mkdir(parents=True, exist_ok=True)
-    part = kept.with_suffix(f".{time.monotonic_ns()}.part")
+    target = path(name)
+    target.parent.mkdir(parents=True, exist_ok=True)
+    part = target.with_suffix(f".{time.monotonic_ns()}.part")
     try:
         part.write_bytes(data)
         try:
             trace = _read(part, name, parameters or {})
         except Problem as problem:
             if "columns" in problem.extra:
-                part.replace(kept)
+                part.replace(target)
             raise
-        part.replace(kept)
+        part.replace(target)
     finally:
         part.unlink(missing_ok=True)
     return name, trace

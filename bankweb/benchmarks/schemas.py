@@ -1,4 +1,4 @@
-"""REST bodies of benchmarks. The parameters of the request come from the table that the command uses."""
+"""REST bodies of benchmarks. The request's fields are generated from the parameters of ``bench``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NAME_MAX: Final = 100
 Status = Literal["queued", "running", "done", "failed", "cancelled"]
 STATUSES: Final = get_args(Status)
 Bank = Literal["private", "shown"]
-"""``shown`` is the live bank."""
+"""``private`` is a bank that is started for the run; ``shown`` is the site's own (live) bank."""
 
 
 class Benchmark(Body):
@@ -27,7 +27,7 @@ class Benchmark(Body):
     created: Time
     started: Time | None
     ended: Time | None
-    parameters: Annotated[Document, about("As they were given.")]
+    parameters: Annotated[Document, about("The parameters of the request.")]
     commit: Annotated[str, about("Version of the code.")]
     machine: Document
     progress: Annotated[
@@ -59,7 +59,9 @@ class BenchmarkLoad(RequestBody):
         Annotated[
             str,
             Meta(min_length=1),
-            about("CSV of transfers to replay (time,from,to,amount, or others), or the name of a kept file."),
+            about(
+                "CSV of transfers to replay (time,from,to,amount, or others), or the name of a stored file."
+            ),
         ]
         | None
     ) = None

@@ -24,9 +24,10 @@ from consensus import project
 from consensus.benchmark import machine
 from consensus.benchmark.parameters import BANK, PARAMETERS
 
-COURSE_MAX: Final = 2_000
-STEP_S_MIN: Final = 0.3
+MEASUREMENTS_MAX: Final = 2_000
+INTERVAL_MIN_S: Final = 0.3
 SHOWN: Final = "shown"
+"""The value of ``bank`` for the live bank, which the site shows."""
 PRIVATE: Final = "private"
 
 
@@ -37,8 +38,8 @@ class Benchmarks(Processes[Benchmark]):
 
     def __init__(self) -> None:
         super().__init__(records)
-        self._before: dict[str, Any] = {}
-        self._began_s = 0.0
+        self._previous_progress: dict[str, Any] = {}
+        self._step_offset_s = 0.0
 
     async def begin(self, parameters: dict[str, Any], name: str, bank: str, actor: str) -> Benchmark:
         """Queue a run.
@@ -62,8 +63,8 @@ class Benchmarks(Processes[Benchmark]):
         return Experiment(BENCHMARK, f"Benchmark {row.name}", reverse("benchmark", args=[row.pk]))
 
     def on_start(self, row: Benchmark) -> None:
-        self._before = {"seconds": 0.0, "ended": 0}
-        self._began_s = 0.0
+        self._previous_progress = {"seconds": 0.0, "ended": 0}
+        self._step_offset_s = 0.0
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "begin", "name": row.name})
 
     def on_end(self, row: Benchmark) -> None:
@@ -77,20 +78,20 @@ class Benchmarks(Processes[Benchmark]):
 
     def on_progress(self, row: Benchmark, line: dict[str, Any]) -> None:
         progress = line["progress"]
-        before = self._before
+        before = self._previous_progress
         if progress["seconds"] < before["seconds"]:
             # The next step of a sweep starts to count from 0.
-            self._began_s += before["seconds"]
+            self._step_offset_s += before["seconds"]
             before = {"seconds": 0.0, "ended": 0}
         seconds = progress["seconds"] - before["seconds"]
         row.progress = progress
-        if seconds < STEP_S_MIN and before["seconds"]:
+        if seconds < INTERVAL_MIN_S and before["seconds"]:
             return  # the last report is too close to the previous one to compute a rate
         rate = (progress["ended"] - before["ended"]) / seconds if seconds > 0 else 0.0
-        self._before = progress
-        at_s = round(self._began_s + progress["seconds"], 2)
+        self._previous_progress = progress
+        at_s = round(self._step_offset_s + progress["seconds"], 2)
         point = [at_s, round(rate, 1), progress["recent_p50_ms"], progress["recent_p99_ms"]]
-        row.course = [*row.course[-COURSE_MAX:], point]
+        row.course = [*row.course[-MEASUREMENTS_MAX:], point]
 
 
 def options_of(row: Benchmark) -> list[str]:
@@ -101,10 +102,10 @@ def options_of(row: Benchmark) -> list[str]:
 def asked(parameters: dict[str, Any], bank: str) -> list[str]:
     """The parameters as options of ``manage.py bench``."""
     options: list[str] = []
-    for one in PARAMETERS:
-        value = parameters.get(one.name)
-        if value is not None and not (bank == SHOWN and one.group == BANK):
-            options += [one.flag, f"{value:g}" if isinstance(value, float) else str(value)]
+    for parameter in PARAMETERS:
+        value = parameters.get(parameter.name)
+        if value is not None and not (bank == SHOWN and parameter.group == BANK):
+            options += [parameter.flag, f"{value:g}" if isinstance(value, float) else str(value)]
     if parameters.get("replay"):
         options += ["--replay", str(replays.path(parameters["replay"]))]
     if parameters.get("sweep"):

@@ -1,4 +1,7 @@
-"""Describes files that are uploaded with the form, and the runs that they define."""
+"""Describes the files that can be uploaded with the benchmark form, and the runs that they define.
+
+A file is either a YCSB property file or a CSV table of transfers to replay.
+"""
 
 from __future__ import annotations
 
@@ -80,14 +83,14 @@ class WorkloadFile:
 
 @dataclass
 class TransferFile:
-    """A table of transfers, which is stored under the name ``kept``; "" if it could not be stored."""
+    """A table of transfers. ``kept`` is the name under which it is stored, or "" if it is not stored."""
 
     kind: ClassVar = "transfers"
     name: str
     kept: str
     is_new: bool
     trace: Any = None
-    """Its :class:`consensus.benchmark.replay.trace.Trace`; None where it cannot be replayed yet."""
+    """Its :class:`consensus.benchmark.replay.trace.Trace`; None if it cannot be replayed yet."""
     names: list[str] = field(default_factory=list)
     found: dict[str, str] = field(default_factory=dict)
     """The names of the recognised columns, by field."""
@@ -98,13 +101,13 @@ class TransferFile:
     def columns(self) -> list[tuple[str, str, str, str]]:
         """For each drop-down of the form: field, label, recognised column and chosen column."""
         return [
-            (name, words, self.found.get(name, ""), self.chosen.get(name, ""))
-            for name, words in COLUMNS.items()
+            (name, label, self.found.get(name, ""), self.chosen.get(name, ""))
+            for name, label in COLUMNS.items()
         ]
 
     @property
     def speed(self) -> int:
-        """The default speed, as a multiple of the trace's: long traces take half an hour."""
+        """The default speed-up: a power of ten that brings a long trace down to at most half an hour."""
         # Files in the project's own format (numeric accounts) are replayed at their original speed.
         if self.trace is None or not self.trace.accounts or self.trace.length_s < replays.RUN_MAX_S:
             return 1
@@ -139,7 +142,7 @@ File = WorkloadFile | TransferFile
 
 
 def chosen_columns(sent: Mapping[str, str]) -> dict[str, str]:
-    """The columns that the visitor chose, by field; the others are recognised."""
+    """The columns that the user chose, by field. The other columns are detected automatically."""
     return {name: column for name in COLUMNS if (column := sent.get(f"column_{name}", ""))}
 
 
@@ -163,24 +166,26 @@ def file_of_form(
     Raises:
         Problem: it is neither a table of transfers nor a property file (400).
     """
-    before = sent.get("workload") or sent.get("kept") or ""
+    previous = sent.get("workload") or sent.get("kept") or ""
     name = (name or sent.get("file_name") or "the file")[:NAME_MAX]
-    text = text if text is not None else before
+    text = text if text is not None else previous
     if not text:
         return None
     if is_workload(text):
         try:
-            return WorkloadFile(name, text, parse_workload(text), is_new=text != before)
+            return WorkloadFile(name, text, parse_workload(text), is_new=text != previous)
         except LoadError as error:
             raise Problem("invalid", str(error), "replay") from error
     chosen = chosen_columns(sent)
-    reading = {one: given[one] for one in (*names(FILE), "transactions") if given.get(one)} | mapped(chosen)
-    kept, trace = replays.look(text, reading)
-    return TransferFile(name, kept, kept != before, trace, trace.names, trace.columns, chosen)
+    parse_options = {
+        option: given[option] for option in (*names(FILE), "transactions") if given.get(option)
+    } | mapped(chosen)
+    stored_name, trace = replays.look(text, parse_options)
+    return TransferFile(name, stored_name, stored_name != previous, trace, trace.names, trace.columns, chosen)
 
 
 def unrecognised(problem: Problem, sent: Mapping[str, str], name: str) -> TransferFile | None:
-    """The table if some of its columns were not recognised, so that the visitor can assign them."""
+    """The table of a ``problem`` about unrecognised columns, so that the user can assign them; else None."""
     if "columns" not in problem.extra:
         return None
     kept, names, found = (problem.extra[key] for key in ("replay", "columns", "found"))
