@@ -1,4 +1,4 @@
-"""Writes the action log: every action that changes something, its user and its result.
+"""Writes the action log, which records every action that changes something, with its user and result.
 
 Single transactions are not in it: the site stores them with their user (``ledger.models.Kept``).
 """
@@ -35,12 +35,12 @@ def actor_of(request: HttpRequest) -> str:
 async def record(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:
     """Add a completed action to the log.
 
-    A failure does not affect the response: the entry then goes to the site's log file and counts in
-    :func:`lost`. A change that must be stored together with its entry uses :func:`entry`.
+    A failed write does not affect the response. The entry then goes to the site's log file and is counted by
+    :func:`lost`. To store a change and its entry in one transaction, use :func:`entry` instead.
     """
     handler, row = entry(actor, command, arguments, result)
     written = writer().put(handler, row)
-    written.add_done_callback(partial(_note, row))
+    written.add_done_callback(partial(_log_if_lost, row))
     await asyncio.wait((written,), timeout=WAIT_S)
 
 
@@ -61,7 +61,7 @@ async def end(row: Action, result: str) -> None:
     """Store the result of an action started with :func:`begin`; adds the entry if it is missing."""
     row.result = result[:_RESULT_MAX]
     written = writer().put(_end, row)
-    written.add_done_callback(partial(_note, row))
+    written.add_done_callback(partial(_log_if_lost, row))
     await asyncio.wait((written,), timeout=WAIT_S)
 
 
@@ -78,7 +78,7 @@ def lost() -> int:
     return _lost
 
 
-def _note(row: Action, written: asyncio.Future[None]) -> None:
+def _log_if_lost(row: Action, written: asyncio.Future[None]) -> None:
     global _lost  # noqa: PLW0603  (a per-process counter)
     error = None if written.cancelled() else written.exception()
     if error is not None:

@@ -1,7 +1,7 @@
 """Disables the forms on a page that the user is not allowed to submit.
 
-The URLconf alone determines whether a form may be submitted, so no template has to check it, and none can
-forget to. A disabled ``fieldset`` disables everything in it without a script; its title says why.
+The required roles come from the URLconf, so templates need no checks and cannot forget one. The form's
+content is wrapped in a disabled ``fieldset``, which needs no JavaScript. Its title gives the reason.
 """
 
 from __future__ import annotations

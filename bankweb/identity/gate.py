@@ -1,7 +1,8 @@
-"""Access control for the whole site. Each view requires the role that it is marked with in the URLconf.
+"""Access control for the whole site: a middleware that enforces the role that each view requires.
 
-A request needs a token in its ``Authorization`` header or a session. ``?token=…`` in a page's URL opens a
-session and redirects to the URL without the token. The marks are defined in :mod:`bankweb.identity.roles`.
+The URLconf marks each view with its role, using the ``open_to_…`` functions of :mod:`bankweb.identity.roles`.
+A request needs a session or a token in its ``Authorization`` header. ``?token=…`` in a page's URL opens a
+session and redirects to the URL without the token.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class Gate:
             person = await sign_in.holder_of(token)
             if person is not None:
                 if person.user is sign_in.HOLDER and request.path_info.startswith("/admin/"):
-                    # The admin checks permissions and logs the user of each change, so it needs a row.
+                    # Django's admin checks permissions and logs who made each change, so it needs a user row.
                     person = person._replace(user=await sign_in.holders_row())
                 _enter(request, person)
                 # A page of another site cannot make a browser send this header, so CSRF is impossible.
@@ -69,10 +70,10 @@ class Gate:
         if request.actor:
             raise PermissionDenied(refusal(Person(request.user, request.role), needed))
         if is_api(request):
-            given = "HTTP_AUTHORIZATION" in request.META
+            has_header = "HTTP_AUTHORIZATION" in request.META
             detail = (
                 "the token is not the one of this bank, nor a valid one of a person"
-                if given
+                if has_header
                 else "send the bank's token in the header `Authorization: Token …`"
             )
             return to_response(Problem("unauthenticated", detail, headers={"WWW-Authenticate": "Token"}))
@@ -88,7 +89,7 @@ def is_api(request: HttpRequest) -> bool:
 
 
 def page_of(request: HttpRequest) -> str:
-    """The page that a request belongs to: for forms and fragments, the page around them."""
+    """The URL of the page that a request came from. For a plain GET, that is the request's own URL."""
     is_fragment = "HX-Request" in request.headers
     if request.method in ("GET", "HEAD") and not is_fragment:
         return request.get_full_path()
@@ -102,10 +103,10 @@ def page_of(request: HttpRequest) -> str:
 
 def _url_after_sign_in(request: HttpRequest) -> str:
     """The URL to open after sign-in; it carries a transfer form's values, so no JavaScript is needed."""
-    from bankweb.ledger.unsent import is_transfer, resumed  # its forms need the apps
+    from bankweb.ledger.unsent import is_transfer, resumed  # needs Django's apps to be loaded
 
-    is_kept = "HX-Request" in request.headers
-    if is_kept or body_refusal(request) is not None or not is_transfer(request):
+    is_htmx = "HX-Request" in request.headers
+    if is_htmx or body_refusal(request) is not None or not is_transfer(request):
         return page_of(request)
     return resumed(request)
 

@@ -42,9 +42,9 @@ def _holder_of(token: str) -> Person | None:
 
 
 def holder_of_digest(digest: str) -> Person | None:
-    """As :func:`holder_of`, given the digest from :func:`knox.crypto.hash_token`; reads the database."""
-    found = PersonalToken.objects.filter(digest=digest, expiry__gt=timezone.now()).select_related("user")
-    row = found.first()
+    """Like :func:`holder_of`, but takes the token's digest (:func:`digest_of`). It reads the database."""
+    query = PersonalToken.objects.filter(digest=digest, expiry__gt=timezone.now()).select_related("user")
+    row = query.first()
     return _person(row.user) if row else None
 
 

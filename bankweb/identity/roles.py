@@ -76,7 +76,7 @@ def open_to_operators(view: Any) -> Any:
 
 
 def needs_of(view: Any) -> Needs:
-    """The mark of a view or of an ASGI application."""
+    """The roles that a view or an ASGI application was marked with by an ``open_to_…`` function."""
     needs: Needs = getattr(view, "needs", UNMARKED)
     return needs
 

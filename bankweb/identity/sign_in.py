@@ -18,13 +18,13 @@ from bankweb.identity.roles import Person, Role, person_of, role_of
 from bankweb.identity.tokens import digest, is_token
 
 OPENED_WITH: Final = "opened_with"
-"""Session entry that records how it was opened: the bank token's digest, or :data:`PASSWORD`."""
+"""The session key that records how the user signed in: the bank token's digest, or :data:`PASSWORD`."""
 PASSWORD: Final = "password"
 _TOKEN: Final = "token:"
 
 
 class Holder:
-    """The user of a request with the bank's token in its header; needs no row in the database."""
+    """The user of a request that has the bank's token in its header. It needs no database row."""
 
     is_authenticated = True
     is_anonymous = False
@@ -54,8 +54,8 @@ async def sign_in(request: HttpRequest, token: str) -> bool:
         return False
     person = await signed_in(request)
     if person is not None and person.user.username == settings.BANK_ACTOR:
-        # The URL was opened again in another tab. With a new session, the site would refuse the forms of
-        # the first tab, and signing out would not end its session.
+        # The URL was opened again in another tab, so keep the session. With a new one, the site would refuse
+        # the forms of the first tab, and signing out would not end that tab's session.
         return True
     await _open(request, await holders_row(), digest())
     return True
@@ -109,13 +109,16 @@ async def signed_in(request: HttpRequest) -> Person | None:
 
 
 async def signed_in_with(cookies: Mapping[str, str]) -> tuple[Person | None, str]:
-    """As :func:`signed_in`, for a connection without a request object; also returns the session's key."""
+    """Like :func:`signed_in`, but takes cookies instead of a request, and also returns the session key."""
     key = cookies.get(settings.SESSION_COOKIE_NAME, "")
     return (await sync_to_async(person_in)(key) if key else None), key
 
 
 def key_of(token: str) -> str:
-    """The :func:`person_in` key of a personal token; "" for the bank's token, which does not expire."""
+    """The key under which :func:`person_in` finds a personal token.
+
+    It is "" for the bank's token, which does not expire.
+    """
     return "" if is_token(token) else _TOKEN + personal_tokens.digest_of(token)
 
 

@@ -27,9 +27,9 @@ SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 class SocketGate(URLRouter):
     """Routes websockets, and accepts a connection only if its user has the required role.
 
-    The application behind a route with a mark other than ``open_to_all`` gets ``scope["session_key"]``: the
-    session or personal token whose expiry or revocation must close the socket; "" if the bank's token opened
-    it.
+    Unless a route is ``open_to_all``, its application gets ``scope["session_key"]``. That key identifies the
+    session or personal token, so that the socket can be closed when it expires or is revoked. It is "" if the
+    bank's token opened the socket.
     """
 
     def __init__(self, routes: list[URLPattern]) -> None:

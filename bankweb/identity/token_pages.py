@@ -33,7 +33,8 @@ async def tokens(request: HttpRequest) -> HttpResponse:
         form: fields ``name`` and ``days``.
         made: the new token, shown only in this response; else "".
         rows: the valid tokens (``name``, ``created``, ``expiry``, ``digest``).
-        is_shared: whether the bank's token opened this session; its holder needs no other.
+        is_shared: whether this session was opened with the bank's shared token, whose holder needs no
+            personal one.
     """
     is_shared = actor_of(request) == settings.BANK_ACTOR
     form, made = TokenForm(), ""
