@@ -1,3 +1,3 @@
 """The site: pages, REST, live sockets, and their database. The bank itself is in ``consensus``."""
 
-import consensus  # noqa: F401  (makes old names of the site's modules work)
+import consensus  # noqa: F401  (installs the import hook for the former names of the site's modules)

@@ -68,10 +68,10 @@ GC_THRESHOLDS: Final = (50_000, 20, 50)
 class Handler(ASGIHandler):
     """Django's handler, without a new thread for each request.
 
-    Django starts a thread for the synchronous code of each request and waits for it to finish, which takes
-    longer than the rest of a small request. Here, all requests share asgiref's single thread and do not use
-    it before they are answered: unusable database connections are closed at the end of a request, not at its
-    start.
+    Django starts a thread for the synchronous code of each request and waits for it to finish. That takes
+    longer than the rest of a small request. Here, all requests share asgiref's single thread, and they do not
+    use it before they are answered. For that reason, unusable database connections are closed at the end of a
+    request instead of at its start.
     """
 
     def __init__(self) -> None:
@@ -83,9 +83,9 @@ class Handler(ASGIHandler):
         if not _is_from_program(scope):
             await self.handle(scope, receive, send)
             return
-        # This is Django's ``handle`` without two parts: a task that waits for the client to disconnect
-        # (requests run to completion anyway), and closing database connections in a thread (views use the
-        # store's connections).
+        # This is Django's ``handle`` with two parts removed. There is no task that waits for the client to
+        # disconnect, because requests run to completion anyway. Database connections are not closed in a
+        # thread, because the views use those of ``bankweb.store``.
         try:
             body = await self.read_body(receive)
         except RequestAborted:
@@ -99,7 +99,7 @@ class Handler(ASGIHandler):
 
 
 def _is_from_program(scope: Scope) -> bool:
-    """As :func:`bankweb.middleware.is_program`, but for a scope, without a request object."""
+    """Whether an ASGI scope is a REST request with a token (see :func:`bankweb.middleware.is_program`)."""
     return scope["path"].startswith("/api/") and any(
         name == b"authorization" and value.startswith(b"Token ") for name, value in scope["headers"]
     )
@@ -150,7 +150,8 @@ def _close_with_daphne() -> None:
 def _adapt_daphne() -> None:
     """Limit the requests that Daphne accepts, and skip Twisted processing whose result Daphne ignores.
 
-    Importing Daphne installs a reactor, which only the serving process may have.
+    This does nothing unless Daphne is already loaded. Importing it would install a Twisted reactor, which
+    only the serving process may have.
     """
     if "daphne.server" not in sys.modules:
         return
@@ -165,14 +166,14 @@ def _adapt_daphne() -> None:
     HTTPFactory.log = lambda factory, request: None
 
 
-async def _collect_rarely() -> None:
+async def _tune_garbage_collector() -> None:
     """Exempt the objects that exist after startup from garbage collection; requests create few cycles."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
 
 
-# The store's writer thread must not wait five milliseconds for the GIL while the loop is busy.
+# The store's writer thread must not wait five milliseconds for the GIL while the event loop is busy.
 sys.setswitchinterval(0.001)
 live_feed()
 steps.steps()
@@ -180,7 +181,7 @@ owners.watch()
 redistributions().start()
 runs.runs().restore()
 at_first_worker(lazy_imports.import_soon)
-at_first_worker(_collect_rarely)
+at_first_worker(_tune_garbage_collector)
 at_first_worker(trigger().begin)
 at_first_worker(benchmark_records.fail_unfinished)
 at_first_worker(lab_records.fail_unfinished)

@@ -1,6 +1,6 @@
 """Describes errors of the site's database and their remedies, in texts that any visitor may read.
 
-Driver messages name hosts, ports and users, so only the log and signed-in users get them.
+The driver's own messages contain hosts, ports and user names, so only the log and signed-in users get them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _BY_SQLITE: Final = {
     "SQLITE_NOTADB": _DAMAGED,
     "SQLITE_IOERR": "its device reports an input/output error; check the disk",
 }
-"""Texts by the first two parts of SQLite's result codes; the third only names a place in SQLite."""
+"""Texts by SQLite's primary result code. The suffix of an extended code is ignored."""
 _BY_SQLSTATE: Final = {
     "53100": _FULL,
     "53300": "it has no connection left for the site; end some others or raise its limit",
@@ -31,13 +31,13 @@ _BY_SQLSTATE: Final = {
     "55P03": _LOCKED,
 }
 """Texts by PostgreSQL's SQLSTATE, or by its class."""
-_AWAY: Final = "it cannot be reached; start it, or wait until the network is back"
+_UNREACHABLE: Final = "it cannot be reached; start it, or wait until the network is back"
 
 
 def described(error: BaseException) -> str:
-    """The reason for a failure, as the rest of a sentence whose subject is the database.
+    """The reason for a failure and its remedy, as a clause in which "it" is the database.
 
-    ``error``: a Django error that wraps the driver's error, or an error raised from that Django error.
+    ``error`` is a Django error that wraps the driver's error, or an error raised from that Django error.
     """
     cause: Any = error
     while cause.__cause__ is not None:
@@ -48,4 +48,4 @@ def described(error: BaseException) -> str:
     state = getattr(cause, "sqlstate", None)
     if state:
         return _BY_SQLSTATE.get(state) or _BY_SQLSTATE.get(state[:2], "the site's log says why")
-    return _AWAY if type(cause).__name__ == "OperationalError" else "the site's log says why"
+    return _UNREACHABLE if type(cause).__name__ == "OperationalError" else "the site's log says why"

@@ -20,24 +20,24 @@ def follow() -> None:
     """Reconnect this thread if the database file has been replaced or the database server has restarted.
 
     Raises:
-        OperationalError: there is no file. This does not create one, which would have no tables; the next
-            start of the site does.
+        OperationalError: the file is missing. It is not created here, because it would have no tables. The
+            next start of the site creates it.
     """
     database: Any = connection
     if database.vendor != "sqlite":
-        # Django does so between requests; it also makes the next query check the connection first.
+        # Django does this between requests. It also makes the next query check the connection first.
         database.close_if_unusable_or_obsolete()
         return
     if database.is_in_memory_db():
         return
     try:
-        found = os.stat(database.settings_dict["NAME"])
+        stat = os.stat(database.settings_dict["NAME"])
     except OSError as error:
         database.close()
         cause = sqlite3.OperationalError(str(error))
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
         raise OperationalError("the database's file is gone") from cause
-    now = (found.st_dev, found.st_ino)
-    if database.connection is not None and getattr(_thread_state, "opened", now) != now:
+    file_id = (stat.st_dev, stat.st_ino)
+    if database.connection is not None and getattr(_thread_state, "opened", file_id) != file_id:
         database.close()
-    _thread_state.opened = now
+    _thread_state.opened = file_id

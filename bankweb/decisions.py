@@ -1,7 +1,7 @@
-"""Stores users' decisions before they are carried out.
+"""Helpers for storing a user's decision (such as "pause this run") before it is carried out.
 
-A connection to the database may break after the commit, so a write without an acknowledgement may have
-succeeded.
+The database connection may break after the commit, so a write that reports an error may still have succeeded.
+These functions find out which it was, or repeat the write.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ ANSWER_S: Final = 15.0
 
 
 async def stored(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
-    """Store a decision with ``write``. Without an acknowledgement, ``is_there`` checks whether it is stored.
+    """Await ``write``. If it reports an error, poll ``is_there`` to learn whether it was stored anyway.
 
     Raises:
         StoreError: the decision is not stored.
@@ -59,7 +59,9 @@ async def insist(write: Callable[[], Awaitable[Any]]) -> None:
 
 
 async def decided(work: Coroutine[Any, Any, T]) -> T:
-    """Run ``work`` to completion and return its result; it stores a decision and then acts on it.
+    """Run ``work``, which stores a decision and then acts on it, and return its result.
+
+    If that takes longer than :data:`ANSWER_S`, this raises, but ``work`` continues in the background.
 
     Raises:
         Problem: it is not known yet whether the decision is stored (503).

@@ -1,7 +1,7 @@
 """Responses for errors outside of views: problem documents under ``/api/``, pages elsewhere.
 
-The context of the templates ``403.html``, ``404.html``, ``500.html`` and ``503.html`` is ``reason``, a
-sentence, and ``back``: the page of a refused form, or "".
+The templates ``403.html``, ``404.html``, ``500.html`` and ``503.html`` get two context keys. ``reason`` is a
+sentence. ``back`` is the page of a refused form, or "".
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def _answer(request: HttpRequest, code: str, detail: str, back: str = "") -> Htt
     status = KINDS[code].status
     if status not in _PAGES:
         return HttpResponse(detail, "text/plain; charset=utf-8", status)
-    # The scripts of the requested page are not loaded.
+    # "page": "error" keeps the template from loading the scripts of the requested page.
     context = {"reason": detail, "back": back, "page": "error"}
     return render(request, f"{status}.html", context, status=status)
 

@@ -1,4 +1,7 @@
-"""Commands that run without the site's settings, since reading these creates secrets in the data folder."""
+"""The base of commands that run without the site's settings.
+
+Loading the settings would create secrets in the data folder.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
 """Runs Django's middlewares on the event loop.
 
-Under ASGI, Django runs synchronous hooks of middlewares in a thread, twice per request for each middleware.
-The hooks here do no I/O (sessions and users are read later, on demand), so switching threads takes longer
-than the hooks themselves: too long for 300 requests a second with nine nodes on the same two cores.
-:class:`Inline` calls them on the loop, and skips browser-only middlewares for REST requests with a token.
+Under ASGI, Django runs the synchronous hooks of middlewares in a thread, twice per request for each
+middleware. The hooks here do no I/O, because sessions and users are read later, on demand. So switching
+threads takes longer than the hooks themselves, and too long for 300 requests a second with nine nodes on the
+same two cores. :class:`Inline` calls the hooks on the event loop. It also skips browser-only middlewares for
+REST requests with a token.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def is_program(request: HttpRequest) -> bool:
 
 
 class Inline:
-    """Mix-in over a ``MiddlewareMixin`` class: its hooks run on the loop."""
+    """A mixin for a ``MiddlewareMixin`` class that runs its hooks on the event loop."""
 
     for_browsers = True
     """Whether REST requests with a token skip this middleware."""
@@ -71,10 +72,11 @@ class Sessions(Inline, SessionMiddleware):
 class Common(Inline, CommonMiddleware):
     """Django's ``CommonMiddleware``, with two more rules for all views.
 
-    If the trailing slash of a URL is missing, only GET and HEAD are redirected, since a redirect loses the
-    body of a POST; other methods are handled as if the slash were there. For htmx, pages answer with a
-    fragment under the same URL, so caches (including the browser's back/forward cache) must distinguish the
-    two.
+    If a URL lacks its trailing slash, only GET and HEAD are redirected, since a redirect loses the body of a
+    POST. Other methods are handled as if the slash were there.
+
+    Responses of pages get ``Vary: HX-Request``. An htmx request gets a fragment under the same URL as the
+    page, so caches (including the browser's back/forward cache) must distinguish the two.
     """
 
     for_browsers = False
@@ -119,19 +121,19 @@ class StaticFiles(WhiteNoiseMiddleware):
         markcoroutinefunction(self)
 
     def add_files(self, root: str, prefix: str | None = None) -> None:
-        """Skip ``STATIC_ROOT``: the finders have the same files, and never an older release's."""
+        """Ignore ``STATIC_ROOT``. The finders have the same files, and theirs are never out of date."""
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
         static_file = self.files.get(request.path_info)
         if static_file is None:
             return await self.get_response(request)
-        found = static_file.get_response(request.method, request.META)
-        response = HttpResponse(status=int(found.status))
-        if found.file is not None:
-            with found.file:
-                response.content = found.file.read()
+        served = static_file.get_response(request.method, request.META)
+        response = HttpResponse(status=int(served.status))
+        if served.file is not None:
+            with served.file:
+                response.content = served.file.read()
         del response["Content-Type"]
-        for name, value in found.headers:
+        for name, value in served.headers:
             response[name] = value
         return response
 

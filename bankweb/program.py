@@ -28,7 +28,11 @@ DJANGOS_OPTIONS: Final = frozenset(
 
 
 def data_folder(arguments: list[str]) -> str:
-    """The value of ``--data-dir``, or "": the settings create secrets there before the command parses it."""
+    """The value of ``--data-dir``, or "".
+
+    It is needed early, because the settings create secrets in that folder before the command parses its
+    options.
+    """
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", nargs="?", default="")
     return parser.parse_known_args(arguments)[0].data_dir or ""
@@ -37,7 +41,7 @@ def data_folder(arguments: list[str]) -> str:
 def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None) -> None:
     """Run a command. ``arguments`` begin with the name of the program.
 
-    ``run``: the function that runs the command; None for Django's command line.
+    ``run`` is the function that runs the command. By default, Django's command line does.
     """
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     folder = data_folder(arguments[1:])
@@ -111,18 +115,18 @@ def main() -> None:
     """``paxos-bank``: the bank's own commands. Its data folder is ``var`` in the current folder."""
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     os.environ.setdefault("PAXOS_BANK_DATA", str(Path.cwd() / "var"))
-    words = sys.argv[1:]
-    if words[:1] in (["--help"], ["-h"], ["help"]):
+    arguments = sys.argv[1:]
+    if arguments[:1] in (["--help"], ["-h"], ["help"]):
         print(overview())  # noqa: T201
         return
-    if words[:1] == ["--version"]:
+    if arguments[:1] == ["--version"]:
         from importlib.metadata import version
 
         print(version("paxos-bank"))  # noqa: T201
         return
-    if not words or words[0].startswith("-"):
-        words = [RUN, *words]
-    if ALIASES.get(words[0], words[0]) not in commands():
-        sys.stderr.write(f"paxos-bank: there is no command {words[0]}; paxos-bank --help lists them\n")
+    if not arguments or arguments[0].startswith("-"):
+        arguments = [RUN, *arguments]
+    if ALIASES.get(arguments[0], arguments[0]) not in commands():
+        sys.stderr.write(f"paxos-bank: there is no command {arguments[0]}; paxos-bank --help lists them\n")
         raise SystemExit(2)
-    execute(["paxos-bank", *words], run_own)
+    execute(["paxos-bank", *arguments], run_own)

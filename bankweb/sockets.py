@@ -1,4 +1,4 @@
-"""Common parts of the consumers of busy websockets."""
+"""Speed-ups and flow control for websockets with heavy traffic: the nodes' connections and the live feed."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ _TEXT: Final = b"\x81"
 
 @lru_cache(maxsize=4)
 def text_frame(text: bytes) -> bytes:
-    """The websocket frame of ``text``; all connections that are sent the same object share it."""
+    """The websocket frame of ``text``. It is cached, so that a broadcast builds it only once."""
     return _TEXT + binary_header(len(text))[1:] + text
 
 
 class BusySocket(AsyncWebsocketConsumer):
     """A consumer whose messages do not use the database.
 
-    Channels closes old database connections before each message, in another thread. With nine nodes that
-    report to an open page, that is a fifth of the site's CPU time.
+    Channels normally closes old database connections before each message, in another thread. This class skips
+    that. With nine nodes reporting for an open page, it would take a fifth of the site's CPU time.
     """
 
     async def dispatch(self, message: dict[str, Any]) -> None:
@@ -54,9 +54,9 @@ Application = Callable[[dict[str, Any], Any, SendMessage], Awaitable[None]]
 class Paced:
     """ASGI middleware: sending a message to a websocket waits until earlier ones have been sent.
 
-    Daphne accepts everything at once, and buffers messages for a slow reader in memory without a limit. Its
-    transport reports when more than 64 KiB are buffered, as Twisted consumers do. This has no effect on
-    servers that apply backpressure themselves.
+    Daphne accepts every message immediately, and buffers those for a slow reader in memory without a limit.
+    Its Twisted transport pauses a registered producer when more than 64 KiB are buffered, so this class
+    registers one (:class:`Outflow`). Other servers are left alone.
     """
 
     def __init__(self, application: Application) -> None:
@@ -75,7 +75,7 @@ class Paced:
         async def paced(message: dict[str, Any]) -> None:
             if message["type"] == "websocket.send":
                 await outflow.free.wait()
-            # The other end has begun to close the connection; the consumer gets the disconnect next.
+            # Disconnected means that the peer has begun to close. The consumer gets the disconnect next.
             with suppress(Disconnected):
                 await send(message)
 
@@ -97,8 +97,8 @@ class Outflow:
         await self.free.wait()
         transport = self._transport
         if self._is_plain and transport.connected and not (transport.dataBuffer or transport._tempDataBuffer):
-            # Twisted would wait for the socket first, which takes longer than sending.
-            sent = transport.writeSomeData(frame)  # an exception if the connection is lost
+            # Send directly. Twisted would first wait for the socket to be writable, which is slower.
+            sent = transport.writeSomeData(frame)  # returns an exception if the connection is lost
             if isinstance(sent, int):
                 frame = frame[sent:]
         if frame:

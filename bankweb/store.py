@@ -74,7 +74,7 @@ class Writer:
         return await self.put(handler, item)
 
     def put(self, handler: Callable[[list[Item]], list[Result]], item: Item) -> asyncio.Future[Result]:
-        """As :meth:`write`, but returns a future, so that callers can limit their wait."""
+        """Like :meth:`write`, but returns a future, so that callers can limit their wait."""
         write = _Write(handler, item, asyncio.get_running_loop())
         with self._wake:
             if self._closed:
@@ -91,9 +91,9 @@ class Writer:
         """Write items of several handlers in one transaction: all of them or none.
 
         Raises:
-            StoreError: as :meth:`write`.
+            StoreError: the write was not confirmed.
         """
-        await self.write(_together, parts)
+        await self.write(_write_parts, parts)
 
     def close(self) -> None:
         """Complete the waiting writes, then stop the thread. Call once, from any thread but the writer's."""
@@ -124,7 +124,7 @@ class Writer:
                 for write in group:
                     self._commit([write])
                 return
-            # With a locked or missing database all fail; tried one by one, each would time out again.
+            # The database is locked or missing, so all writes fail. Retrying each would only time out again.
             names = ", ".join(sorted({write.handler.__qualname__ for write in group}))
             _log.error("%d writes failed (%s): %s", len(group), names, error)
             results = [_failure(error) for _ in group]
@@ -162,7 +162,7 @@ def _apply(group: list[_Write]) -> list[Any]:
     return results
 
 
-def _together(groups: list[tuple[tuple[Handler, Any], ...]]) -> list[None]:
+def _write_parts(groups: list[tuple[tuple[Handler, Any], ...]]) -> list[None]:
     for parts in groups:
         for handler, item in parts:
             handler([item])

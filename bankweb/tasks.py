@@ -1,4 +1,7 @@
-"""Runs work that continues after its caller was cancelled, as Django cancels views after a disconnect."""
+"""Runs work that must continue if its caller is cancelled.
+
+Django cancels a view when its client disconnects.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Runs that take longer than a request: their rows in the database, and their processes."""
+"""Background jobs that take longer than a request, such as benchmarks: their rows and their processes."""

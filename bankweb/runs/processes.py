@@ -1,4 +1,7 @@
-"""Runs commands of ``manage.py`` from a queue of rows, one process at a time."""
+"""Runs ``manage.py`` commands in the background, one process at a time.
+
+Each job (a *run*) has a database row with its status, progress and result.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +31,9 @@ _log = logging.getLogger(__name__)
 QUEUE_MAX: Final = 20
 OUTPUT_BYTES_MAX: Final = 32 << 20
 STDERR_LINES_MAX: Final = 40
-"""The last lines of stderr that explain a failure."""
+"""The number of final stderr lines that are kept to explain a failure."""
 STOP_S: Final = 15.0
+"""How long to wait for a process to exit after SIGTERM."""
 
 
 class Processes(Generic[Row]):
@@ -40,8 +44,9 @@ class Processes(Generic[Row]):
     """
 
     noun = "run"
+    """The name of a run in messages."""
     word = "run"
-    """Name of the runs' commands in the action log."""
+    """The command name under which runs appear in the action log."""
 
     def __init__(self, records: Records[Row]) -> None:
         self.running: Row | None = None
@@ -50,7 +55,7 @@ class Processes(Generic[Row]):
         self._process: asyncio.subprocess.Process | None = None
         self._worker: asyncio.Task[None] | None = None
         self._cancelled = False
-        self._entering: asyncio.Future[None] | None = None
+        self._reserving: asyncio.Future[None] | None = None
 
     # --- hooks of a subclass ---------------------------------------------------------------
 
@@ -59,7 +64,7 @@ class Processes(Generic[Row]):
         raise NotImplementedError
 
     def experiment(self, row: Row) -> Experiment | None:
-        """The run as an experiment on the live bank; None for a run that does not use it."""
+        """The run as an experiment that reserves the site's bank; None if it does not use that bank."""
         return None
 
     def log_entry(self, row: Row) -> tuple[str, dict[str, Any]]:
@@ -88,16 +93,16 @@ class Processes(Generic[Row]):
         return {}
 
     async def failure_of(self, row: Row, result: dict[str, Any], status: int) -> str:
-        """Why the run counts as failed, although there is a result; empty when it does not.
+        """Why the run counts as failed although it has a result; "" if it succeeded.
 
-        May set the fields that :meth:`extra_fields` stores.
+        An override may also set the fields that :meth:`extra_fields` stores.
         """
         return ""
 
     # --- requests ----------------------------------------------------------------------
 
     async def queue(self, row: Row) -> Row:
-        """Store a new row, with its entry in the action log, and run it when its turn comes.
+        """Store a new row with its entry in the action log, and add it to the queue.
 
         Raises:
             Problem: the queue is full (503).
@@ -122,8 +127,8 @@ class Processes(Generic[Row]):
         entry = await action_log.begin(actor, f"{self.word}-cancel", {"id": row.pk})
         waiting = next((one for one in self.waiting if one.pk == row.pk), None)
         if waiting is not None:
-            if waiting is self.waiting[0] and self._entering is not None:
-                self._entering.cancel()
+            if waiting is self.waiting[0] and self._reserving is not None:
+                self._reserving.cancel()
             self.waiting.remove(waiting)
             await insist(partial(self._records.change, waiting, status=CANCELLED, ended=now()))
             row = waiting
@@ -165,9 +170,9 @@ class Processes(Generic[Row]):
     async def _work(self) -> None:
         while self.waiting:
             row = self.waiting[0]
-            wanted = self.experiment(row)
-            async with contextlib.AsyncExitStack() as held:
-                if wanted is not None and not await self._turn(held, row, wanted):
+            experiment = self.experiment(row)
+            async with contextlib.AsyncExitStack() as stack:
+                if experiment is not None and not await self._reserve_bank(stack, row, experiment):
                     continue  # it was cancelled
                 self.running = self.waiting.popleft()
                 self._cancelled = False
@@ -184,20 +189,20 @@ class Processes(Generic[Row]):
                     self.running = None
                     self._process = None
 
-    async def _turn(self, held: contextlib.AsyncExitStack, row: Row, wanted: Experiment) -> bool:
-        """Wait for the live bank and reserve it until ``held`` exits; False if ``row`` was cancelled."""
-        entering = self._entering = asyncio.ensure_future(
-            held.enter_async_context(experiments().turn(wanted))
+    async def _reserve_bank(self, stack: contextlib.AsyncExitStack, row: Row, experiment: Experiment) -> bool:
+        """Wait for the live bank and reserve it until ``stack`` exits; False if ``row`` was cancelled."""
+        reserving = self._reserving = asyncio.ensure_future(
+            stack.enter_async_context(experiments().turn(experiment))
         )
         try:
-            await asyncio.wait({entering})
+            await asyncio.wait({reserving})
         except asyncio.CancelledError:
-            entering.cancel()
-            await asyncio.gather(entering, return_exceptions=True)
+            reserving.cancel()
+            await asyncio.gather(reserving, return_exceptions=True)
             raise
         finally:
-            self._entering = None
-        return not entering.cancelled() and bool(self.waiting) and self.waiting[0] is row
+            self._reserving = None
+        return not reserving.cancelled() and bool(self.waiting) and self.waiting[0] is row
 
     async def _run(self, row: Row) -> None:
         await insist(partial(self._records.change, row, status=RUNNING, started=now()))
@@ -238,8 +243,8 @@ class Processes(Generic[Row]):
         await self._over(row, status=FAILED if error else DONE, error=error, result=result)
 
     async def _over(self, row: Row, **values: Any) -> None:
-        kept = {"ended": now(), "progress": row.progress, **self.extra_fields(row)}
-        await insist(partial(self._records.change, row, **kept, **values))
+        final_values = {"ended": now(), "progress": row.progress, **self.extra_fields(row)}
+        await insist(partial(self._records.change, row, **final_values, **values))
 
     async def _read_stderr(self, row: Row, stderr: Any) -> list[str]:
         """Forward progress lines and return the tail of the other output, which may explain a failure."""

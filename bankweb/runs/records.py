@@ -42,7 +42,7 @@ class Run(models.Model):
     status = models.CharField(max_length=10)
     error = models.TextField(default="")
     parameters = models.JSONField()
-    """As in the POST that created it."""
+    """The parameters of the POST request that created the run."""
     progress = models.JSONField(default=dict)
     result = models.JSONField(null=True)
     """The document that the command printed."""

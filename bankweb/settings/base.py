@@ -14,8 +14,8 @@
 ``PAXOS_BANK_DJANGO_SECRET``
     key that signs cookies; default: the data folder's file ``django-secret``.
 ``PAXOS_BANK_AMBIENT``
-    ambient traffic of the site: ``on``, ``off``, ``fresh`` (on until a user turns it off; set by
-    ``runbank``); default: off until a user turns it on.
+    whether the site sends background transfers: ``on``, ``off``, or ``fresh`` (on until a user turns
+    them off; ``runbank`` sets this). By default they are off until a user turns them on.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ BANK_ACTOR = "local"
 """The user name of the token's holder."""
 
 BODY_BYTES_MAX = 4 << 20
-# Uploads are stored in pieces and may be larger: the compressed ring of a recording has 64 MiB.
+# Uploads are spooled to disk and may be larger: a compressed recording can have 64 MiB.
 UPLOAD_BYTES_MAX = 96 << 20
 UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
 """Paths of uploads. A request body above its limit is refused with 413."""
@@ -60,8 +60,9 @@ KEY_HOURS = 24
 KEPT_TRANSACTIONS_MAX = 20_000
 """Maximum number of stored transactions from forms and single REST calls; the oldest are deleted first."""
 KEPT_BATCHES_MAX = 200
-"""Maximum number of stored batches without a key."""
+"""Maximum number of stored batches that had no Idempotency-Key."""
 AUDIT_ROWS_MAX = 100_000
+"""Maximum number of entries in the action log."""
 BANK_AMBIENT = os.environ.get("PAXOS_BANK_AMBIENT", "")
 if BANK_AMBIENT not in ("", "on", "off", "fresh"):
     raise ImproperlyConfigured(f"PAXOS_BANK_AMBIENT: must be on, off or fresh, not {BANK_AMBIENT!r:.20}")

@@ -12,8 +12,9 @@ _NAMES: Final = {"host": "HOST", "port": "PORT", "user": "USER", "password": "PA
 def database(url: str) -> dict[str, Any]:
     """The entry of Django's ``DATABASES`` for ``url``.
 
-    Parameters of the query (``sslmode``, ``sslrootcert``, ``connect_timeout`` and so on) reach libpq, which
-    refuses unknown ones. As in libpq, ``host`` may also be a query parameter: the folder of a Unix socket.
+    Query parameters (``sslmode``, ``sslrootcert``, ``connect_timeout`` and so on) are passed to libpq, which
+    refuses unknown ones. As in libpq, ``host`` may also be a query parameter that names the folder of a Unix
+    socket.
 
     Raises:
         ValueError: ``url`` is not a valid PostgreSQL URL.
@@ -26,15 +27,15 @@ def database(url: str) -> dict[str, Any]:
         query = parse_qsl(parts.query, keep_blank_values=True, strict_parsing=bool(parts.query))
     except ValueError as error:
         raise ValueError(f"{error}; must be {FORM}") from None
-    found = {
+    entry = {
         "NAME": unquote(parts.path.removeprefix("/")),
         "USER": unquote(parts.username or ""),
         "PASSWORD": unquote(parts.password or ""),
         "HOST": unquote(parts.hostname or ""),
         "PORT": port,
     }
-    found |= {_NAMES[name]: value for name, value in query if name in _NAMES}
-    if not found["NAME"]:
+    entry |= {_NAMES[name]: value for name, value in query if name in _NAMES}
+    if not entry["NAME"]:
         raise ValueError(f"names no database; must be {FORM}")
     options = {name: value for name, value in query if name not in _NAMES}
-    return {"ENGINE": "django.db.backends.postgresql", **found, "OPTIONS": options}
+    return {"ENGINE": "django.db.backends.postgresql", **entry, "OPTIONS": options}

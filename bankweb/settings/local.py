@@ -16,8 +16,8 @@ DATABASES = {
             "timeout": 10,
             # Writers queue for the lock at BEGIN instead of failing in the middle.
             "transaction_mode": "IMMEDIATE",
-            # FULL: the claim of an Idempotency-Key must be synced before its transactions are submitted.
-            # Checkpoints of 150 pages: with 1,000, the committing request waited for 200 ms.
+            # FULL, because an Idempotency-Key must be on disk before its transactions are submitted.
+            # Checkpoint every 150 pages: at the default of 1,000, a checkpoint delayed a request by 200 ms.
             "init_command": "PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL; PRAGMA fullfsync=ON; "
             "PRAGMA cache_size=-4000; PRAGMA wal_autocheckpoint=150",
         },

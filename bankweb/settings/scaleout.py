@@ -34,7 +34,7 @@ DATABASES = {
 }
 _database["OPTIONS"].setdefault("connect_timeout", "5")
 
-# There is no ambient traffic by default.
+# Background (ambient) traffic is off by default, even under runbank, which sets "fresh".
 BANK_AMBIENT = "" if _AMBIENT == "fresh" else _AMBIENT
 
 SESSION_ENGINE = "django.contrib.sessions.backends.db"
@@ -55,5 +55,5 @@ SILENCED_SYSTEM_CHECKS = [
     "security.W003",  # bankweb.middleware.Csrf is Django's CsrfViewMiddleware
 ]
 if not os.environ.get("PAXOS_BANK_DJANGO_SECRET"):
-    # The key of the data folder has 43 characters, which hold 256 random bits.
+    # The generated key is shorter than this check demands, but its 43 characters hold 256 random bits.
     SILENCED_SYSTEM_CHECKS.append("security.W009")
