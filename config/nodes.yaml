@@ -1,26 +1,27 @@
 # Topology of the bank: clusters, nodes, account ranges, timings, limits.
-# Another size: the command topology --clusters N --nodes N --accounts N --output FILE
+# To generate another: paxos-bank topology --clusters N --nodes N --accounts N --output FILE
 
-# Money on each account in a fresh incarnation.
+# Balance of each account in a new or reset bank.
 initial_balance: 10
 
-# true: a leader answers lease reads by its clock alone, and no node promises a ballot for
-# election_min_ms after an acknowledged heartbeat or a start. The same on every node; off by default.
+# If true, a leader answers lease reads without contacting followers. For safety, no node then
+# promises a ballot within election_min_ms of starting or of acknowledging a heartbeat.
+# Must be the same on every node. The default is false.
 lease: false
 
 # Paxos groups. Each owns a range of accounts and survives the loss of a minority of its nodes.
 clusters:
   # Number of the cluster; unique.
   - id: 1
-    # Accounts it owns at first, both ends included; all ranges together are 1..N.
+    # The cluster's initial accounts, both ends included. Together, ranges cover 1..N.
     first_account: 1
-    # first_account - 1 means that it owns none yet.
+    # For a cluster that starts without accounts, set this to first_account - 1.
     last_account: 3000
-    # Its replicas. The first one leads a fresh incarnation.
+    # The cluster's replicas. The first one is the leader of a new or reset bank.
     nodes:
-      # id: unique in the whole file · host: name or address that others reach it at · port: 1-65535
-      # listen: address to listen on if not host, such as "0.0.0.0" for all; may be left out
-      # life: how often the node was replaced by one with another disk; the command replace counts it
+      # id: unique in this file · host: name or address at which others reach the node · port: 1-65535
+      # listen (optional): address to listen on instead of host, such as "0.0.0.0" for all
+      # life (optional): how many times the node has been replaced; paxos-bank replace increments it
       - {id: 1, host: "127.0.0.1", port: 7101}
       - {id: 2, host: "127.0.0.1", port: 7102}
       - {id: 3, host: "127.0.0.1", port: 7103}
@@ -39,46 +40,46 @@ clusters:
       - {id: 8, host: "127.0.0.1", port: 7108}
       - {id: 9, host: "127.0.0.1", port: 7109}
 
-# Milliseconds. A key left out keeps its default.
+# Times in milliseconds. Omitted keys use defaults.
 timings:
   # Interval of the leader's heartbeats.
   heartbeat_ms: 25
-  # A follower campaigns after a random time between these two without a leader's message.
+  # A follower starts an election if the leader is silent for a random time between min and max.
   election_min_ms: 100
-  # Must be above election_min_ms; the difference makes simultaneous campaigns rare.
+  # Must be above election_min_ms; the difference makes simultaneous elections rare.
   election_max_ms: 200
-  # Unanswered messages are sent again after this.
+  # An unanswered message is sent again after this time.
   resend_ms: 50
-  # While a slot is in flight, the next waits until its batch is full, or for this long.
+  # While a log slot is undecided, the leader waits up to this long to fill the next batch.
   batch_delay_ms: 5
-  # An idle leader sends the chosen watermark to its followers after this time.
+  # After this time, an idle leader announces up to which slot the log is chosen.
   commit_delay_ms: 15
-  # How long a transaction waits for its accounts before it aborts with lock_timeout.
+  # How long a transaction waits for account locks before it aborts with lock_timeout.
   lock_wait_ms: 100
-  # How long a coordinator waits for votes. Above lock_wait_ms.
+  # How long a two-phase commit waits for votes. Must be above lock_wait_ms.
   twopc_ms: 500
-  # When a client gives up waiting for an outcome. Above twopc_ms.
+  # How long a client waits for an outcome. Must be above twopc_ms.
   client_deadline_ms: 3000
 
-# Bounds of queues, batches and logs. A key left out keeps its default.
+# Size limits of queues, batches and logs. Omitted keys use defaults.
 limits:
-  # Transactions in one slot.
+  # Maximum number of transactions in one log slot.
   batch_transactions: 512
-  # Bytes of one slot's value.
+  # Maximum size of one slot's batch of transactions.
   batch_bytes: 49152
-  # Slots a leader may have in flight.
+  # Maximum number of slots that a leader has in flight.
   window_slots: 8
-  # Transactions waiting at a leader; above it requests are refused as overloaded.
+  # Maximum length of a leader's queue. Further requests are refused as overloaded.
   queue_transactions: 20000
-  # A checkpoint is due after this many slots ...
+  # A node saves a checkpoint (a snapshot) after this many slots ...
   checkpoint_slots: 10000
   # ... or this many bytes of log, whichever is first.
   checkpoint_bytes: 8388608
-  # Chosen slots kept in memory below the checkpoint, for followers that lag.
+  # Number of slots from before the checkpoint that stay in memory for lagging followers.
   retain_slots: 4096
-  # Bytes of those slots that are kept at most.
+  # Maximum total size of those retained slots.
   retain_bytes: 4194304
-  # Size of one journal segment. Must hold at least two batches.
+  # Size of one file of the write-ahead log. Must hold at least two batches.
   segment_bytes: 8388608
-  # Bytes waiting for one peer or client before its connection is closed.
+  # A connection to a node or client is closed if more than this is waiting to be sent.
   peer_queue_bytes: 8388608

@@ -294,7 +294,7 @@ def dump(topology: Topology) -> str:
     """YAML with a comment per key; :func:`parse` reads it back to an equal topology."""
     lines = [
         "# Topology of the bank: clusters, nodes, account ranges, timings, limits.",
-        "# Another size: the command topology --clusters N --nodes N --accounts N --output FILE",
+        "# To generate another: paxos-bank topology --clusters N --nodes N --accounts N --output FILE",
         "",
         f"# {table.TOP['initial_balance'].comment}",
         f"initial_balance: {topology.initial_balance}",
@@ -309,9 +309,9 @@ def dump(topology: Topology) -> str:
     for index, cluster in enumerate(topology.clusters):
         lines += _dump_cluster(cluster, commented=index == 0)
     for title, name, settings, keys in (
-        ("Milliseconds. A key left out keeps its default.", "timings", topology.timings, table.TIMINGS),
+        ("Times in milliseconds. Omitted keys use defaults.", "timings", topology.timings, table.TIMINGS),
         (
-            "Bounds of queues, batches and logs. A key left out keeps its default.",
+            "Size limits of queues, batches and logs. Omitted keys use defaults.",
             "limits",
             topology.limits,
             table.LIMITS,

@@ -30,11 +30,12 @@ class Key(NamedTuple):
 
 
 TOP: Final = {
-    "initial_balance": Key("Money on each account in a fresh incarnation.", 0, BALANCE_MAX),
+    "initial_balance": Key("Balance of each account in a new or reset bank.", 0, BALANCE_MAX),
 }
 LEASE_COMMENT: Final = (
-    "true: a leader answers lease reads by its clock alone, and no node promises a ballot for\n"
-    "# election_min_ms after an acknowledged heartbeat or a start. The same on every node; off by default."
+    "If true, a leader answers lease reads without contacting followers. For safety, no node then\n"
+    "# promises a ballot within election_min_ms of starting or of acknowledging a heartbeat.\n"
+    "# Must be the same on every node. The default is false."
 )
 INIT_COMMENT: Final = "true: nodes wait until the command init forms the bank, once."
 TLS_COMMENT: Final = (
@@ -46,55 +47,65 @@ SITES_MAX: Final = 16
 
 CLUSTER_COMMENTS: Final = {
     "id": "Number of the cluster; unique.",
-    "first_account": "Accounts it owns at first, both ends included; all ranges together are 1..N.",
-    "last_account": "first_account - 1 means that it owns none yet.",
-    "nodes": "Its replicas. The first one leads a fresh incarnation.",
+    "first_account": "The cluster's initial accounts, both ends included. Together, ranges cover 1..N.",
+    "last_account": "For a cluster that starts without accounts, set this to first_account - 1.",
+    "nodes": "The cluster's replicas. The first one is the leader of a new or reset bank.",
 }
 NODE_COMMENT: Final = (
-    "id: unique in the whole file · host: name or address that others reach it at · port: 1-65535\n"
-    '      # listen: address to listen on if not host, such as "0.0.0.0" for all; may be left out\n'
-    "      # life: how often the node was replaced by one with another disk; the command replace counts it"
+    "id: unique in this file · host: name or address at which others reach the node · port: 1-65535\n"
+    '      # listen (optional): address to listen on instead of host, such as "0.0.0.0" for all\n'
+    "      # life (optional): how many times the node has been replaced; paxos-bank replace increments it"
 )
 
 TIMINGS: Final = {
     "heartbeat_ms": Key("Interval of the leader's heartbeats.", 1, 60_000),
     "election_min_ms": Key(
-        "A follower campaigns after a random time between these two without a leader's message.", 4, 600_000
+        "A follower starts an election if the leader is silent for a random time between min and max.",
+        4,
+        600_000,
     ),
     "election_max_ms": Key(
-        "Must be above election_min_ms; the difference makes simultaneous campaigns rare.", 5, 600_000
+        "Must be above election_min_ms; the difference makes simultaneous elections rare.", 5, 600_000
     ),
-    "resend_ms": Key("Unanswered messages are sent again after this.", 1, 60_000),
+    "resend_ms": Key("An unanswered message is sent again after this time.", 1, 60_000),
     "batch_delay_ms": Key(
-        "While a slot is in flight, the next waits until its batch is full, or for this long.",
+        "While a log slot is undecided, the leader waits up to this long to fill the next batch.",
         0,
         1_000,
     ),
     "commit_delay_ms": Key(
-        "An idle leader sends the chosen watermark to its followers after this time.", 0, 1_000
+        "After this time, an idle leader announces up to which slot the log is chosen.", 0, 1_000
     ),
     "lock_wait_ms": Key(
-        "How long a transaction waits for its accounts before it aborts with lock_timeout.", 1, 600_000
+        "How long a transaction waits for account locks before it aborts with lock_timeout.", 1, 600_000
     ),
-    "twopc_ms": Key("How long a coordinator waits for votes. Above lock_wait_ms.", 2, 600_000),
-    "client_deadline_ms": Key("When a client gives up waiting for an outcome. Above twopc_ms.", 3, 3_600_000),
+    "twopc_ms": Key("How long a two-phase commit waits for votes. Must be above lock_wait_ms.", 2, 600_000),
+    "client_deadline_ms": Key(
+        "How long a client waits for an outcome. Must be above twopc_ms.", 3, 3_600_000
+    ),
 }
 
 LIMITS: Final = {
-    "batch_transactions": Key("Transactions in one slot.", 1, 16_384),
-    "batch_bytes": Key("Bytes of one slot's value.", 2_048, FRAME_BYTES_MAX // 2),
-    "window_slots": Key("Slots a leader may have in flight.", 1, 1_024),
+    "batch_transactions": Key("Maximum number of transactions in one log slot.", 1, 16_384),
+    "batch_bytes": Key("Maximum size of one slot's batch of transactions.", 2_048, FRAME_BYTES_MAX // 2),
+    "window_slots": Key("Maximum number of slots that a leader has in flight.", 1, 1_024),
     "queue_transactions": Key(
-        "Transactions waiting at a leader; above it requests are refused as overloaded.", 1, 10_000_000
+        "Maximum length of a leader's queue. Further requests are refused as overloaded.", 1, 10_000_000
     ),
-    "checkpoint_slots": Key("A checkpoint is due after this many slots ...", 1, 10_000_000),
+    "checkpoint_slots": Key(
+        "A node saves a checkpoint (a snapshot) after this many slots ...", 1, 10_000_000
+    ),
     "checkpoint_bytes": Key("... or this many bytes of log, whichever is first.", 4_096, 1 << 32),
     "retain_slots": Key(
-        "Chosen slots kept in memory below the checkpoint, for followers that lag.", 0, 10_000_000
+        "Number of slots from before the checkpoint that stay in memory for lagging followers.", 0, 10_000_000
     ),
-    "retain_bytes": Key("Bytes of those slots that are kept at most.", 0, 1 << 32),
-    "segment_bytes": Key("Size of one journal segment. Must hold at least two batches.", 65_536, 1 << 30),
+    "retain_bytes": Key("Maximum total size of those retained slots.", 0, 1 << 32),
+    "segment_bytes": Key(
+        "Size of one file of the write-ahead log. Must hold at least two batches.", 65_536, 1 << 30
+    ),
     "peer_queue_bytes": Key(
-        "Bytes waiting for one peer or client before its connection is closed.", FRAME_BYTES_MAX, 1 << 30
+        "A connection to a node or client is closed if more than this is waiting to be sent.",
+        FRAME_BYTES_MAX,
+        1 << 30,
     ),
 }
