@@ -13,7 +13,7 @@ export function addressWith(values) {
   return address;
 }
 
-/** Store the view in the URL, so that a reload restores it. */
+/** Write parameters into the URL, so that a reload restores them. A value of "" removes the parameter. */
 export function keep(values) {
   const address = addressWith(values);
   if (address.href !== location.href) history.replaceState(history.state, "", address);

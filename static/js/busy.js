@@ -1,27 +1,29 @@
 /**
- * Recent account activity, up to the time of a state.
+ * Computes how often accounts were accessed shortly before a given state (see reducer.js), for the shard map.
  *
- * Pure. Events count accesses per bin (a range of accounts), and name the accounts that were used most.
+ * Trace events count accesses per bin, which is a range of adjacent accounts, and list the busiest accounts.
+ * `state.heat` sums these counts in rows, one row per two seconds. All functions here are pure.
  */
 
 import { ROW_US, ROWS_MAX } from "./fold/heat.js";
 
 /** Number of bins in `heat`, as in consensus/trace/events.py. */
 const BINS = 90;
-/** The window for current activity, in rows and in seconds. */
+/** How many of the newest rows count as recent. `RECENT_S` is the same period in seconds. */
 const RECENT_ROWS = 5;
 export const RECENT_S = (RECENT_ROWS * ROW_US) / 1e6;
-const HOT = 10;
+/** How many accounts `hottestAt` returns. */
+const HOTTEST_MAX = 10;
 
 const binsOf = (accounts) => Math.min(BINS, accounts);
 
-/** Accounts per bin; 0 if each has its own. */
+/** The number of accounts per bin, or 0 if every account has a bin to itself. */
 export const nearOf = (accounts) => (accounts > BINS ? Math.ceil(accounts / BINS) : 0);
 
-/** Start of the row that holds the moment of a state. The results of this module change with it. */
+/** The start time of the row that contains `state.ts`. When it changes, cached results of this module are stale. */
 export const startOf = (state) => state.ts - (state.ts % ROW_US);
 
-/** Accesses by time (newest first) and bin, for drawHistory; null without data. */
+/** Access counts by row (newest first) and bin, as `drawHistory` needs them. Returns null if there is no data. */
 export function historyAt(state, accounts) {
   if (!state.heat?.length) return null;
   const bins = binsOf(accounts);
@@ -34,8 +36,8 @@ export function historyAt(state, accounts) {
 }
 
 /**
- * Accesses to each map cell's bin in the last `RECENT_S` seconds; null without data.
- *
+ * For each cell of the shard map, the accesses to its bin in the last `RECENT_S` seconds. Returns null if there is no
+ * data.
  * @param {object} state
  * @param {{accounts: number, per_cell: number, cells: number}} shape
  */
@@ -56,5 +58,5 @@ export function hottestAt(state) {
     if (ts <= since) continue;
     for (const [account, count] of Object.entries(top)) sums.set(Number(account), (sums.get(Number(account)) ?? 0) + count);
   }
-  return [...sums].sort(([a, x], [b, y]) => y - x || a - b).slice(0, HOT);
+  return [...sums].sort(([a, x], [b, y]) => y - x || a - b).slice(0, HOTTEST_MAX);
 }

@@ -1,4 +1,8 @@
-/** Restores the events of a saved page; `in_columns` in bankweb/observatory/saved_page.py has the format. */
+/**
+ * Rebuilds the events of a recording that was saved as a single HTML file. They are stored in columns, which compress
+ * better, with `q` (sequence number) and `ts` (time) as differences from the previous event. `in_columns` in
+ * bankweb/observatory/saved_page.py describes the format.
+ */
 
 export function fromColumns({ tables, order }) {
   const columns = tables.map((table) => Object.entries(table));

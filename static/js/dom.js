@@ -1,12 +1,12 @@
-/** DOM helpers. They write only if the value differs. */
+/** DOM helpers. The setters touch the DOM only if the new value differs from the current one. */
 
 export const find = (selector, root = document) => root.querySelector(selector);
 export const findAll = (selector, root = document) => [...root.querySelectorAll(selector)];
 
 /** Set an element's text if it differs. A missing element is left alone. */
 export function text(element, value) {
-  const wanted = String(value);
-  if (element && element.textContent !== wanted) element.textContent = wanted;
+  const content = String(value);
+  if (element && element.textContent !== content) element.textContent = content;
 }
 
 /** Set an attribute, or remove it for null and false. */
@@ -28,7 +28,7 @@ export function fields(root) {
   return Object.fromEntries(findAll("[data-f]", root).map((element) => [element.dataset.f, element]));
 }
 
-/** An element with a class, attributes and children (text or elements). */
+/** Create an element with attributes and children (text or elements). */
 export function make(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -44,7 +44,7 @@ export function svg(tag, attributes = {}, ...children) {
   return element;
 }
 
-/** An icon of the sprite. */
+/** Create an SVG element that shows the named icon from the site's sprite sheet. */
 export const icon = (name) =>
   svg("svg", { class: "icon", "aria-hidden": "true" }, svg("use", { href: iconAddress(name) }));
 

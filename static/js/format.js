@@ -1,4 +1,4 @@
-/** Numbers, times and names as people read them. */
+/** Formats numbers, times and ballots for display. */
 
 const grouped = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const clock = new Intl.DateTimeFormat("en-GB", {
@@ -9,13 +9,13 @@ const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short", y
 /** 12345 → "12,345" */
 export const count = (value) => grouped.format(value);
 
-/** Per second: one decimal below ten, whole numbers above; a dash for none. */
+/** Format a rate with one decimal below ten and as a whole number above. Null gives a dash. */
 export function rate(value) {
   if (value === null) return "–";
   return value > 0 && value < 9.95 ? value.toFixed(1) : grouped.format(value);
 }
 
-/** Milliseconds to three significant digits; a dash for none. */
+/** Format milliseconds to about three significant digits. A missing value gives a dash. */
 export function millis(value) {
   if (value === null || value === undefined) return "–";
   if (value < 9.995) return value.toFixed(2);
@@ -28,7 +28,10 @@ export const ballot = ([round, node]) => (round === 0 ? "–" : `(${round},${nod
 /** UTC microseconds → local time of day. */
 export const timeOfDay = (micros) => clock.format(new Date(micros / 1000));
 
-/** Time of day to the millisecond; for a simulated run or a judged set, seconds since its start. */
+/**
+ * Format a timestamp as the time of day, to the millisecond. If `source` is a simulated run, or a test set that the
+ * judge ran against an external program, the result is the seconds since `start` instead.
+ */
 export function moment(micros, source = "live", start = 0) {
   if (["sim", "judged"].includes(source)) return `${((micros - start) / 1e6).toFixed(3)} s`;
   return `${timeOfDay(micros)}.${String(Math.floor(micros / 1000) % 1000).padStart(3, "0")}`;
@@ -49,7 +52,7 @@ export function age(seconds) {
 
 const DAY_S = 86_400;
 
-/** How long ago a moment in UTC microseconds was: "12 s ago"; after a day its local date, "18 Dec 2026". */
+/** How long ago a time (UTC microseconds) was: "12 s ago". After a day, the result is the date: "18 Dec 2026". */
 export function ago(micros, now = Date.now()) {
   const seconds = now / 1e3 - micros / 1e6;
   return seconds < DAY_S ? `${age(seconds)} ago` : day.format(new Date(micros / 1e3));

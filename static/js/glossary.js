@@ -1,8 +1,10 @@
-/** Finds the glossary's terms in a text. Pure; parts/terms.js shows their definitions. */
+/** Finds the glossary's terms in a text. It does not touch the DOM; parts/terms.js shows the definitions. */
 
 /**
- * @param {{terms: Record<string, string>, marked: Record<string, string>}} glossary `marked`: words that stand for a term
- * @returns {(text: string) => ({text: string} | {text: string, term: string})[]} the text in pieces
+ * @param {{terms: Record<string, string>, marked: Record<string, string>}} glossary
+ *   `marked` maps each word or phrase to look for to its glossary term
+ * @returns {(text: string) => ({text: string} | {text: string, term: string})[]} a function that splits a text
+ *   into pieces; the pieces that are glossary terms have `term` set
  */
 export function termFinder({ marked }) {
   const words = Object.keys(marked).sort((a, b) => b.length - a.length);

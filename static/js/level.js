@@ -1,36 +1,42 @@
-/** The detail level of sentences: plain, course, or paper (with a citation). Saved in the browser. */
+/**
+ * The visitor's choice of how events are described: "plain" words, the terms of the university "course", or "paper"
+ * (with a citation). The choice is saved in localStorage.
+ */
 
 import { findAll } from "./dom.js";
 import { LEVELS } from "./narrate.js";
 
-const KEY = "told";
-let chosen = read();
+const STORAGE_KEY = "told";
+let currentLevel = read();
 
 function read() {
   try {
-    const stored = localStorage.getItem(KEY);
+    const stored = localStorage.getItem(STORAGE_KEY);
     return LEVELS.includes(stored) ? stored : LEVELS[0];
   } catch {
     return LEVELS[0]; // Storage may be blocked; the choice then lasts as long as the page.
   }
 }
 
-/** @param {(event: object, level?: string) => string | null} narrate */
-export const leveled = (narrate) => (event, level = chosen) => narrate(event, level);
+/**
+ * Wrap a narrator (narrate.js) so that it uses the current level by default.
+ * @param {(event: object, level?: string) => string | null} narrate
+ */
+export const leveled = (narrate) => (event, level = currentLevel) => narrate(event, level);
 
-/** Every `[data-level]` control sets and shows the level. `changed` is called after a choice. */
+/** Connect every `[data-level]` control to the level. `changed` is called whenever the visitor picks one. */
 export function startLevels(changed) {
   const show = () => findAll("[data-level]").forEach((choice) => {
-    choice.value = chosen;
+    choice.value = currentLevel;
   });
   document.addEventListener("change", (event) => {
     const choice = event.target.closest?.("[data-level]");
     if (!choice) return;
-    chosen = choice.value;
+    currentLevel = choice.value;
     try {
-      localStorage.setItem(KEY, chosen);
+      localStorage.setItem(STORAGE_KEY, currentLevel);
     } catch {
-      // As above.
+      // Storage may be blocked; the choice then lasts as long as the page.
     }
     show();
     changed();

@@ -1,6 +1,8 @@
 /**
- * The live websocket: key frames, event frames and gaps in; acknowledgements out. Reconnects with backoff while the
- * page is open.
+ * The websocket over which the site streams trace events to a page. It reconnects with backoff.
+ *
+ * The site first sends a key frame, which is a snapshot of the whole displayed state. Frames of events follow, and the
+ * page acknowledges each one. A gap message means that events were skipped and that a new key frame follows.
  */
 
 const RETRY_MS_MIN = 500;
@@ -15,14 +17,15 @@ export const STALE_MS = 2_500;
  * @property {(frame: object) => void} key
  * @property {(frame: object) => void} frame
  * @property {(frame: object) => void} gap
- * @property {(frame: object) => void} [history] the bank is not the one that this page saw before
+ * @property {(frame: object) => void} [history] called if the bank's history differs from what this tab saw before,
+ *   for example after a backup was restored
  */
 
 export class Live {
   /**
    * @param {string} url of the websocket
    * @param {Handlers} handlers
-   * @param {{Socket?: typeof WebSocket, now?: () => number, later?: typeof setTimeout}} [parts]
+   * @param {{Socket?: typeof WebSocket, now?: () => number, later?: typeof setTimeout}} [parts] replaced in tests
    */
   constructor(url, handlers, parts = {}) {
     this.url = url;
@@ -30,14 +33,14 @@ export class Live {
     this.Socket = parts.Socket ?? globalThis.WebSocket;
     this.now = parts.now ?? (() => performance.now());
     this.later = parts.later ?? ((callback, ms) => setTimeout(callback, ms));
-    /** "waiting" until the first key frame, "live", "signed-out". */
+    /** The connection's state: "waiting" (for a key frame), "live" or "signed-out". */
     this.link = "waiting";
     this.lastAt = null;
     this.retryMs = RETRY_MS_MIN;
     this.lastFrame = 0;
   }
 
-  /** Seconds since something arrived; null before anything did. */
+  /** Seconds since the last message arrived, or null before the first one. */
   ageSeconds() {
     return this.lastAt === null ? null : (this.now() - this.lastAt) / 1000;
   }
@@ -52,10 +55,10 @@ export class Live {
     const socket = new this.Socket(this.url);
     this.socket = socket;
     socket.onmessage = (message) => {
-      if (socket === this.socket) this.#take(message.data);
+      if (socket === this.socket) this.#onMessage(message.data);
     };
     socket.onclose = (event) => {
-      if (socket === this.socket) this.#lost(event.code);
+      if (socket === this.socket) this.#onClose(event.code);
     };
   }
 
@@ -68,7 +71,7 @@ export class Live {
     this.connect();
   }
 
-  #take(data) {
+  #onMessage(data) {
     let frame;
     try {
       frame = JSON.parse(data);
@@ -98,7 +101,7 @@ export class Live {
     this.socket.send(JSON.stringify(message));
   }
 
-  #lost(code) {
+  #onClose(code) {
     this.socket = null;
     if (code === CLOSE_SIGNED_OUT) {
       this.link = "signed-out";

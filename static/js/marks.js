@@ -1,6 +1,12 @@
-/** Time bar marks: faults, recoveries, elections, map epochs, benchmarks, notes. */
+/**
+ * The marks on the time bar. A mark points to a notable trace event: a fault, a recovery, an election, a move of
+ * accounts, a benchmark phase or a note. An event's `q` is its sequence number and `k` its kind.
+ *
+ * A "judged" recording shows a test set that was run against an external program. Its notes are the places where the
+ * program lost a mark in the sense of a grade.
+ */
 
-/** Class of a mark by kind of event; a fault and its recovery are two classes. */
+/** The class of mark for each kind of event. "mend" is the end of a fault. */
 const CLASS_OF = {
   "node.down": "fault", "node.fail": "fault", "node.pause": "fault", "link.cut": "fault",
   "node.up": "mend", "node.recover": "mend", "link.heal": "mend",
@@ -10,28 +16,31 @@ const CLASS_OF = {
   mark: "note",
 };
 export const MARKED_KINDS = Object.keys(CLASS_OF);
-/** The classes in words, in the order of the legend. */
+/** The label of each class, in the order of the legend. */
 export const MARK_WORDS = {
   fault: "fault", mend: "end of a fault", election: "election", epoch: "accounts moved", benchmark: "benchmark", note: "note",
 };
 
-/** The class of an event; "" if unmarked. An election has two marks: candidacy and win. */
+/**
+ * The class of an event's mark, or "" if it gets none. An election gets two marks, both from the candidate's own
+ * events: one when it starts and one when it wins.
+ */
 export function markOf(event) {
   const cls = CLASS_OF[event.k] ?? "";
   if (cls !== "election") return cls;
   return (event.k === "paxos.ballot" ? event.b[1] : event.leader) === event.n ? cls : "";
 }
 
-/** The class of marks that the jump buttons visit: elections, or a judged set's lost marks. */
+/** The class of marks that the previous/next buttons jump to: elections, or notes in a judged recording. */
 export const landmarkOf = (state) => (state.src === "judged" ? "note" : "election");
 
-/** The word for such a mark. A run of external programs has findings, not marks. */
+/** What the page calls the marks that `landmarkOf` selects. For a cluster of named external nodes it is "finding". */
 export function landmarkWord(state) {
   if (landmarkOf(state) !== "note") return "election";
   return Object.values(state.clusters).some((cluster) => "names" in cluster) ? "finding" : "lost mark";
 }
 
-/** When thinning, marks of a class this close are merged: a ten-minute bar cannot separate them. */
+/** Older marks of one class are merged if they are this close, because a ten-minute bar cannot separate them. */
 const MERGED_US = 5_000_000;
 /** How many marks are kept for a recording, which may be hours long and does not grow. */
 export const RECORDED_MAX = 5_000;
@@ -41,22 +50,25 @@ export const RECORDED_MAX = 5_000;
  * @property {string} cls
  * @property {object} first the first event that it covers
  * @property {object} last the last one; usually the same
- * @property {number} stands the event count
+ * @property {number} stands how many events the mark stands for
  */
 
 /**
- * Marks of a run, by time. The newest stay separate; older ones are merged if close, and the oldest are dropped beyond
- * the limit.
+ * The marks of one run, in order. The newest stay separate. Older ones are merged if they are close together, and the
+ * oldest are dropped when there are too many.
  */
 export class Marks {
-  /** @param {number} newest marks kept unmerged @param {number} older further marks kept */
+  /**
+   * @param {number} newest how many of the newest marks are never merged
+   * @param {number} older how many more marks are stored
+   */
   constructor(newest = 100, older = 600) {
     this.newest = newest;
     this.older = older;
     /** In the order of `q`. @type {Mark[]} */
     this.marks = [];
     this.limit = 2 * newest;
-    /** Grows with each change. */
+    /** Incremented on each change, so that callers can tell when to redraw. */
     this.version = 0;
   }
 
@@ -97,21 +109,24 @@ export class Marks {
     this.version += 1;
   }
 
-  /** Marks to draw from `from` to `to`: `[class, event, event count]`, one per class in each of `places`. */
+  /**
+   * The marks to draw between the times `from` and `to`, as `[class, event, event count]`. The period is divided into
+   * `places` intervals, and marks of one class in the same interval are combined.
+   */
   between(from, to, places = 100) {
     const width = Math.max(1, (to - from) / places);
-    const found = new Map();
+    const combined = new Map();
     for (const { cls, first, stands } of this.marks) {
       if (first.ts < from || first.ts > to) continue;
       const key = `${cls} ${Math.floor((first.ts - from) / width)}`;
-      const mark = found.get(key);
+      const mark = combined.get(key);
       if (mark) mark[2] += stands;
-      else found.set(key, [cls, first, stands]);
+      else combined.set(key, [cls, first, stands]);
     }
-    return [...found.values()];
+    return [...combined.values()];
   }
 
-  /** The next (1) or previous (-1) event of a class, seen from order number `q`; null when there is none. */
+  /** The first marked event of a class after (`direction` 1) or before (-1) sequence number `q`, or null. */
   next(q, direction, cls) {
     if (direction > 0) {
       const mark = this.marks.find((one) => one.cls === cls && one.last.q > q);
@@ -121,6 +136,7 @@ export class Marks {
     return mark ? (mark.last.q < q ? mark.last : mark.first) : null;
   }
 
+  /** Merge older marks that are close together, and drop the oldest. */
   #thin() {
     const older = [];
     const latest = {};

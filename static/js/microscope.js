@@ -1,32 +1,41 @@
 /**
- * One transaction in slow motion: the scene at each moment, and how its milliseconds are stretched.
+ * Computes the slow-motion playback of one transaction: how its few milliseconds are stretched over several seconds,
+ * and what is visible at each point. parts/microscope.js draws the result.
  *
- * Pure: computed from the result of waterfall(). Only the leader reports the client's two messages, so their travel
- * time is unknown; they get a fixed length (`LEAD`) before the first and after the last event.
+ * The functions are pure. Their input is the chart from waterfall(), which has a lane for the client and for each node.
+ * Only the leader reports the client's request and its reply, so their travel time is unknown and a fixed one is
+ * assumed.
  */
 
 import { MARKS } from "./waterfall.js";
 
-/** Travel time between client and leader, as a fraction of the span. */
-const LEAD = 0.06;
-/** A leader reports its decision after applying it; the later phase of the protocol counts. */
-const RANK = Object.keys(MARKS);
+/** The assumed travel time between client and leader, as a fraction of the transaction's duration. */
+const CLIENT_TRAVEL = 0.06;
+/**
+ * The steps in protocol order. A lane shows the furthest step that it has reached rather than the one reported last,
+ * because a leader reports its decision only after applying it.
+ */
+const STEP_ORDER = Object.keys(MARKS);
+/** Playback takes `STEP_S` seconds per step, within the two limits below. */
 const STEP_S = 0.35;
-const LEAST_S = 6;
-const MOST_S = 24;
-/** Share of the playing time split equally among steps; the rest is split by duration. */
-const ALIKE = 0.7;
+const PLAYBACK_MIN_S = 6;
+const PLAYBACK_MAX_S = 24;
+/** This share of the playback time is split equally among the steps. The rest is split by their real duration. */
+const EQUAL_SHARE = 0.7;
 
 /**
+ * Map the transaction's real time to playback time.
+ *
  * @param {object} chart from waterfall()
- * @returns {{start: number, answer: number, end: number, seconds: number, points: {at: number, play: number}[]}} `answer`: when
- *   the client has its answer; `points`: moments in milliseconds, and when each is played, from 0 to 1; between two of them time runs evenly
+ * @returns {{start: number, answer: number, end: number, seconds: number, points: {at: number, play: number}[]}}
+ *   `answer` is when the client receives the reply. Each point pairs a real time in milliseconds (`at`) with a playback
+ *   position from 0 to 1 (`play`). Between two points, time is interpolated linearly.
  */
 export function pace(chart) {
-  const lead = chart.span * LEAD;
+  const travel = chart.span * CLIENT_TRAVEL;
   const answered = chart.arrows.find((arrow) => arrow.m === "reply");
-  const start = -lead;
-  const answer = answered ? answered.sent + lead : 0;
+  const start = -travel;
+  const answer = answered ? answered.sent + travel : 0;
   const end = Math.max(chart.span, answer);
   const times = [start, 0, answer, end, ...chart.marks.map(({ at }) => at), ...chart.rows.map(({ at }) => at)];
   for (const arrow of chart.arrows) times.push(arrow.sent, arrow.got);
@@ -34,20 +43,20 @@ export function pace(chart) {
   const share = 1 / (moments.length - 1);
   let play = 0;
   const points = moments.map((at, index) => {
-    if (index > 0) play += ALIKE * share + (1 - ALIKE) * ((at - moments[index - 1]) / (end - start));
+    if (index > 0) play += EQUAL_SHARE * share + (1 - EQUAL_SHARE) * ((at - moments[index - 1]) / (end - start));
     return { at, play };
   });
   points.at(-1).play = 1;
-  return { start, answer, end, seconds: Math.min(MOST_S, Math.max(LEAST_S, moments.length * STEP_S)), points };
+  return { start, answer, end, seconds: Math.min(PLAYBACK_MAX_S, Math.max(PLAYBACK_MIN_S, moments.length * STEP_S)), points };
 }
 
-/** The moment that is shown after a part (0 to 1) of the playing time. */
-export const momentOf = (paced, play) => between(paced.points, "play", "at", play);
+/** The real time, in milliseconds, that is shown at a playback position (0 to 1). */
+export const momentOf = (paced, play) => interpolate(paced.points, "play", "at", play);
 
-/** The part of the playing time after which a moment is shown. */
-export const playOf = (paced, at) => between(paced.points, "at", "play", at);
+/** The playback position (0 to 1) at which a real time is shown. */
+export const playOf = (paced, at) => interpolate(paced.points, "at", "play", at);
 
-function between(points, from, to, value) {
+function interpolate(points, from, to, value) {
   const next = points.findIndex((point) => point[from] >= value);
   if (next === -1) return points.at(-1)[to];
   if (next === 0) return points[0][to];
@@ -56,19 +65,22 @@ function between(points, from, to, value) {
 }
 
 /**
+ * What the picture shows at one point in time.
+ *
  * @param {object} chart from waterfall()
  * @param {object} paced from pace()
  * @param {number} at the moment, in milliseconds since the first event
  * @returns {{lanes: {mark: string, no: boolean, locked: boolean, phase: string}[], flights: {from: number,
- *   to: number, m: string, part: number, guessed: boolean}[], row: number}} `lanes` as in the chart: the lane's
- *   furthest mark in the protocol ("" for none yet), the phase it is in; `part`: how far a message has travelled;
- *   `row`: the last step of the table
+ *   to: number, m: string, part: number, guessed: boolean}[], row: number}} `lanes` has an entry per lane of the chart:
+ *   its furthest step (`mark`, "" if none yet), whether that step was a no vote or an abort (`no`), and its phase.
+ *   `flights` are the messages in transit, and `part` is how far each has travelled. `row` is the index of the last
+ *   step reached in `chart.rows`.
  */
 export function sceneAt(chart, paced, at) {
   const lanes = chart.lanes.map(() => ({ mark: "", no: false, locked: false, phase: "" }));
-  for (const { lane, at: told, mark, no } of chart.marks) {
-    const then = mark === "reply" ? paced.answer : told;
-    if (then <= at && RANK.indexOf(mark) > RANK.indexOf(lanes[lane].mark)) Object.assign(lanes[lane], { mark, no });
+  for (const { lane, at: reportedAt, mark, no } of chart.marks) {
+    const then = mark === "reply" ? paced.answer : reportedAt;
+    if (then <= at && STEP_ORDER.indexOf(mark) > STEP_ORDER.indexOf(lanes[lane].mark)) Object.assign(lanes[lane], { mark, no });
   }
   for (const { lane, phase, from, to } of chart.bars) {
     if (from > at || at >= to) continue;

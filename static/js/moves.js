@@ -1,9 +1,13 @@
-/** Playback controls (hold, play, step, seek, back to live) and the URL of the current moment. */
+/**
+ * The playback controls of a page: pause, play, step, seek and return to live. They also keep the displayed point in
+ * time in the URL. A view is "held" when it no longer follows the live bank (see store.js). This module has nothing to
+ * do with moving accounts.
+ */
 
 import { landmarkWord, Marks } from "./marks.js";
 import { speedOf } from "./player.js";
 
-/** Position of the speed slider that is nearest to real time. */
+/** The position of the speed slider (0 to 100) that is nearest to real time. */
 export const NORMAL_POSITION = 77;
 /** Debounce delay for URL updates, which browsers rate-limit. */
 const ADDRESS_MS = 250;
@@ -18,8 +22,8 @@ export function numberOf(parameters, name) {
 export class Moves {
   /**
    * @param {import("./store.js").Store} store
-   * @param {{page: string, replays: boolean, say: (words: string) => void}} options `page`: URL of the page that shows a
-   *   moment of any recording; `replays`: this page does, too
+   * @param {{page: string, replays: boolean, say: (words: string) => void}} options `page` is the URL of the page that
+   *   can show any recording. `replays` is true if the current page can do so too. `say` shows a notice.
    */
   constructor(store, { page, replays, say }) {
     this.store = store;
@@ -34,9 +38,9 @@ export class Moves {
     this.acts = {
       play: () => this.play(store.paused),
       back: () => this.#move(store.step(-1), "Nothing older is recorded."),
-      forward: () => this.#move(store.step(1), "Nothing newer is here."),
-      earlier: () => this.#round(-1),
-      later: () => this.#round(1),
+      forward: () => this.#move(store.step(1), "Nothing newer is recorded."),
+      earlier: () => this.#jump(-1),
+      later: () => this.#jump(1),
       live: () => this.resume(),
     };
   }
@@ -83,10 +87,10 @@ export class Moves {
     const next = (now) => {
       this.running = this.store.timeline?.playing ?? false;
       if (!this.running) return;
-      const ended = this.store.timeline.tick(now - before);
+      const reachedEnd = this.store.timeline.tick(now - before);
       before = now;
       requestAnimationFrame(next);
-      if (!ended) return;
+      if (!reachedEnd) return;
       if (this.store.live) this.resume();
       else this.play(false);
     };
@@ -99,20 +103,25 @@ export class Moves {
     this.keepAddress();
   }
 
+  /** Go to the event with sequence number `q` at `time`, or only to `time` if `q` is null. */
   async goto(time, q) {
     this.hold();
     await (q === null ? this.store.timeline.seek(time) : this.store.timeline.goto(time, q));
     this.keepAddress();
   }
 
-  async #move(done, words) {
-    const moved = await done;
+  async #move(pendingMove, notice) {
+    const moved = await pendingMove;
     this.store.timeline.speed = this.speed;
     this.keepAddress();
-    if (!moved) this.say(this.store.timeline.error || words);
+    if (!moved) this.say(this.store.timeline.error || notice);
   }
 
-  #round(direction) {
+  /**
+   * Jump to the previous (-1) or next (1) election or, in a recording made by the judge, to a place where the program
+   * failed.
+   */
+  #jump(direction) {
     this.hold();
     const word = landmarkWord(this.store.view);
     this.#move(this.store.timeline.round(direction, this.marks), `No ${direction < 0 ? "earlier" : "later"} ${word} is recorded.`);
@@ -121,11 +130,11 @@ export class Moves {
   /** A shareable URL of the current moment. */
   link() {
     const { view, timeline } = this.store;
-    const found = new URL(this.page, location.href);
-    found.search = new URLSearchParams({
+    const url = new URL(this.page, location.href);
+    url.search = new URLSearchParams({
       recording: this.store.source?.id ?? view.run, t: Math.round(timeline ? timeline.clock : view.ts), q: view.q,
     });
-    return found.href;
+    return url.href;
   }
 
   /** Store the view in the URL, so that a reload restores it. */
@@ -137,17 +146,17 @@ export class Moves {
   #keepAddress() {
     const { timeline, view, live, source } = this.store;
     const address = new URL(location.href);
-    const own = address.searchParams;
+    const parameters = address.searchParams;
     if (timeline?.playing) return;
-    for (const name of PARAMETERS) own.delete(name);
+    for (const name of PARAMETERS) parameters.delete(name);
     if (timeline && view.run) {
-      if (this.replays) own.set("recording", source?.id ?? view.run);
-      own.set("t", Math.round(timeline.clock));
-      own.set("q", view.q);
+      if (this.replays) parameters.set("recording", source?.id ?? view.run);
+      parameters.set("t", Math.round(timeline.clock));
+      parameters.set("q", view.q);
     } else if (!live) {
       return;
     }
-    if (this.speedPosition !== NORMAL_POSITION) own.set("speed", this.speedPosition);
+    if (this.speedPosition !== NORMAL_POSITION) parameters.set("speed", this.speedPosition);
     if (address.href !== location.href) history.replaceState(history.state, "", address);
   }
 }

@@ -1,13 +1,16 @@
-/** One sentence per notable event; twin of consensus/trace/narrate.py over the same sentences.json. */
+/**
+ * Turns a trace event into a sentence, using the templates in sentences.json. Each kind of event has templates for up
+ * to three levels of detail (`LEVELS`). consensus/trace/narrate.py is the same code in Python.
+ */
 
 const FIELD = /\{(\w+)\}/g;
 const NODE = /\bn(\d+)\b/g;
-/** List fields with the prefix of their elements; any other list is a ballot. */
+/** The event fields that hold lists, each with the prefix to print before an element. Any other array is a ballot. */
 const LISTS = { accounts: "", again: "", has: "", quorum: "n" };
 const LIST_MAX = 8;
 const PLAN_CHARS = 8;
 export const LEVELS = ["plain", "course", "paper"];
-/** Placeholder for the plain sentence in other levels' templates. */
+/** Templates of the other levels include the plain sentence through this placeholder. */
 const PLAIN = "plain";
 const ONE_DECIMAL = new Set(["ms", "since_ms"]);
 
@@ -20,37 +23,39 @@ export function narrator(sentences) {
     const kind = sentences.kinds[event.k];
     if (!kind) return null;
     const fields = derived(event);
-    const said = (variants) => {
+    const render = (variants) => {
       const variant = variants.find((candidate) => fits(candidate, fields));
       return variant
         ? variant.text.replace(FIELD, (_, name) => textOf(sentences.words, name, fields[name]))
         : null;
     };
-    const plain = said(kind.plain);
+    const plain = render(kind.plain);
     if (level === "plain" || plain === null) return plain;
     fields[PLAIN] = plain;
-    return said(kind[level] ?? []) ?? plain;
+    return render(kind[level] ?? []) ?? plain;
   };
 }
 
-/** Whether an event appears in event lists; the other kinds are too frequent. */
+/** Returns a predicate: whether an event belongs in event lists. The kinds in `sentences.steps` are too frequent. */
 export function notability(sentences) {
   const steps = new Set(sentences.steps);
   return (event) => event.k in sentences.kinds && !steps.has(event.k);
 }
 
-/** Replace node ids in a sentence with the names of external nodes. */
+/** Replace node ids such as "n3" in a sentence with node names. Only nodes of external programs have names. */
 export function named(text, view) {
   const names = Object.assign({}, ...Object.values(view.clusters).map((cluster) => cluster.names ?? {}));
   return text && text.replace(NODE, (word, id) => names[id] ?? word);
 }
 
+/** A copy of the event with the extra fields that some templates need. */
 function derived(event) {
   if (event.k === "paxos.ballot") return { ...event, own: event.b[1] === event.n };
   if (event.k === "ctl") return { ...event, target: event.args?.node, scenario: event.args?.scenario };
   return { ...event };
 }
 
+/** Whether a template variant applies: the fields in its `if` match, and those in its `has` are not empty. */
 function fits(variant, fields) {
   for (const [name, value] of Object.entries(variant.if ?? {})) {
     if (fields[name] !== value) return false;

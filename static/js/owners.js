@@ -1,7 +1,9 @@
 /**
- * Each account's owner in a state (initial ranges plus later moves), and its activity.
+ * Computes the shard map for a state of reducer.js: which cluster owns each account, and how busy the account is.
+ * Owners follow from each cluster's initial range of accounts plus later moves. An account's "home" is its first owner.
  *
- * Pure. In a large bank, adjacent accounts share a cell; it has the owner of its first account, as on the live map.
+ * In a large bank, adjacent accounts share one cell of the map. The cell shows the owner of its first account, as on
+ * the map that the site computes for the running bank.
  */
 
 import { heatAt, nearOf, RECENT_S, startOf } from "./busy.js";
@@ -12,35 +14,36 @@ const CELLS_MAX = 9_000;
 /** A map for parts/shardmap.js, cached until its inputs change. */
 export class OwnersMap {
   constructor() {
-    this.of = [];
+    this.inputs = [];
     this.map = null;
   }
 
-  /** The map of a state; the same object while owners, moves and heat are unchanged. */
+  /** The map of a state. The same object is returned while owners, moves and access counts are unchanged. */
   at(state) {
-    // Heat expires as time passes, even without new events.
-    const of = [state.run, state.owners, state.moves, state.heat, state.heat?.length ? startOf(state) : 0];
-    if (of.some((part, index) => part !== this.of[index])) this.map = ownersAt(state);
-    this.of = of;
+    // Access counts (`heat`) age as time passes, even without new events.
+    const inputs = [state.run, state.owners, state.moves, state.heat, state.heat?.length ? startOf(state) : 0];
+    if (inputs.some((part, index) => part !== this.inputs[index])) this.map = ownersAt(state);
+    this.inputs = inputs;
     return this.map;
   }
 }
 
 /**
- * @param {object} state a folded state
- * @param {number} most maximum cell count
+ * @param {object} state a state of reducer.js
+ * @param {number} maxCells
  * @returns {{accounts: number, clusters: {id: number, accounts: number, first: number, came: number, left: number}[],
  *   per_cell: number, cells: number[], homes: number[], heat: number[] | null, recent_s: number, near: number,
  *   moving: {account: number, from: number, to: number}[],
- *   away: {account: number, home: number, cluster: number}[], full: boolean}} `full`: more have moved than are known;
- *   `heat`: accesses to the `near` accounts around each cell, in `recent_s` seconds
+ *   away: {account: number, home: number, cluster: number}[], full: boolean}} `away` lists the accounts that are
+ *   not at home. `full` is true if the state has reached its limit of moved accounts, so that `away` may be incomplete.
+ *   `heat` counts, for each cell, the accesses to the `near` accounts around it in the last `recent_s` seconds.
  */
-export function ownersAt(state, most = CELLS_MAX) {
+export function ownersAt(state, maxCells = CELLS_MAX) {
   const clusters = Object.values(state.clusters).map(({ id, first, last }) =>
     ({ id, first, last, accounts: Math.max(0, last - first + 1), came: 0, left: 0 }));
   const accounts = Math.max(0, ...clusters.map(({ last }) => last));
   const homeOf = (account) => clusters.find(({ first, last }) => first <= account && account <= last);
-  const perCell = Math.max(1, Math.ceil(accounts / most));
+  const perCell = Math.max(1, Math.ceil(accounts / maxCells));
   const homes = new Array(Math.ceil(accounts / perCell)).fill(0);
   for (const { id, first, last } of clusters) {
     homes.fill(id, Math.ceil((first - 1) / perCell), Math.floor((last - 1) / perCell) + 1);

@@ -1,10 +1,10 @@
-/** Throttles drawing. It draws at once when idle, and always ends with the newest view. */
+/** Throttles drawing. The first update after a quiet period is drawn immediately, and the last one is never skipped. */
 
 export class Paced {
   /**
    * @param {(view: object) => void} draw
-   * @param {number} everyMs may be changed at any time
-   * @param {{now?: () => number, later?: typeof setTimeout}} [parts]
+   * @param {number} everyMs the minimum interval between draws; `this.everyMs` may be changed at any time
+   * @param {{now?: () => number, later?: typeof setTimeout}} [parts] replaced in tests
    */
   constructor(draw, everyMs, parts = {}) {
     this.draw = draw;
@@ -26,7 +26,7 @@ export class Paced {
       this.due = true;
       this.later(() => {
         this.due = false;
-        // The newest view may have been drawn at once meanwhile.
+        // An update with `atOnce` may have drawn the newest view while the timer was running.
         if (this.view) this.#draw();
       }, wait);
     }

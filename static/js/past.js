@@ -1,9 +1,13 @@
 /**
- * Remembers the bank's progress as this tab last saw it, across pages and sign-ins: restoring a backup rolls back the
- * site's sessions along with the bank.
+ * Remembers how far the bank's logs had advanced when this tab last saw them. The site uses this to warn the visitor if
+ * an older backup has been restored since.
+ *
+ * The data is in sessionStorage rather than in the Django session, because restoring a backup rolls sessions back too.
  */
 
-/** A state's run, incarnation and cluster watermarks. */
+/**
+ * The progress of a state: its run id, its incarnation (which a reset increments), and each cluster's last chosen slot.
+ */
 export function seen({ run, inc, clusters }) {
   const slots = Object.fromEntries(Object.values(clusters).map(({ id, watermark }) => [id, watermark]));
   return { run, inc, slots };
@@ -11,8 +15,8 @@ export function seen({ run, inc, clusters }) {
 
 export class Past {
   /**
-   * @param {string} bank the bank's id; several may have used this URL
-   * @param {() => Storage} [storage] throws if the browser blocks it; then nothing is remembered
+   * @param {string} bank the bank's id, needed because different banks may have been served at this URL
+   * @param {() => Storage} [storage] returns the storage; if the browser blocks it, nothing is remembered
    */
   constructor(bank, storage = () => globalThis.sessionStorage) {
     this.key = `bank-seen-${bank}`;
@@ -29,7 +33,7 @@ export class Past {
     }
   }
 
-  /** What the page before this one had seen; null for the first. */
+  /** The progress that the previous page saved, or null if there is none. */
   recall() {
     try {
       return JSON.parse(this.storage().getItem(this.key) ?? "null");

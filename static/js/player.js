@@ -1,8 +1,11 @@
 /**
- * A stretch of a recording as a function of time: `at(index)` is the state after the first `index` events.
+ * Plays a contiguous part of a recording that is held in memory. `goto(index)` computes the state after the first
+ * `index` events by applying them with reducer.js.
  *
- * The time of an event is the latest `ts` up to it, as for a state. A keyframe is kept every
- * `KEYFRAME_EVENTS` events, so that a seek folds at most that many.
+ * Events can be slightly out of order, so an event's time here is the highest `ts` up to and including it. A snapshot
+ * of the state (a keyframe) is cached every `KEYFRAME_EVENTS` events, so that a seek applies at most that many.
+ *
+ * `agg` events carry periodic counters. They are frequent, so stepping skips them.
  */
 
 import { landmarkOf, markOf } from "./marks.js";
@@ -11,7 +14,10 @@ import { foldAll } from "./reducer.js";
 export const KEYFRAME_EVENTS = 500;
 
 export class Player {
-  /** @param {object} state at the start @param {object[]} events that follow it, in order */
+  /**
+   * @param {object} state the state at the start
+   * @param {object[]} events the events that follow it, in order
+   */
   constructor(state, events) {
     this.events = events;
     this.keyframes = [state];
@@ -45,12 +51,12 @@ export class Player {
     if (target >= this.index && target - this.index <= KEYFRAME_EVENTS) {
       this.state = foldAll(this.state, this.events.slice(this.index, target));
     } else {
-      const wanted = Math.floor(target / KEYFRAME_EVENTS);
-      while (this.keyframes.length <= wanted) {
+      const keyframe = Math.floor(target / KEYFRAME_EVENTS);
+      while (this.keyframes.length <= keyframe) {
         const from = (this.keyframes.length - 1) * KEYFRAME_EVENTS;
         this.keyframes.push(foldAll(this.keyframes.at(-1), this.events.slice(from, from + KEYFRAME_EVENTS)));
       }
-      this.state = foldAll(this.keyframes[wanted], this.events.slice(wanted * KEYFRAME_EVENTS, target));
+      this.state = foldAll(this.keyframes[keyframe], this.events.slice(keyframe * KEYFRAME_EVENTS, target));
     }
     this.index = target;
     return this.state;
@@ -96,13 +102,16 @@ export class Player {
     return true;
   }
 
-  /** Go to the next or previous election, or lost mark of a judged set. */
+  /**
+   * Go to the next (1) or previous (-1) election or, in a recording made by the judge, to a place where the program
+   * failed. Returns false if there is none.
+   */
   round(direction) {
     const wanted = landmarkOf(this.state);
     return this.step(direction, (event) => markOf(event) === wanted);
   }
 
-  /** Go to the event with an order number; false when it is not here. */
+  /** Go to the event with the sequence number `q`. Returns false if this player does not have it. */
   find(q) {
     const index = this.events.findLastIndex((event) => event.q === q);
     if (index >= 0) this.goto(index + 1);
@@ -118,7 +127,7 @@ export class Player {
 /** Stepping skips the frequent `agg` events. */
 const isVisible = (event) => event.k !== "agg";
 
-/** Speeds of a slider of `steps` positions, 1/10,000 to 16, on a log scale. */
+/** The playback speed for a slider position from 0 to `steps`. It ranges from 1/10,000 to 16, on a log scale. */
 export function speedOf(position, steps = 100) {
   return 10 ** (-4 + (position / steps) * (4 + Math.log10(16)));
 }

@@ -1,4 +1,7 @@
-/** Fetches a recording over REST for a timeline: stretches of events, and time bar marks. */
+/**
+ * Fetches a recording over REST for timeline.js. It loads one stretch at a time: a state and the events that follow it.
+ * It also loads the events that the time bar marks.
+ */
 
 import { MARKED_KINDS } from "./marks.js";
 import { Player } from "./player.js";
@@ -13,7 +16,7 @@ const EVENTS_MAX = 60_000;
 const UNWRITTEN_US = 300_000;
 const MARKS_MAX = 5_000;
 
-async function ask(address) {
+async function fetchJson(address) {
   const answer = await fetch(address, { headers: { accept: "application/json" } });
   const body = await answer.json();
   if (!answer.ok) throw new Error(body.detail ?? `the site answered ${answer.status}`);
@@ -23,7 +26,7 @@ async function ask(address) {
 export class Recorded {
   /**
    * @param {string} base the recording's REST URL
-   * @param {{id: string, start: number, grows?: boolean}} told
+   * @param {{id: string, start: number, grows?: boolean}} metadata `grows` is true if the run is still being recorded
    */
   constructor(base, { id, start, grows = false }) {
     this.base = base;
@@ -32,9 +35,9 @@ export class Recorded {
     this.grows = grows;
   }
 
-  /** Fetch the recording's metadata and create its reader. */
+  /** Fetch a recording's metadata. Returns it as `told`, with a reader for the recording as `recorded`. */
   static async open(base, options = {}) {
-    const told = await ask(base);
+    const told = await fetchJson(base);
     return { told, recorded: new Recorded(base, { ...told, ...options }) };
   }
 
@@ -42,11 +45,11 @@ export class Recorded {
   async stretch(time, end) {
     const from = Math.max(this.start, Math.floor(time - BEFORE_US));
     const last = Math.min(end, Math.ceil(time + AFTER_US));
-    const { state, q } = await ask(`${this.base}state?t=${from}`);
+    const { state, q } = await fetchJson(`${this.base}state?t=${from}`);
     const events = [];
     let after = q;
     while (after !== null && events.length < EVENTS_MAX) {
-      const page = await ask(`${this.base}events?to=${last}&after=${after}&limit=${PAGE_EVENTS}`);
+      const page = await fetchJson(`${this.base}events?to=${last}&after=${after}&limit=${PAGE_EVENTS}`);
       events.push(...page.events);
       after = page.next;
     }
@@ -55,9 +58,9 @@ export class Recorded {
     return { player, from, to: this.grows && last >= end ? Math.max(player.end, end - UNWRITTEN_US) : last };
   }
 
-  /** Events to be marked, from a time on. */
+  /** Fetch the events that get a mark on the time bar, starting at the time `from`. */
   async marks(from) {
-    const told = await ask(`${this.base}events?from=${Math.floor(from)}&kinds=${MARKED_KINDS.join(",")}&limit=${MARKS_MAX}`);
-    return told.events;
+    const page = await fetchJson(`${this.base}events?from=${Math.floor(from)}&kinds=${MARKED_KINDS.join(",")}&limit=${MARKS_MAX}`);
+    return page.events;
   }
 }

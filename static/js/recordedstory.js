@@ -1,15 +1,19 @@
-/** The steps of a scenario in a recording, from its marks: one has the caption of a step, the next its result. */
+/**
+ * Finds the steps of a scenario in a recording, and decides when their playback pauses or skips ahead. The scenario
+ * runner writes two `mark` events per step: one with the step's caption, and then one with its result.
+ */
 
-/** A mark with the result of a step begins with this; twin of RESULT in consensus/scenarios/runner.py. */
+/** The prefix of a mark that holds a result. It must equal RESULT in consensus/scenarios/runner.py. */
 export const RESULT = "→ ";
-/** Time to read a step's result; playback then skips to the next step. */
+/** How long playback continues after a step's result, so that it can be read, before it skips to the next step. */
 export const REST_US = 3_000_000;
 /** Minimum wall-clock time for which each step is shown. */
 export const READ_MS = 3_000;
 
 /**
  * @param {{ts: number, text: string}[]} marks in the order of their time
- * @returns {{ts: number, caption: string, over: number, result: string}[]} `over`: Infinity where the end is missing
+ * @returns {{ts: number, caption: string, over: number, result: string}[]} `over` is when the step finished, or
+ *   Infinity if its result is missing
  */
 export function stepsOf(marks) {
   const steps = [];
@@ -24,15 +28,20 @@ export function stepsOf(marks) {
 /** Index of the step that a time belongs to; -1 before the first. */
 export const stepAt = (steps, time) => steps.findLastIndex(({ ts }) => ts <= time);
 
-/** The playback limit after a step was shown for `shownMs`; Infinity once there was time to read it. */
+/**
+ * The time at which playback must wait, given that step `index` has been shown for `shownMs`. Returns Infinity once the
+ * step has been shown long enough to read it.
+ */
 export function playableUntil(steps, index, shownMs, speed) {
   const isRead = shownMs >= READ_MS / Math.max(1, speed);
   return index < 0 || isRead || index + 1 >= steps.length ? Infinity : steps[index + 1].ts - 1;
 }
 
 /**
- * Where a playing view goes next: null to play on, `{next}` to skip the wait before that step, `{stop}` to stop at that
- * time, the end of a step that is played alone. That is always before the next step begins.
+ * What playback should do at `time`:
+ * - null: continue.
+ * - `{next}`: skip the wait and go to the step with that index.
+ * - `{stop}`: stop at that time. It is the end of the step that is played alone, and always before the next step.
  * @param {number} alone index of the step that is played alone; -1 while all are played
  */
 export function onward(steps, time, alone) {

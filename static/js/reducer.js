@@ -1,11 +1,15 @@
 /**
- * The state a page shows, as a pure function of trace events. Twin of consensus/trace/fold.py.
+ * The reducer: computes the state that a page shows, as a pure function of trace events (docs/trace.md). To "fold" an
+ * event is to apply it to a state. consensus/trace/fold.py is the same code in Python.
  *
- * `fold(begin(header), e1, e2, …)` gives the same JSON value here and on the server, and folding on from
- * any keyframe gives what folding from the start gives (tests/data/traces tests both). So: no
- * clock, no rounding, no iteration whose order could differ, and every list bounded.
+ * Both must produce the same JSON value. Continuing from a snapshot of the state (a keyframe) must also give the same
+ * result as starting from the beginning. The traces in tests/data/traces test both rules. The code therefore reads no
+ * clock, does no rounding, avoids iteration whose order could differ, and bounds every list.
  *
- * A state is never changed in place: a Draft copies a part of it before the first write to it in a call.
+ * A state is never changed in place: a Draft copies each part before the first write to it.
+ *
+ * Common event fields are `k` (kind), `q` (sequence number), `ts` (time in microseconds), `n` (node), `s` (slot), `b`
+ * (ballot) and `inc` (incarnation, which a reset of the bank increments).
  */
 
 import { compareBallots } from "./fold/ballots.js";
@@ -21,7 +25,7 @@ const EXPERIMENTS_MAX = 4;
 export const SERIES_MAX = 180;
 /** Width of a bucket of `series`, in microseconds. */
 export const SERIES_US = 1_000_000;
-/** Buckets that a late window may still be added to. */
+/** Counts that arrive late are still added if their bucket is among this many newest buckets. */
 const SERIES_BACK = 5;
 const COUNTS = ["committed", "aborted", "reads", "refused"];
 const STATUS_FIELDS = [
@@ -38,7 +42,7 @@ export function empty() {
   };
 }
 
-/** The state at the start of a recording: its clusters and nodes, nothing known of them yet. */
+/** The state at the start of a recording. It lists the clusters and nodes, all with an unknown status. */
 export function begin(header) {
   const state = empty();
   state.run = header.run;
@@ -80,8 +84,8 @@ function freshNode(id, cluster) {
   };
 }
 
-/** Put an event into the feed. */
-const note = (draft, event) => draft.push("feed", event, FEED_MAX);
+/** Add an event to the feed, the list of notable events that pages show. */
+const addToFeed = (draft, event) => draft.push("feed", event, FEED_MAX);
 
 function step(draft, event) {
   const state = draft.state;
@@ -90,13 +94,13 @@ function step(draft, event) {
   const incarnation = event.inc ?? 0;
   if (incarnation > 0) {
     if (incarnation < state.inc) return;
-    if (incarnation > state.inc) enter(draft, incarnation);
+    if (incarnation > state.inc) startIncarnation(draft, incarnation);
   }
-  CASES[event.k]?.(draft, event);
+  HANDLERS[event.k]?.(draft, event);
 }
 
-/** A reset: discard the previous incarnation's state. */
-function enter(draft, incarnation) {
+/** Enter a new incarnation. After a reset of the bank, this discards the state of the previous one. */
+function startIncarnation(draft, incarnation) {
   const state = draft.state;
   if (state.inc > 0) {
     state.clusters = mapValues(state.clusters, freshCluster);
@@ -111,7 +115,7 @@ function mapValues(map, change) {
   return Object.fromEntries(Object.entries(map).map(([key, value]) => [key, change(value)]));
 }
 
-// --- cases, one per kind; a kind without one changes nothing but q and ts ----------------------------
+// --- event handlers; a kind without one changes only q, ts and inc -----------------------------------
 
 function onBallot(draft, event) {
   paxos.ballot(draft, event);
@@ -123,7 +127,7 @@ function onBallot(draft, event) {
   if (!cluster || ballot[1] !== event.n || compareBallots(ballot, cluster.ballot) < 0) return;
   // A follower may have reported the winner first; the candidacy is still an event to show.
   if (compareBallots(ballot, cluster.ballot) > 0) cluster.election = { n: event.n, b: ballot, ts: event.ts };
-  note(draft, event);
+  addToFeed(draft, event);
 }
 
 function onLeader(draft, event) {
@@ -136,24 +140,27 @@ function onLeader(draft, event) {
     node.ballot = ballot;
     node.role = event.leader === event.n ? "leader" : "follower";
   }
-  if (lead(draft, node.cluster, event.leader, ballot)) note(draft, event);
-  else if (event.n === event.leader) noteLeadersOwn(draft, event);
+  if (setLeader(draft, node.cluster, event.leader, ballot)) addToFeed(draft, event);
+  else if (event.n === event.leader) preferLeadersReport(draft, event);
 }
 
-/** A leader's own report replaces what its status or a follower reported before: it has more fields. */
-function noteLeadersOwn(draft, event) {
+/**
+ * Put a leader's own `paxos.leader` event in the feed, replacing a follower's report of the same ballot, which has
+ * fewer fields.
+ */
+function preferLeadersReport(draft, event) {
   const feed = draft.part("feed");
   const index = feed.findLastIndex((entry) =>
     entry.k === "paxos.leader" && compareBallots(entry.b, event.b) === 0 && entry.inc === event.inc);
   if (index >= 0) feed[index] = { ...event, q: feed[index].q ?? 0 };
   else {
     const cluster = draft.state.clusters[draft.state.nodes[event.n].cluster];
-    if (cluster && compareBallots(cluster.ballot, event.b) === 0) note(draft, event);
+    if (cluster && compareBallots(cluster.ballot, event.b) === 0) addToFeed(draft, event);
   }
 }
 
-/** Set the leader of a cluster unless a later ballot is known; true when new. */
-function lead(draft, number, leader, ballot) {
+/** Set the leader of a cluster, unless this ballot or a higher one is already known. Returns true if it was set. */
+function setLeader(draft, number, leader, ballot) {
   const cluster = draft.entry("clusters", number);
   if (!cluster || leader === 0 || compareBallots(ballot, cluster.ballot) <= 0) return false;
   if (compareBallots(cluster.ballot, [0, 0]) !== 0) cluster.elections += 1;
@@ -183,10 +190,11 @@ function raiseWatermark(draft, number, slot) {
   if (cluster && slot > cluster.watermark) draft.entry("clusters", number).watermark = slot;
 }
 
+/** The value of `node.up` after each kind of event. */
 const UP_AFTER = {
   "node.up": "up", "node.recover": "up", "node.fail": "failed", "node.pause": "paused", "node.down": "down",
 };
-const GONE = new Set(["down", "killed"]);
+const STOPPED = new Set(["down", "killed"]);
 
 function onProcess(draft, event) {
   const node = draft.entry("nodes", event.n);
@@ -194,16 +202,17 @@ function onProcess(draft, event) {
   const up = UP_AFTER[event.k];
   const changed = node.up !== up;
   node.up = up;
-  if (GONE.has(up)) Object.assign(node, { role: "", queue: 0, in_flight: 0 });
-  if (changed) note(draft, event);
+  if (STOPPED.has(up)) Object.assign(node, { role: "", queue: 0, in_flight: 0 });
+  if (changed) addToFeed(draft, event);
 }
 
+/** Handle `agg`, the periodic report of message counts, node status, transaction counts and account accesses. */
 function onAgg(draft, event) {
   for (const [link, counts] of Object.entries(event.links ?? {})) {
     draft.part("links")[link] = { m: counts, window: event.window, ts: event.ts };
   }
   for (const [key, status] of Object.entries(event.nodes ?? {})) onStatus(draft, key, status, event.ts);
-  if (hasKeys(event.tx) || hasKeys(event.hist)) count(draft, event);
+  if (hasKeys(event.tx) || hasKeys(event.hist)) addCounts(draft, event);
   if (hasKeys(event.heat)) heat.used(draft, event);
 }
 
@@ -218,16 +227,17 @@ function onStatus(draft, key, status, ts) {
     const value = status[name] ?? null;
     if (value !== null) node[name] = name === "ballot" ? [...value] : value;
   }
-  // A stopped process sends nothing, so a status that is late must not bring it back: node.up does.
+  // A status may arrive after its process has stopped, so it must not mark a stopped node as up. Only an event such as
+  // `node.up` does that.
   if ("state" in status && ["unknown", "up", "failed"].includes(node.up)) node.up = status.state;
-  if ("role" in status) node.role = GONE.has(node.up) ? "" : status.role;
+  if ("role" in status) node.role = STOPPED.has(node.up) ? "" : status.role;
   node.ts = ts;
   paxos.status(draft, node, ts);
   raiseWatermark(draft, node.cluster, node.watermark);
-  if (node.role === "leader" && node.up === "up") lead(draft, node.cluster, node.id, node.ballot);
+  if (node.role === "leader" && node.up === "up") setLeader(draft, node.cluster, node.id, node.ballot);
 }
 
-function count(draft, event) {
+function addCounts(draft, event) {
   const start = event.ts - (event.ts % SERIES_US);
   const fresh = { ts: start, committed: 0, aborted: 0, reads: 0, refused: 0, hist: {} };
   const bucket = draft.row("series", fresh, SERIES_MAX, SERIES_BACK);
@@ -245,30 +255,30 @@ function onCut(draft, event) {
   const before = draft.state.cuts[key];
   if (before && before.delay === cut.delay && before.loss === cut.loss && before.what === cut.what) return;
   draft.part("cuts")[key] = cut;
-  note(draft, event);
+  addToFeed(draft, event);
 }
 
 function onHeal(draft, event) {
   const key = `${event.a}>${event.b}`;
   if (!(key in draft.state.cuts)) return;
   delete draft.part("cuts")[key];
-  note(draft, event);
+  addToFeed(draft, event);
 }
 
 function onCheck(draft, event) {
   const before = draft.state.checks[event.name];
   draft.part("checks")[event.name] = { ok: event.ok, detail: event.detail ?? "", ts: event.ts };
-  if (!before || before.ok !== event.ok) note(draft, event);
+  if (!before || before.ok !== event.ok) addToFeed(draft, event);
 }
 
 function onGap(draft, event) {
   draft.state.lost += Math.max(0, event.to - event.from + 1);
-  note(draft, event);
+  addToFeed(draft, event);
 }
 
 function onMigration(draft, event) {
   moves.migration(draft, event);
-  if (moves.whole(event)) note(draft, event);
+  if (moves.whole(event)) addToFeed(draft, event);
 }
 
 function onExperiment(draft, event) {
@@ -279,18 +289,18 @@ function onExperiment(draft, event) {
     running = [...running, { what, title, path, ts }].slice(-EXPERIMENTS_MAX);
   }
   draft.state.experiments = running;
-  note(draft, event);
+  addToFeed(draft, event);
 }
 
 function onAmbient(draft, event) {
   draft.state.ambient = { mode: event.mode, rate: event.rate, why: event.why ?? "" };
 }
 
-function onNoted(draft, event) {
-  note(draft, event);
+function onFeedOnly(draft, event) {
+  addToFeed(draft, event);
 }
 
-const CASES = {
+const HANDLERS = {
   "paxos.ballot": onBallot,
   "paxos.leader": onLeader,
   "paxos.accepted": paxos.accepted,
@@ -329,7 +339,7 @@ const CASES = {
   check: onCheck,
   experiment: onExperiment,
   ambient: onAmbient,
-  ctl: onNoted,
-  mark: onNoted,
+  ctl: onFeedOnly,
+  mark: onFeedOnly,
   gap: onGap,
 };

@@ -1,4 +1,4 @@
-/** Fetches and polls REST with the page's session while the page is visible. */
+/** Reads and polls the site's REST API, authenticated by the page's session cookie. */
 
 /** The JSON at a path below /api/; throws the site's error on failure. */
 export async function read(path) {
@@ -11,21 +11,21 @@ export async function read(path) {
 /**
  * Call `step` every `millis`, without overlap, while the page is visible. It stops when `step` returns false.
  * @param {() => Promise<boolean|void>} step
- * @param {(error: Error) => void} failed called with each failure; polling continues
+ * @param {(error: Error) => void} onError called with each failure; polling continues
  */
-export function repeat(step, millis, failed) {
+export function repeat(step, millis, onError) {
   let timer = 0;
-  async function turn() {
-    let goOn = true;
+  async function poll() {
+    let shouldContinue = true;
     if (!document.hidden) {
       try {
-        goOn = (await step()) !== false;
+        shouldContinue = (await step()) !== false;
       } catch (error) {
-        failed(error);
+        onError(error);
       }
     }
-    if (goOn) timer = setTimeout(turn, millis);
+    if (shouldContinue) timer = setTimeout(poll, millis);
   }
-  turn();
+  poll();
   return () => clearTimeout(timer);
 }

@@ -1,10 +1,13 @@
-/** Stands in for the site in a page saved as a file, answering the other modules' REST requests. */
+/**
+ * Lets a recording that was saved as a single HTML file work offline. It replaces `fetch`, and answers the other
+ * modules' REST requests from data embedded in the page.
+ */
 
 import { fromColumns } from "./columns.js";
 import { find } from "./dom.js";
 import { Player } from "./player.js";
 
-/** Contents of `#saved`, packed: see bankweb/observatory/saved_page.py. */
+/** Decode the gzipped JSON that bankweb/observatory/saved_page.py has embedded in `#saved` as Base64. */
 async function unpacked() {
   const packed = Uint8Array.from(atob(find("#saved").textContent), (letter) => letter.charCodeAt(0));
   const stream = new Blob([packed]).stream().pipeThrough(new DecompressionStream("gzip"));
@@ -19,7 +22,7 @@ class SavedSite {
     this.player = new Player(state, this.events);
   }
 
-  /** The body for a URL; undefined where there is none. */
+  /** The response body for a URL, or undefined if the saved page has none. */
   answer({ pathname, searchParams }) {
     const name = pathname.split("/").at(-1);
     if (name === "") return this.recording;
@@ -30,10 +33,10 @@ class SavedSite {
     return name === "events" ? this.#between(searchParams) : this.files[name];
   }
 
-  #between(asked) {
-    const number = (name, otherwise) => Number(asked.get(name) ?? otherwise);
+  #between(parameters) {
+    const number = (name, otherwise) => Number(parameters.get(name) ?? otherwise);
     const [first, last, after] = [number("from", 0), number("to", Infinity), number("after", 0)];
-    const kinds = asked.get("kinds")?.split(",");
+    const kinds = parameters.get("kinds")?.split(",");
     const { times } = this.player;
     const events = this.events.filter((event, index) => (
       event.q > after && times[index] >= first && times[index] <= last && (!kinds || kinds.includes(event.k))));

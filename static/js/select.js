@@ -1,16 +1,22 @@
-/** Selectors over a state. Pure functions; nothing here is stored. */
+/**
+ * Pure functions that derive what pages display from a state of reducer.js.
+ *
+ * A node's `up` field is "up", "unknown" or a fault such as "failed". A watermark is the slot up to which the log is
+ * chosen. A state whose `src` is "judged" shows a test set that was run against an external program.
+ */
 
 import { ballot, count } from "./format.js";
 
+/** Bucket `i` of a latency histogram stands for HIST_BASE_US * 2 ** (i / HIST_STEPS) microseconds. */
 const HIST_BASE_US = 100;
 const HIST_STEPS = 4;
 const SECOND_US = 1_000_000;
-/** A link whose last window is older than this is silent. */
+/** A link counts as idle if its last message counts are older than this. */
 const SILENT_US = 1_500_000;
 /** Seconds that the current metrics are averaged over. */
 const NOW_SECONDS = 5;
 
-/** What a message is for, by its name `m`; anything else but tx.* counts as "repair". */
+/** The class of each message type `m`. Types that start with "tx." are "twopc", and all others are "repair". */
 const CLASS_OF = {
   accept: "accept", accepted: "accepted", heartbeat: "heartbeat",
   prepare: "election", promise: "election", prevote: "election", newview: "election", nack: "election",
@@ -19,7 +25,7 @@ export const CLASSES = ["accept", "accepted", "repair", "election", "twopc", "he
 
 export const classOf = (name) => CLASS_OF[name] ?? (name.startsWith("tx.") ? "twopc" : "repair");
 
-/** The node that leads a cluster, is up and reaches a majority of it, and so can decide; 0 for none. */
+/** The id of a cluster's leader if it is up and can reach a majority. Otherwise 0. */
 export function leaderOf(state, cluster) {
   const leader = state.nodes[state.clusters[cluster]?.leader ?? 0];
   return leader?.up === "up" && reachesMajority(state, leader) ? leader.id : 0;
@@ -137,12 +143,12 @@ export function percentile(hist, share) {
   return null;
 }
 
-/** Recordings of earlier releases counted below zero after a reset. */
+/** Committed transactions plus reads. It is clamped because earlier releases recorded negative counts after a reset. */
 const committedIn = (bucket) => Math.max(0, bucket.committed + bucket.reads);
 
 /**
- * Chart data per second, up to the last complete one. An idle second is zero; a second without data, because no page
- * was open, is null: a gap in the line.
+ * Chart data for each second up to the last complete one. An idle second is zero. Nothing is measured while no page is
+ * open; such a second is null, which leaves a gap in the line.
  */
 export function chartSeries(state, seconds) {
   const end = Math.floor(state.ts / SECOND_US) - 1;
@@ -189,19 +195,23 @@ export function clusterOf(state, account) {
   return moved ?? Object.values(state.clusters).find((c) => c.first <= account && account <= c.last);
 }
 
-/** Accounts that a cluster began with, and how many others it has now: "accounts 1–3000, 40 away, 12 more". */
+/** A cluster's initial range of accounts and the changes since: "accounts 1–3000, 40 moved out, 12 moved in". */
 export function rangeWords(state, { id, first, last }) {
   const isOwn = (account) => first <= account && account <= last;
   const moved = Object.entries(state.owners ?? {}).map(([account, [owner]]) => [Number(account), owner]);
-  const away = moved.filter(([account, owner]) => isOwn(account) && owner !== id).length;
-  const more = moved.filter(([account, owner]) => !isOwn(account) && owner === id).length;
-  return [`accounts ${first}–${last}`, away && `${count(away)} away`, more && `${count(more)} more`].filter(Boolean).join(", ");
+  const movedOut = moved.filter(([account, owner]) => isOwn(account) && owner !== id).length;
+  const movedIn = moved.filter(([account, owner]) => !isOwn(account) && owner === id).length;
+  return [`accounts ${first}–${last}`, movedOut && `${count(movedOut)} moved out`, movedIn && `${count(movedIn)} moved in`]
+    .filter(Boolean).join(", ");
 }
 
 /** How long a new leader is announced, in microseconds. */
 const NEWS_US = 30_000_000;
 
-/** The leader whose silence led to an election; 0 where that is not known, or another node has led since it was heard. */
+/**
+ * The id of the leader whose silence caused the election `view`, one of the cluster's ballots `views`. Returns 0 if
+ * that is unknown, or if the most recent leader before the election was a different node.
+ */
 export function silentBefore(views, view) {
   const before = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);
   return before && before.n !== view.silent ? 0 : (view.silent ?? 0);
@@ -220,17 +230,17 @@ export function leaderNews(state, cluster) {
 }
 
 /**
- * The share of answered transactions in `events` that are recorded individually: all, or about 1 in `of`; "none" if
- * none was answered.
+ * Estimate from `events` what share of the answered transactions is traced individually. `share` is "all", "some"
+ * (about 1 in `of`), or "none" if no transaction was answered or traced.
  */
 export function sampling(events) {
-  const told = new Set();
+  const traced = new Set();
   let answered = 0;
   for (const event of events) {
-    if (event.k === "tx.reply") told.add(event.tx);
+    if (event.k === "tx.reply") traced.add(event.tx);
     else if (event.k === "agg" && event.tx) answered += (event.tx.committed ?? 0) + (event.tx.aborted ?? 0);
   }
-  if (answered === 0 || told.size === 0) return { share: "none", of: 0 };
-  const of = Math.round(answered / told.size);
+  if (answered === 0 || traced.size === 0) return { share: "none", of: 0 };
+  const of = Math.round(answered / traced.size);
   return of <= 1 ? { share: "all", of: 1 } : { share: "some", of };
 }

@@ -1,4 +1,10 @@
-/** The frame of every page: the displayed state and its controls, faults, checks, theme, keys. */
+/**
+ * The entry point of every page. It sets up what all pages share (theme, keyboard, status header, time bar), feeds the
+ * store from the live websocket or from a recording, and starts the page's own module from pages/.
+ *
+ * `moves` is the playback controller, and `narrate` turns a trace event into a sentence. A run is one recording of the
+ * bank; a "moment" is a point in time within it.
+ */
 
 import { keep } from "./address.js";
 import { find, findAll, show } from "./dom.js";
@@ -27,7 +33,7 @@ import { Store } from "./store.js";
 import { Timeline } from "./timeline.js";
 import { useSentences } from "./words.js";
 
-/** Modules of pages, by the import map of base.html. */
+/** The module of each page. The import map in base.html resolves these names. */
 const PAGES = {
   cluster: "bank/pages/cluster.js",
   consensus: "bank/pages/consensus.js",
@@ -52,7 +58,7 @@ const moves = new Moves(store, {
   page: moment ?? "/", replays: find("[data-replays]") !== null, say: (words) => toast(words),
 });
 
-/** The narrator, and which events it has sentences for. */
+/** Load sentences.json. Returns `narrate`, and `isNotable`, which tests whether an event belongs in event lists. */
 async function loadNarrator() {
   const answer = await fetch(new URL("./sentences.json", import.meta.url));
   const sentences = await answer.json();
@@ -61,7 +67,9 @@ async function loadNarrator() {
   return { narrate: (...asked) => named(narrate(...asked), store.view), isNotable: notability(sentences) };
 }
 
-/** Use the run's recording for events that this page lacks, and for time bar marks. */
+/**
+ * Open the recording of the live run. It supplies older events when the visitor seeks back, and the time bar's marks.
+ */
 async function useRecording(run) {
   store.source = null;
   moves.marks.clear();
@@ -72,7 +80,7 @@ async function useRecording(run) {
     if (store.timeline) store.timeline.source = recorded;
     moves.marks.add(await recorded.marks(Math.max(recorded.start, store.head.ts - RANGE_US)));
   } catch (error) {
-    console.info(`the run of this site cannot be looked back at: ${error.message}`);
+    console.info(`the recording of this run cannot be read: ${error.message}`);
   }
 }
 
@@ -93,7 +101,8 @@ function startLive(path, narrate) {
       const before = run === "" ? past.recall() : seen(store.head);
       store.key(frame);
       if (frame.run === run) return;
-      // After an older backup was restored, the site reports that the history has diverged.
+      // Send the site the progress that this tab saw before. If an older backup was restored since, the site replies
+      // with a `history` message.
       if (before && before.run !== frame.run) live.tell({ type: "seen", inc: before.inc, slots: before.slots });
       const isFirst = run === "";
       run = frame.run;
@@ -102,7 +111,7 @@ function startLive(path, narrate) {
     },
     frame: (frame) => store.frame(frame),
     history: ({ text }) => toast(text, "bad"),
-    // The strip counts what the page could not show.
+    // The header shows how many events were skipped.
     gap: (frame) => store.gap(frame),
   });
   store.hear((events) => moves.marks.add(events));
@@ -134,22 +143,22 @@ function openMoment() {
 async function startReplay(base, narrate) {
   show(find("#held"), true);
   find("[data-live=what]").textContent = "Recording";
-  find("[data-live=where]").textContent = "It is being loaded.";
+  find("[data-live=where]").textContent = "Loading…";
   startExports(store);
-  const { told, recorded } = await Recorded.open(base);
-  // A judged set opens at its first lost mark, and is often over within a second.
-  const isToPlay = new URLSearchParams(location.search).get("play") === "1" && told.src !== "judged";
-  const asked = numberOf(new URLSearchParams(location.search), "t") ?? told.opens ?? told.start;
-  const time = Math.max(told.start, Math.min(told.end, asked));
-  const stretch = await recorded.stretch(time, told.end);
-  store.replay(new Timeline(stretch, { source: recorded, end: told.end }));
+  const { told: metadata, recorded } = await Recorded.open(base);
+  // Do not autoplay a recording made by the judge: it opens at the first failure and often lasts under a second.
+  const isToPlay = new URLSearchParams(location.search).get("play") === "1" && metadata.src !== "judged";
+  const asked = numberOf(new URLSearchParams(location.search), "t") ?? metadata.opens ?? metadata.start;
+  const time = Math.max(metadata.start, Math.min(metadata.end, asked));
+  const stretch = await recorded.stretch(time, metadata.end);
+  store.replay(new Timeline(stretch, { source: recorded, end: metadata.end }));
   store.subscribe(() => {
     showBadge(store, null);
     showHeld(store, narrate);
   });
   await moves.goto(time, numberOf(new URLSearchParams(location.search), "q"));
   moves.marks.older = RECORDED_MAX;
-  moves.marks.add(await recorded.marks(told.start));
+  moves.marks.add(await recorded.marks(metadata.start));
   store.wake();
   document.body.dataset.replayReady = "";
   if (isToPlay) {
@@ -230,7 +239,7 @@ async function start() {
   const why = new Why(store, narrate, moment ?? "/");
   levelListeners.push(() => why.retell(), store.wake);
   startLevels(() => levelListeners.forEach((listener) => listener()));
-  // Where there is room for one line only, sentences are plain.
+  // The header and the time bar have room for only one line, so they always use the plain level of detail.
   const briefly = (event) => narrate(event, "plain");
   const root = find("#timebar");
   const bar = root && new TimeBar(root, store, { narrate: briefly, moves });

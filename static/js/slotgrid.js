@@ -1,7 +1,9 @@
 /**
- * Slots of one cluster by replica, as a grid or, when there are too many to see single ones, as a strip of rates.
+ * Computes the slot grid of the Consensus page: one cluster's log, with a row per replica and a column per slot. When
+ * slots are chosen too fast to see, the page shows a heat strip of rates instead.
  *
- * Pure: a state in (reducer.js), rows and columns out; no DOM access.
+ * The functions are pure. They take a state of reducer.js, in which `s` is a slot number, `b` a ballot, and a node's
+ * watermark the slot up to which its log is chosen. parts/slotgrid.js draws the result.
  */
 
 import { ballot } from "./format.js";
@@ -24,14 +26,14 @@ export function groupOf(state, cluster) {
   return state.paxos?.[cluster] ?? { slots: [], views: [], messages: [], elections: [], pace: [] };
 }
 
-/** The replicas of a cluster as the state has them. */
+/** The state's entries for the nodes of a cluster. */
 export function replicasOf(state, cluster) {
   return (state.clusters[cluster]?.nodes ?? []).map((id) => state.nodes[id]);
 }
 
 /**
- * A slot's state at a replica: `stage` is one of STAGES or "" where nothing is known, `b` the ballot in which it
- * accepted the slot or, before that, the one it has promised; null where that is not known.
+ * A slot's state at one replica. `stage` is one of STAGES, or "" if nothing is known. `b` is the ballot in which the
+ * replica accepted the slot or, if it has not yet, the ballot that it has promised. `b` is null if unknown.
  */
 export function cellOf(slot, node) {
   const known = slot.at[node.id];
@@ -47,8 +49,9 @@ export function cellOf(slot, node) {
  * @param {object} state
  * @param {number} cluster
  * @param {number} most maximum column count
- * @returns {{nodes: object[], columns: object[]}} a column has `s`, `missing` (slots before it that were not recorded),
- *   `next` (not proposed yet), `has`, `count`, `tx`, `b`, and a cell for each node
+ * @returns {{nodes: object[], columns: object[]}} a column has the slot's fields, such as `has` (the kinds of entries
+ *   in it) and `count` (its transactions). It also has `cells` (one per node), `missing` (how many slots just before it
+ *   were not recorded) and `next` (true for the slot that is not proposed yet).
  */
 export function slotGrid(state, cluster, most) {
   const nodes = replicasOf(state, cluster);
@@ -89,25 +92,29 @@ export function slotRate(state, cluster) {
   return ((last - first) * 1e6) / (end - start);
 }
 
-/** Whether a strip stands in for the grid. `was`: whether it does so now. A paused view shows its slots. */
+/**
+ * Whether to show the strip instead of the grid. `was` is true if the strip is shown now. A paused view always gets the
+ * grid.
+ */
 export const wantsStrip = (rate, was, paused) => !paused && rate > (was ? GRID_BELOW : STRIP_ABOVE);
 
 /**
  * Slots applied per second, by replica and quarter of a second.
- * @returns {{nodes: object[], times: number[], rows: (number | null)[][], most: number}} null: nothing was reported
+ * @returns {{nodes: object[], times: number[], rows: (number | null)[][], most: number}} a rate is null if the node
+ *   had reported nothing yet; `most` is the highest rate
  */
 export function paceStrip(state, cluster) {
   const nodes = replicasOf(state, cluster);
   const { pace } = groupOf(state, cluster);
   const end = pace.at(-1)?.ts ?? 0;
   const start = Math.max(pace[0]?.ts ?? 0, end - (PACE_MAX - 1) * PACE_US);
-  const told = new Map(pace.map(({ ts, at }) => [ts, at]));
+  const reports = new Map(pace.map(({ ts, at }) => [ts, at]));
   const times = [];
   for (let ts = start; ts <= end && pace.length > 0; ts += PACE_US) times.push(ts);
   const rows = nodes.map((node) => {
     let before = null;
     return times.map((ts) => {
-      const now = told.get(ts)?.[node.id]?.[1] ?? before;
+      const now = reports.get(ts)?.[node.id]?.[1] ?? before;
       const rate = before === null || now === null ? null : (Math.max(0, now - before) * 1e6) / PACE_US;
       before = now;
       return rate;

@@ -1,14 +1,15 @@
 /**
- * Messages and events of a cluster as a space-time diagram: lanes of replicas, points of time on them, messages between.
+ * Computes a space-time diagram of a cluster. Each replica has a horizontal line (a lane), its events are points on
+ * that line, and messages connect points. parts/spacetime.js draws the result.
  *
- * Pure: a cluster's Paxos state (reducer.js) in, points and messages out; no DOM access. Times are the
- * replicas' own clocks, so between hosts a message may seem to arrive before it was sent.
+ * The functions are pure. Their input, `group`, is one cluster's entry in `state.paxos` (reducer.js). Times come from
+ * each replica's clock, so a message between hosts may seem to arrive before it was sent.
  */
 
-/** The order of simultaneous events on one replica. */
+/** The order of simultaneous events on one replica. "stood" means that it became a candidate. */
 const RANK = { got: 0, stood: 1, accepted: 1, chosen: 2, applied: 3, leads: 4, sent: 5, lost: 5 };
 /** Idle time is drawn linearly up to this many ms, and logarithmically above. */
-const PLAIN_MS = 1;
+const LINEAR_MS = 1;
 /** Idle periods of at least this length get a label. */
 export const WAIT_MS = 1.5;
 
@@ -18,7 +19,7 @@ export const WAIT_MS = 1.5;
  * @param {{slot?: number, ballot?: number[], most?: number}} wanted one slot, one election, or else the last `most` messages
  */
 export function spaceTime(group, nodes, wanted) {
-  const messages = chosenMessages(group, wanted).filter(({ n, to }) => nodes.includes(n) && nodes.includes(to));
+  const messages = selectedMessages(group, wanted).filter(({ n, to }) => nodes.includes(n) && nodes.includes(to));
   const points = [];
   const add = (node, ts, what, label, message = -1) => {
     if (ts > 0 && nodes.includes(node)) points.push({ node, ts, what, label, message });
@@ -36,7 +37,7 @@ export function spaceTime(group, nodes, wanted) {
   return { nodes, points, messages: messages.map((message, index) => ({ ...message, ...ends[index] })) };
 }
 
-function chosenMessages({ messages, elections, slots }, { slot, ballot, most = 30 }) {
+function selectedMessages({ messages, elections, slots }, { slot, ballot, most = 30 }) {
   if (slot !== undefined) return messagesOfSlot(messages, slots.find(({ s }) => s === slot) ?? { s: slot, at: {} });
   if (ballot) return elections.filter((message) => sameBallot(message.b, ballot));
   return lastMessages({ messages, elections }, most);
@@ -50,19 +51,22 @@ export function lastMessages({ messages, elections }, most) {
 
 export const sameBallot = (a, b) => a[0] === b[0] && a[1] === b[1];
 
-/** Accept and Accepted of a slot, and for each replica the first message by which it learned that the slot is chosen. */
+/** A slot's Accept and Accepted messages, plus the message from which each replica learned that the slot is chosen. */
 function messagesOfSlot(messages, { s: slot, at }) {
-  const told = new Map();
+  const firstNotices = new Map();
   for (const message of messages) {
-    const first = told.get(message.to);
-    if (isNotice(message, slot, at[message.to]) && (!first || message.got < first.got)) told.set(message.to, message);
+    const first = firstNotices.get(message.to);
+    if (isNotice(message, slot, at[message.to]) && (!first || message.got < first.got)) firstNotices.set(message.to, message);
   }
-  const notices = new Set(told.values());
+  const notices = new Set(firstNotices.values());
   return messages.filter((message) =>
     notices.has(message) || (message.s === slot && (message.m === "accept" || message.m === "accepted")));
 }
 
-/** Whether its receiver may have learned from a message that a slot is chosen: the message arrived first. */
+/**
+ * Whether the receiver may have learned from this message that `slot` is chosen. The message must report the slot as
+ * chosen (`w` is the sender's last chosen slot) and arrive no later than the receiver marked it so.
+ */
 function isNotice(message, slot, cell) {
   const isCommit = message.m === "commit" || message.m === "heartbeat";
   if (message.got === 0) return isCommit && message.s === slot;
@@ -94,10 +98,10 @@ function localEvents({ slots, views }, { slot, ballot }, messages) {
 // --- what led to what ----------------------------------------------------------------------------------
 
 /**
- * The causal past and future of a message (Lamport, Time, Clocks, 1978): earlier on the same replica, or sent before
- * it was received.
- * @returns {{past: Set<number>, future: Set<number>}} indices of points: what led to its sending, what its arrival led
- *   to, each including that end of the message
+ * The causal past and future of a message, by the happened-before relation (Lamport, "Time, Clocks", 1978). A point
+ * precedes later points on the same replica, and sending a message precedes its arrival.
+ * @returns {{past: Set<number>, future: Set<number>}} indices of points. `past` has the sending and all that led to
+ *   it. `future` has the arrival and all that it led to.
  */
 export function cone(diagram, message) {
   const { start, end } = diagram.messages[message];
@@ -137,7 +141,7 @@ function forward(diagram) {
   return after;
 }
 
-/** Whether all recorded ends of a message are in a cone. */
+/** Whether all recorded ends of a message are in `cone`, which is the `past` or `future` that cone() returned. */
 export function isIn(cone, { start, end }) {
   const ends = [start, end].filter((index) => index >= 0);
   return ends.length > 0 && ends.every((index) => cone.has(index));
@@ -149,14 +153,14 @@ export function isIn(cone, { start, end }) {
  * Maps times to an axis from 0 to 1, compressing long waits.
  * @param {number[]} times microseconds, in order
  * @returns {{at: (ts: number) => number, waits: {from: number, to: number, ms: number}[], ms: number}}
- *   `waits`: places between which nothing happened for `ms`
+ *   `at` maps a time to the axis. `waits` are the parts of the axis in which nothing happened for `ms` milliseconds.
  */
 export function axis(times) {
   const stops = [...new Set(times)].sort((a, b) => a - b);
   const sums = [0];
   for (let index = 1; index < stops.length; index += 1) {
     const ms = (stops[index] - stops[index - 1]) / 1000;
-    sums.push(sums[index - 1] + (ms <= PLAIN_MS ? ms : PLAIN_MS + Math.log2(ms / PLAIN_MS)));
+    sums.push(sums[index - 1] + (ms <= LINEAR_MS ? ms : LINEAR_MS + Math.log2(ms / LINEAR_MS)));
   }
   const whole = sums.at(-1) || 1;
   const at = (ts) => {
@@ -176,13 +180,13 @@ export function axis(times) {
 }
 
 /**
- * The newest slot that every replica which is up has applied, so that all of its messages are there; failing that the
- * newest with messages, or else the newest known; 0 for none.
+ * The newest slot whose messages are complete, because every replica that is up has applied it. The fallbacks are the
+ * newest slot with any messages, then the newest known slot, then 0.
  */
 export function newestWhole(group, nodes) {
   const up = nodes.filter((node) => node.up === "up").map((node) => node.id);
-  const told = new Set(group.messages.map(({ s }) => s));
-  const whole = ({ s, at }) => told.has(s) && up.length > 0 && up.every((node) => at[node]?.applied);
-  const found = group.slots.findLast(whole) ?? group.slots.findLast(({ s }) => told.has(s)) ?? group.slots.at(-1);
+  const slotsWithMessages = new Set(group.messages.map(({ s }) => s));
+  const whole = ({ s, at }) => slotsWithMessages.has(s) && up.length > 0 && up.every((node) => at[node]?.applied);
+  const found = group.slots.findLast(whole) ?? group.slots.findLast(({ s }) => slotsWithMessages.has(s)) ?? group.slots.at(-1);
   return found?.s ?? 0;
 }

@@ -1,20 +1,27 @@
 /**
- * The state that a page shows. A live view follows the newest state (`head`). A held view is detached from the head,
- * which keeps advancing, and can seek and play (timeline.js). In a recording it is always held.
+ * Holds the state that a page shows, and notifies listeners when it changes.
  *
- * Listeners run at most once per animation frame, however many frames of events came in.
+ * `head` is the newest state of the running bank, computed from the frames (batches of trace events) that live.js
+ * receives. `view` is the displayed state. It normally equals the head. When the visitor pauses, the view is "held":
+ * the head keeps advancing, while the view can seek and play independently (timeline.js). In a recording, the view is
+ * always held.
+ *
+ * Listeners run at most once per animation frame, however many events have arrived.
  */
 
 import { Player } from "./player.js";
 import { empty, foldAll } from "./reducer.js";
 import { Timeline } from "./timeline.js";
 
-/** Events remembered before the view (for stepping back) and after a pause (for stepping on). */
+/**
+ * How many events stay in memory for stepping back, and how many more are buffered after a pause for stepping forward.
+ */
 export const PAST_EVENTS_MAX = 3_000;
 export const AHEAD_EVENTS_MAX = 5_000;
-/** Frames remembered; 20 a second come in. */
+/** How many frames stay in memory. About 20 arrive per second. */
 const PAST_FRAMES_MAX = 200;
 
+/** Stepping skips `agg` events, which carry periodic counters. */
 const isVisible = (event) => event.k !== "agg";
 
 export class Store {
@@ -26,16 +33,16 @@ export class Store {
     this.timeline = null;
     /** Fetches parts of the run that are not in memory. @type {import("./timeline.js").Source | null} */
     this.source = null;
-    /** Whether there is a head to go back to. */
+    /** False in a recording, which has no live state to return to. */
     this.live = true;
-    /** Visible events that came in since the pause. */
+    /** How many events, other than `agg`, have arrived since the pause. */
     this.fresh = 0;
-    /** Events that never came: left out by the site, or lost in gaps. */
+    /** How many events this page has not received, because the site dropped them or reported a gap. */
     this.missing = 0;
     this.past = [];
     this.pastEvents = 0;
     this.listeners = new Set();
-    this.hearers = new Set();
+    this.eventListeners = new Set();
     this.due = false;
     this.wake = () => this.#wake();
   }
@@ -73,13 +80,13 @@ export class Store {
     return () => this.listeners.delete(listener);
   }
 
-  /** Calls `hearer(events)` for each batch that comes in, held or not; returns an unsubscribe function. */
-  hear(hearer) {
-    this.hearers.add(hearer);
-    return () => this.hearers.delete(hearer);
+  /** Calls `listener(events)` for each batch that comes in, held or not; returns an unsubscribe function. */
+  hear(listener) {
+    this.eventListeners.add(listener);
+    return () => this.eventListeners.delete(listener);
   }
 
-  /** A keyframe replaces all earlier state. A held view stays. */
+  /** Replace the head with a keyframe, which is a complete snapshot of the state. A held view stays where it is. */
   key(frame) {
     this.head = frame.state;
     this.past = [];
@@ -89,7 +96,7 @@ export class Store {
     this.#wake();
   }
 
-  /** A batch of events in order. */
+  /** Apply a frame of events to the head. */
   frame({ events, dropped = 0 }) {
     this.missing += dropped;
     if (events.length > 0) {
@@ -100,12 +107,12 @@ export class Store {
         this.fresh += events.filter(isVisible).length;
         this.timeline.extend(events, this.head.ts, this.room);
       }
-      for (const hearer of this.hearers) hearer(events);
+      for (const listener of this.eventListeners) listener(events);
     }
     this.#wake();
   }
 
-  /** Events `from`..`to` were not received; a keyframe follows. */
+  /** Count the events with sequence numbers `from` to `to` as missing. The site sends a keyframe next. */
   gap({ from, to }) {
     this.missing += Math.max(0, to - from + 1);
     this.#wake();
@@ -150,7 +157,7 @@ export class Store {
     this.#wake();
   }
 
-  /** Moves a held view by one visible event; false when there is nothing more that way. */
+  /** Pause, and move one event forward (1) or back (-1). Resolves to false if there is no event in that direction. */
   step(direction) {
     this.pause();
     return this.timeline.step(direction);

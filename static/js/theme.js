@@ -1,4 +1,4 @@
-/* Classic script, run before the first paint: the theme that was chosen here, else the system's. */
+/* Applies the theme saved in this browser, if any. This is not a module, so that it runs before the first paint. */
 (() => {
   let theme = null;
   try {

@@ -1,6 +1,8 @@
 /**
- * A held view's position and movement in a run. A Player holds one stretch of events; others are fetched on demand. It
- * uses neither the DOM nor REST.
+ * The playback position of a view that is paused or replaying, and the ways to move it: seek, step and play.
+ *
+ * Only one stretch of the run, a contiguous range of its events, is in memory at a time, in a Player. Other stretches
+ * are fetched from a Source on demand. This module uses neither the DOM nor REST directly.
  */
 
 import { landmarkOf } from "./marks.js";
@@ -11,20 +13,21 @@ const CAUGHT_UP_US = 400_000;
 /**
  * @typedef {object} Stretch
  * @property {import("./player.js").Player} player
- * @property {number} from times of the run that it covers, quiet ones included
- * @property {number} to
+ * @property {number} from the start of the period that it covers, which may be before its first event
+ * @property {number} to the end of that period
  *
  * @typedef {object} Source where stretches come from
- * @property {number} start of the run, UTC microseconds
- * @property {boolean} grows the run is still live
- * @property {(time: number, end: number) => Promise<Stretch>} stretch around `time`; `end` is the run's current end
+ * @property {number} start the start of the run, in UTC microseconds
+ * @property {boolean} grows whether the run is still live
+ * @property {(time: number, end: number) => Promise<Stretch>} stretch fetches the stretch around `time`;
+ *   `end` is the run's current end
  */
 
 export class Timeline {
   /**
-   * @param {Stretch} stretch to begin with
-   * @param {{source?: Source | null, open?: boolean, end?: number, changed?: () => void}} [options] `open`: more events will
-   *   be appended; `end` of the run, if it is later than that of the stretch
+   * @param {Stretch} stretch the first stretch
+   * @param {{source?: Source | null, open?: boolean, end?: number, changed?: () => void}} [options] `open` is true if
+   *   live events will be appended to the stretch. `end` is the end of the run, if that is after the end of the stretch.
    */
   constructor(stretch, { source = null, open = false, end = stretch.to, changed = () => {} } = {}) {
     this.stretch = stretch;
@@ -39,7 +42,7 @@ export class Timeline {
     this.until = Infinity;
     /** Why the last stretch could not be fetched; "" when it could. */
     this.error = "";
-    this.wanted = null;
+    this.pendingTime = null;
     this.fetching = null;
   }
 
@@ -64,13 +67,13 @@ export class Timeline {
     return this.fetching !== null;
   }
 
-  /** Add live events. An open stretch accepts them until it has `most`. */
-  extend(events, end, most) {
+  /** Append live events to an open stretch. It is closed once it would exceed `maxEvents`. */
+  extend(events, end, maxEvents) {
     this.end = Math.max(this.end, end);
     if (!this.open) return;
-    const taken = events.slice(0, Math.max(0, most - this.player.events.length));
-    this.player.append(taken);
-    if (taken.length < events.length) this.close();
+    const accepted = events.slice(0, Math.max(0, maxEvents - this.player.events.length));
+    this.player.append(accepted);
+    if (accepted.length < events.length) this.close();
     else this.stretch.to = this.end;
   }
 
@@ -79,7 +82,7 @@ export class Timeline {
     this.open = false;
   }
 
-  /** Go to a time, at once if it is loaded. */
+  /** Go to a time, first fetching its stretch if that is not in memory. */
   async seek(time) {
     const clock = Math.max(this.start, Math.min(this.end, time));
     this.clock = clock;
@@ -90,10 +93,10 @@ export class Timeline {
     this.changed();
   }
 
-  /** Go to an event: to its time, then to its order number, as events may share a time. */
+  /** Go to the event with sequence number `q` at `time`. The time alone is not enough, because events may share one. */
   async goto(time, q) {
     await this.seek(time);
-    if (this.player.find(q)) this.#stand();
+    if (this.player.find(q)) this.#syncClock();
   }
 
   /** Step one event back or forward; false when there is none. */
@@ -101,22 +104,25 @@ export class Timeline {
     this.playing = false;
     // Step from the target of a pending seek.
     await this.fetching;
-    if (this.player.step(direction)) return this.#stand();
+    if (this.player.step(direction)) return this.#syncClock();
     const edge = direction < 0 ? this.stretch.from - 1 : this.stretch.to + 1;
     if (this.source === null || edge < this.start || edge > this.end) return false;
     const { q } = this.state;
     this.clock = edge;
     await this.#fetch(edge);
     const moved = this.player.find(q) ? this.player.step(direction) : this.error === "";
-    this.#stand();
+    this.#syncClock();
     return moved;
   }
 
-  /** Go to the previous or next election or lost mark; false if none. `marks` has those outside of the stretch. */
+  /**
+   * Go to the previous (-1) or next (1) election or, in a recording made by the judge, to a place where the program
+   * failed. `marks` (marks.js) is searched if the stretch has none. Resolves to false if nothing is found.
+   */
   async round(direction, marks = null) {
     this.playing = false;
     await this.fetching;
-    if (this.player.round(direction)) return this.#stand();
+    if (this.player.round(direction)) return this.#syncClock();
     const found = marks?.next(this.event?.q ?? this.state.q, direction, landmarkOf(this.state));
     if (!found) return false;
     await this.goto(found.ts, found.q);
@@ -130,28 +136,28 @@ export class Timeline {
     return this.clock >= this.end - (this.open || this.source?.grows ? CAUGHT_UP_US : 0);
   }
 
-  #stand() {
+  #syncClock() {
     this.clock = this.player.time;
     this.changed();
     return true;
   }
 
-  /** Load the stretch around a time. One request runs at a time; of the waiting ones the newest is next. */
+  /** Load the stretch around a time. Only one request runs at a time; of those that wait, only the newest is sent. */
   async #fetch(time) {
     if (this.source === null) return;
-    this.wanted = time;
-    this.fetching ??= this.#fetchWanted();
+    this.pendingTime = time;
+    this.fetching ??= this.#fetchPending();
     this.changed();
     await this.fetching;
   }
 
-  async #fetchWanted() {
-    while (this.wanted !== null) {
-      const time = this.wanted;
-      this.wanted = null;
+  async #fetchPending() {
+    while (this.pendingTime !== null) {
+      const time = this.pendingTime;
+      this.pendingTime = null;
       try {
         const stretch = await this.source.stretch(time, this.end);
-        // A seek that needed no stretch may have gone elsewhere meanwhile.
+        // During the request, another seek may have moved back into the current stretch. In that case, keep it.
         if (covers(stretch, this.clock) || !covers(this.stretch, this.clock)) {
           this.stretch = stretch;
           this.player.seek(this.clock);

@@ -1,19 +1,22 @@
-/** Events and outcomes of the folded ballots of a cluster (reducer.js, `paxos[cluster].views`). Pure. */
+/**
+ * Pure functions for the list of a cluster's ballots. A `view` is one ballot's entry in `state.paxos[cluster].views`
+ * (reducer.js). Its `n` is the candidate, and `led` is the time at which it became leader, or 0.
+ */
 
-/** The events that a view was folded from, as far as it keeps their fields. */
+/** Reconstruct the trace events of a ballot, with the fields that its entry still has, so that they can be narrated. */
 export function eventsOf(view, cluster) {
   const common = { cl: cluster, b: view.b, ts: view.ts };
-  const found = [];
+  const events = [];
   if (view.why) {
     const why = { why: view.why, since_ms: view.since_ms || undefined, silent: view.silent || undefined };
-    found.push({ k: "paxos.ballot", n: view.n, ...common, ...why });
+    events.push({ k: "paxos.ballot", n: view.n, ...common, ...why });
   }
-  for (const node of view.promised.filter((node) => node !== view.n)) found.push({ k: "paxos.ballot", n: node, ...common });
+  for (const node of view.promised.filter((node) => node !== view.n)) events.push({ k: "paxos.ballot", n: node, ...common });
   if (view.led) {
     const { w, quorum, again } = view;
-    found.push({ k: "paxos.leader", n: view.n, leader: view.n, ...common, ts: view.led, w, quorum, again });
+    events.push({ k: "paxos.leader", n: view.n, leader: view.n, ...common, ts: view.led, w, quorum, again });
   }
-  return found;
+  return events;
 }
 
 const FAILED = "came to nothing";

@@ -1,8 +1,9 @@
 /**
- * One transaction as a waterfall, from its trace events: lanes of nodes, bars of phases, marks, messages.
+ * Computes the waterfall chart of one transaction from its trace events. The chart has a lane (a row) for the client
+ * and for each node, bars for phases, marks for single events, and arrows for messages. parts/waterfall.js draws it.
  *
- * Pure: times in, times out, in milliseconds since the first event; no DOM access. Times are the
- * nodes' own clocks, so between hosts a message may seem to arrive before it was sent.
+ * The functions are pure. Times in the result are milliseconds since the first event. They come from each node's clock,
+ * so a message between hosts may seem to arrive before it was sent.
  */
 
 /** What a bar stands for, in the order of the protocol. */
@@ -27,9 +28,10 @@ const CLIENT = "client";
 
 /**
  * @param {object[]} steps trace events of one transaction, by time
- * @param {{id: number, nodes: number[]}[]} clusters touched, the coordinating one first
+ * @param {{id: number, nodes: number[]}[]} clusters the clusters involved, the coordinator first
  * @returns {{lanes: object[], bars: object[], marks: object[], arrows: object[], rows: object[], span: number,
- *   missing: number[], outcome: string}} `missing`: nodes that have not reported applying the outcome
+ *   missing: number[], outcome: string}} `span` is the duration, and `rows` are the steps for the table. `missing`
+ *   lists the nodes that have not yet reported applying the outcome.
  */
 export function waterfall(steps, clusters) {
   const events = steps.map((event, order) => ({ ...event, order })).sort((a, b) => a.ts - b.ts || a.order - b.order);
@@ -61,29 +63,34 @@ function isRow(event, _, events) {
   return !events.some((other) => other.k === "msg.recv" && other.mid === event.mid);
 }
 
-/** Whether a cluster votes yes although another has refused already: both were asked at the same time. */
+/**
+ * Whether an event is a yes vote after another cluster has refused. This happens because they are asked in parallel.
+ */
 function isLate(event, events) {
   const isRefusal = (other) => other.yes === false || other.outcome === "aborted";
   return event.k === "tx.vote" && event.yes && events.slice(0, events.indexOf(event)).some(isRefusal);
 }
 
-/** The client, then each cluster's nodes: the leader first. */
+/**
+ * The lanes in order: the client, then each cluster's nodes with the leader first. A node's lane has `first` set if the
+ * transaction involves only one cluster.
+ */
 function lanesOf(events, clusters) {
   const lanes = [{ node: CLIENT, cluster: 0, role: CLIENT }];
   clusters.forEach((cluster, index) => {
     const role = index === 0 ? "coordinator" : "participant";
-    const speaker = speakerOf(events, cluster);
-    for (const node of [...cluster.nodes].sort((a, b) => (b === speaker) - (a === speaker) || a - b)) {
-      lanes.push({ node, cluster: cluster.id, role: node === speaker ? role : "replica", first: clusters.length === 1 });
+    const leader = leaderIn(events, cluster);
+    for (const node of [...cluster.nodes].sort((a, b) => (b === leader) - (a === leader) || a - b)) {
+      lanes.push({ node, cluster: cluster.id, role: node === leader ? role : "replica", first: clusters.length === 1 });
     }
   });
   return lanes;
 }
 
-/** The node that led: it was asked, decided, answered or voted. The latest leader wins. */
-function speakerOf(events, cluster) {
-  const telling = new Set(["tx.submit", "tx.vote", "tx.decide", "tx.reply"]);
-  return events.findLast((event) => telling.has(event.k) && cluster.nodes.includes(event.n))?.n ?? 0;
+/** The node that led the cluster in this transaction: the last one to report a request, vote, decision or reply. */
+function leaderIn(events, cluster) {
+  const leaderKinds = new Set(["tx.submit", "tx.vote", "tx.decide", "tx.reply"]);
+  return events.findLast((event) => leaderKinds.has(event.k) && cluster.nodes.includes(event.n))?.n ?? 0;
 }
 
 function barsOf(lane, events, at) {
@@ -105,10 +112,10 @@ function barsOf(lane, events, at) {
     bar("votes", lock, decided);
     bar("acks", decided, lastOf("msg.recv", "tx.ack"));
   } else if (lane.role === "participant") {
-    const heard = firstOf("msg.recv", "tx.decision");
+    const decisionReceived = firstOf("msg.recv", "tx.decision");
     bar("prepare", firstOf("msg.recv", "tx.prepare"), lock ?? firstOf("tx.vote"));
-    bar("doubt", lock, heard ?? applied);
-    bar("decide", heard, applied);
+    bar("doubt", lock, decisionReceived ?? applied);
+    bar("decide", decisionReceived, applied);
   }
   bar("locks", lock, applied);
   return found;
@@ -134,7 +141,7 @@ function marksOf(events, laneOf, at) {
   return marks;
 }
 
-/** Messages that both ends reported, the client's own two included. */
+/** An arrow for each message that both ends reported, plus the client's request and the reply to it. */
 function arrowsOf(events, laneOf, at) {
   const sent = new Map(events.filter((event) => event.k === "msg.send").map((event) => [event.mid, event]));
   const arrows = [];
@@ -153,7 +160,7 @@ function arrowsOf(events, laneOf, at) {
   return arrows;
 }
 
-/** Round steps for an axis of `span` milliseconds with at most `most` labels. */
+/** Tick positions at round numbers, for an axis of `span` milliseconds with at most `most` intervals. */
 export function ticks(span, most) {
   const rough = span / Math.max(1, most);
   const power = 10 ** Math.floor(Math.log10(rough));

@@ -1,8 +1,11 @@
 /**
- * Chains of causes, from an effect back to its origin. Pure functions of the displayed state and of events that are
- * remembered; each link is an event (of the trace, or put together from the state) that the narrator has a sentence for.
+ * Answers the "Why?" buttons with a chain of causes, from an effect back to its origin. parts/why.js shows the chain.
  *
- * A chain is `{title, links: [{event} | {words, ts}]}`; it ends where nothing more is remembered.
+ * A chain is `{title, links}`. Each link is either `{event}`, a trace event for narrate.js to describe, or `{words,
+ * ts}`, a finished sentence with its time. Some events are reconstructed from the state. The chain stops where the page
+ * has no older events.
+ *
+ * The functions are pure. The parameter `view` is the displayed state, while `views` are a cluster's ballots.
  */
 
 import { ballot, count, timeOfDay } from "./format.js";
@@ -11,13 +14,16 @@ import { hasMajority, silentBefore } from "./select.js";
 import { explain } from "./words.js";
 
 /** A command counts as the cause of an event that follows within this time. */
-const BEFORE_US = 15_000_000;
-/** Reasons that a lost majority can cause, and how far before a transaction to look for the outage. */
-const UNDECIDED = new Set(["coordinator_timeout", "participant_unavailable", "unavailable", "no_majority"]);
+const CAUSE_WINDOW_US = 15_000_000;
+/** The reasons for an abort or refusal that a missing majority can cause. */
+const NO_MAJORITY_REASONS = new Set(["coordinator_timeout", "participant_unavailable", "unavailable", "no_majority"]);
+/** How far before a transaction to look for a period without a majority. */
 const OUTAGE_US = 60_000_000;
+/** The kinds of event that take a node out of service, and those that bring it back. */
 const GONE = { "node.fail": "failed", "node.down": "down", "node.pause": "paused" };
 const BACK = new Set(["node.up", "node.recover"]);
-const ORDERS = {
+/** The operator commands that can cause each kind of event. */
+const COMMANDS = {
   "node.fail": ["fail"], "node.down": ["kill", "restart"], "node.pause": ["pause"], "node.recover": ["recover", "heal"],
   "node.up": ["restart", "resume", "heal"],
 };
@@ -51,12 +57,12 @@ export function whyNode(view, id) {
 /** Why a cluster decides nothing: which of its nodes are down, and why. */
 function whyNoMajority(view, cluster) {
   const members = Object.values(view.nodes).filter((node) => node.cluster === cluster);
-  const most = Math.floor(members.length / 2) + 1;
+  const majority = Math.floor(members.length / 2) + 1;
   const gone = members.filter(({ up }) => up !== "up" && up !== "unknown");
   return {
     title: `Why does cluster ${cluster} decide nothing?`,
     links: [
-      words(view.ts, `Each decision needs a majority, ${most} of its ${members.length} nodes, and fewer are up and reach each other`),
+      words(view.ts, `Each decision needs a majority, ${majority} of its ${members.length} nodes, and fewer are up and reach each other`),
       ...gone.flatMap(({ id }) => whyGone(view, id, view.ts)),
     ],
   };
@@ -65,12 +71,12 @@ function whyNoMajority(view, cluster) {
 /** How the leader of a cluster came to lead: its election, then why there was one. */
 export function whyLeads(view, cluster) {
   const known = view.clusters[cluster];
-  const found = viewOf(view, cluster, known.ballot);
+  const found = ballotEntry(view, cluster, known.ballot);
   if (!found) {
     const { leader, ballot: b } = known;
     return [
       { event: { k: "paxos.leader", n: leader, cl: Number(cluster), b, leader, w: 0, ts: view.ts } },
-      words(view.ts, "its election is older than what is remembered here"),
+      words(view.ts, "this page no longer has the events of its election"),
     ];
   }
   const led = {
@@ -82,7 +88,7 @@ export function whyLeads(view, cluster) {
 
 /** Why a node stood for election: which leader was silent, and why. */
 export function whyStood(view, cluster, b) {
-  const found = viewOf(view, cluster, b);
+  const found = ballotEntry(view, cluster, b);
   if (!found) return [];
   const stood = { k: "paxos.ballot", n: found.n, b: found.b, ts: found.ts, q: found.q };
   const silent = silentBefore(view.paxos[cluster].views, found);
@@ -95,35 +101,36 @@ export function whyStood(view, cluster, b) {
   return links;
 }
 
-const viewOf = (view, cluster, b) =>
+const ballotEntry = (view, cluster, b) =>
   view.paxos?.[cluster]?.views.find((one) => compareBallots(one.b, b) === 0) ?? null;
 
-/** Why a node was silent at a time: it was down, or a link was cut; and the command that did it. */
+/** Why a node was silent at the time `ts`: the event that took it down or cut its link, and the command behind that. */
 function whyGone(view, id, ts) {
   const gone = last(view.feed, (event) => event.n === id && event.ts <= ts && (event.k in GONE || BACK.has(event.k)));
   if (gone && gone.k in GONE) return [{ event: gone }, ...commandOf(view, gone)];
-  const cut = last(view.feed, (event) => event.k === "link.cut" && event.a === id && event.ts <= ts && ts - event.ts < BEFORE_US);
+  const cut = last(view.feed, (event) => event.k === "link.cut" && event.a === id && event.ts <= ts && ts - event.ts < CAUSE_WINDOW_US);
   if (cut) return [{ event: cut }, ...commandOf(view, cut)];
-  // A dead process reports nothing: the event follows when its connection closes, a little after the election began.
+  // A dead process cannot report its death. The event is written when its connection closes, which may be just after
+  // the election began.
   const after = view.feed.find((event) => event.n === id && event.k in GONE && event.ts > ts && event.ts - ts < 2_000_000);
   return after ? [{ event: after }, ...commandOf(view, after)] : [];
 }
 
 /** The user command that caused `effect`, if any. */
 function commandOf(view, effect) {
-  const asked = last(view.feed, (event) => {
-    if (event.k !== "ctl" || event.ts > effect.ts + 2_000_000 || effect.ts - event.ts > BEFORE_US) return false;
+  const command = last(view.feed, (event) => {
+    if (event.k !== "ctl" || event.ts > effect.ts + 2_000_000 || effect.ts - event.ts > CAUSE_WINDOW_US) return false;
     if (effect.k === "link.cut") return event.cmd === "link";
-    return ORDERS[effect.k]?.includes(event.cmd) && (event.args?.node === effect.n || event.cmd === "heal");
+    return COMMANDS[effect.k]?.includes(event.cmd) && (event.args?.node === effect.n || event.cmd === "heal");
   });
-  return asked ? [{ event: asked }] : [];
+  return command ? [{ event: command }] : [];
 }
 
 /** Why a slot has its value, and which stage it has reached. */
 export function whySlot(view, cluster, number) {
   const slot = view.paxos?.[cluster]?.slots.find(({ s }) => s === number);
   const title = `Why is slot ${count(number)} of cluster ${cluster} as it is?`;
-  if (!slot) return { title, links: [words(view.ts, "What is remembered here does not reach back to it")] };
+  if (!slot) return { title, links: [words(view.ts, "This page no longer has the events that would explain it")] };
   const members = view.clusters[cluster].nodes;
   const at = (name) => members.filter((node) => slot.at[node]?.[name]);
   const names = (nodes) => nodes.map((node) => `n${node}`).join(", ");
@@ -131,26 +138,26 @@ export function whySlot(view, cluster, number) {
   const applied = at("applied");
   if (applied.length) links.push(words(slot.ts, `${names(applied)} applied it, after all slots before it`));
   const accepted = at("accepted");
-  const most = Math.floor(members.length / 2) + 1;
-  if (accepted.length >= most) {
+  const majority = Math.floor(members.length / 2) + 1;
+  if (accepted.length >= majority) {
     links.push(words(slot.ts, `Chosen in ballot ${ballot(slot.b)}: ${names(accepted)} accepted it, ${count(accepted.length)} of ${count(members.length)} and so a majority`));
   } else if (at("chosen").length) {
-    links.push(words(slot.ts, `Chosen: ${names(at("chosen"))} know it from the leader`));
+    links.push(words(slot.ts, `Chosen: ${names(at("chosen"))} learned this from the leader`));
   } else {
-    links.push(words(slot.ts, `Not chosen yet: ${accepted.length ? names(accepted) : "nobody"} accepted it, ${count(most)} are needed`));
+    links.push(words(slot.ts, `Not chosen yet: ${accepted.length ? names(accepted) : "nobody"} accepted it, ${count(majority)} are needed`));
   }
   const group = view.paxos[cluster];
   const again = group.views.findLast((one) => one.again.includes(number));
   links.push(words(slot.ts, again
     ? `n${again.n} proposed it again in ballot ${ballot(again.b)}, because a promise carried it: it may have been chosen before`
     : `n${slot.b[1]} proposed it: it led with ballot ${ballot(slot.b)}`));
-  const found = viewOf(view, cluster, slot.b);
+  const found = ballotEntry(view, cluster, slot.b);
   if (found) links.push(...whyStood(view, cluster, slot.b));
   return { title, links };
 }
 
 /**
- * Why a transaction ended as it did: its last steps that are remembered, latest first.
+ * Why a transaction committed or aborted: those of its steps that the page still has, newest first.
  * @param {object[]} recent events, oldest first
  */
 export function whyTransaction(view, id, recent) {
@@ -159,14 +166,14 @@ export function whyTransaction(view, id, recent) {
   const seen = new Set();
   const links = [];
   for (const event of steps.toReversed()) {
-    // Each replica applies and locks; one of them is enough here.
+    // Every replica reports locking and applying, so show only one report per cluster.
     const key = ["tx.apply", "tx.lock"].includes(event.k) ? `${event.k} ${event.cl}` : `${event.k} ${event.n}`;
     if (seen.has(key)) continue;
     seen.add(key);
     links.push({ event });
   }
   if (!links.length && entry) links.push({ event: { ...entry, k: "tx.reply", tx: id } });
-  if (!links.length) links.push(words(view.ts, "What is remembered here does not reach back to it"));
+  if (!links.length) links.push(words(view.ts, "This page no longer has the events that would explain it"));
   else links.splice(1, 0, ...whyEnded(view, entry, steps));
   const how = entry?.outcome === "aborted" ? "abort" : entry?.outcome === "committed" ? "commit" : "go on";
   return { title: entry?.outcome ? `Why did the transaction ${how}?` : "Where is the transaction?", links };
@@ -174,17 +181,21 @@ export function whyTransaction(view, id, recent) {
 
 /** What the reason of an abort or a refusal means, and which nodes were missing if that was the cause. */
 function whyEnded(view, entry, steps) {
-  // A transaction that its client gave up is closed without a reply: each replica applies the abort.
+  // A transaction that its client has given up on gets no reply. Its outcome is then in the replicas' `tx.apply`
+  // events.
   const reply = steps.findLast(({ outcome, why }) => outcome && why) ?? entry;
   if (!reply || !["aborted", "refused"].includes(reply.outcome)) return [];
   const said = explain(reply.why) || explain(reply.outcome);
   const links = said ? [words(reply.ts, said)] : [];
-  if (!UNDECIDED.has(reply.why)) return links;
+  if (!NO_MAJORITY_REASONS.has(reply.why)) return links;
   const since = Math.min(reply.ts, ...steps.map(({ ts }) => ts)) - OUTAGE_US;
   return [...links, ...outages(view, since, reply.ts)];
 }
 
-/** The last time that each cluster had no majority, if it ended after `since`: when, and which nodes were missing. */
+/**
+ * For each cluster, links that describe its last period without a majority before `until`: when it ended and which
+ * nodes were missing. Periods that ended before `since` are left out.
+ */
 function outages(view, since, until) {
   return Object.entries(view.clusters).flatMap(([cluster, { nodes }]) => {
     const gone = new Map();
@@ -208,11 +219,11 @@ function outages(view, since, until) {
 }
 
 /**
- * Why accounts of a node are locked, from its REST document.
- * @param {{locks: {account: number, tx: string, coordinator: number}[]}} told
+ * A sentence for each lock that a node holds, from the REST response that lists its locks.
+ * @param {{locks: {account: number, tx: string, coordinator: number}[]}} response
  */
-export function lockWords(view, told) {
-  return told.locks.map((lock) => {
+export function lockWords(view, response) {
+  return response.locks.map((lock) => {
     const { leader } = view.clusters[lock.coordinator] ?? {};
     const who = leader ? `, which n${leader} leads` : ", which has no leader: until it has one, there is no decision";
     return {
@@ -222,4 +233,5 @@ export function lockWords(view, told) {
   });
 }
 
+/** A link that holds a finished sentence. */
 const words = (ts, said) => ({ ts, words: said });

@@ -1,4 +1,7 @@
-/** Words for the codes that outcomes, refusals and events carry; twin of consensus/trace/words.py over the same sentences.json. */
+/**
+ * Translates codes, such as the reason for an abort, into text from sentences.json. consensus/trace/words.py is the
+ * same code in Python.
+ */
 
 let table = {};
 let explanations = {};
@@ -12,5 +15,5 @@ export const useSentences = ({ words, explained = {} }) => {
 /** A code's description, for use after a colon ("aborted: …"); other text is unchanged. */
 export const inWords = (code) => (Object.hasOwn(table, code) ? table[code] : code);
 
-/** Why a transaction ends with a code, in a sentence without its full stop; "" if there is none. */
+/** A sentence, without its full stop, that explains why a transaction gets this code. Returns "" if there is none. */
 export const explain = (code) => (Object.hasOwn(explanations, code) ? explanations[code] : "");

@@ -205,7 +205,7 @@ test("an account that moved is where it is now, and the clusters say how many mo
   const clusters = { 1: { id: 1, first: 1, last: 30 }, 2: { id: 2, first: 31, last: 60 } };
   const state = { clusters, owners: { 7: [2, 1], 8: [2, 1], 40: [1, 1], 9: [1, 2] } };
   assert.deepEqual([7, 9, 10, 40, 61].map((account) => clusterOf(state, account)?.id), [2, 1, 1, 1, undefined]);
-  assert.equal(rangeWords(state, clusters[1]), "accounts 1–30, 2 away, 1 more");
+  assert.equal(rangeWords(state, clusters[1]), "accounts 1–30, 2 moved out, 1 moved in");
   assert.equal(rangeWords({ clusters, owners: {} }, clusters[2]), "accounts 31–60");
 });
 

@@ -1,4 +1,7 @@
-/** A copy-on-write state: parts are copied once, before their first change. Twin of consensus/trace/copy_on_write.py. */
+/**
+ * A copy-on-write wrapper around the reducer's state: each map or list is copied once, before it is first changed.
+ * "Writable" below means already copied. consensus/trace/copy_on_write.py is the same code in Python.
+ */
 
 export class Draft {
   constructor(state) {
@@ -6,7 +9,7 @@ export class Draft {
     this.copies = new Set();
   }
 
-  /** The map or list `holder[key]`, writable, or undefined. `holder` must be writable. */
+  /** Return a writable `holder[key]` (a map or list), or undefined if there is none. `holder` must be writable. */
   own(holder, key) {
     const value = holder[key];
     if (value === undefined || this.copies.has(value)) return value;
@@ -20,14 +23,16 @@ export class Draft {
     return this.own(this.state, name);
   }
 
-  /** The map under `key` of the part `name`, writable; undefined when there is none. */
+  /** Return a writable `state[name][key]`, or undefined if there is none. */
   entry(name, key) {
     return this.state[name][key] === undefined ? undefined : this.own(this.part(name), key);
   }
 
   /**
-   * The row with time `fresh.ts` in the list `name`, writable. Appends `fresh` if its time is the newest. Undefined if
-   * the time is not in the last `back` rows.
+   * Return the writable row with time `fresh.ts` from the list `state[name]`, which is sorted by time.
+   *
+   * If that time is newer than every row, `fresh` is appended and the list is trimmed to `limit` rows. Otherwise only
+   * the last `back` rows are searched, and the result is undefined if none matches.
    */
   row(name, fresh, limit, back) {
     const rows = this.state[name];
@@ -41,7 +46,7 @@ export class Draft {
     return undefined;
   }
 
-  /** Append to a list, dropping its oldest entries. */
+  /** Append to the list `state[name]`, and drop its oldest entries beyond `limit`. */
   push(name, value, limit) {
     const items = this.part(name);
     items.push(value);

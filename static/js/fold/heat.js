@@ -1,15 +1,21 @@
-/** Folds account accesses over time. Twin of consensus/trace/fold_heat.py. */
+/**
+ * The part of reducer.js that counts account accesses over time. `state.heat` has one row per two seconds.
+ * consensus/trace/fold_heat.py is the same code in Python.
+ */
 
-/** Width of a row, in microseconds. */
+/** The period that one row covers, in microseconds. */
 export const ROW_US = 2_000_000;
-/** The last minute. */
+/** Enough rows for the last minute. */
 export const ROWS_MAX = 30;
-/** Rows that a late window may still be added to. */
+/** Counts that arrive late are still added if their row is among this many newest rows. */
 const ROWS_BACK = 3;
-/** Accounts per row, across all nodes. */
+/** How many of the busiest accounts a row stores, for all nodes together. */
 const TOP_MAX = 60;
 
-/** Add a node's accesses: `heat` by bin, `topk` for the busiest accounts. */
+/**
+ * Add the accesses that one node reported. `event.heat` counts them per bin (a range of accounts), and `event.topk`
+ * lists the busiest accounts.
+ */
 export function used(draft, event) {
   const row = draft.row("heat", { ts: event.ts - (event.ts % ROW_US), uses: {}, top: {} }, ROWS_MAX, ROWS_BACK);
   if (!row) return;

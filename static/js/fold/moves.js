@@ -1,19 +1,21 @@
 /**
- * Folds timers, migrations and the partitioner's progress. Twin of consensus/trace/fold_moves.py.
+ * The part of reducer.js that tracks node timers, account migrations and the partitioner's progress. A redistribution
+ * plan migrates accounts in batches. consensus/trace/fold_moves.py is the same code in Python.
  */
 
 const TIMERS_MAX = 8;
 const PLANS_MAX = 10;
 const BATCHES_MAX = 40;
-/** Per batch. */
+/** How many accounts are stored per batch. */
 const ACCOUNTS_MAX = 64;
-/** How many moved accounts are kept: the first ones. */
+/** How many moved accounts `state.owners` stores. Accounts that first move after it is full are not tracked. */
 export const OWNERS_MAX = 20_000;
-const BATCH = {
+/** The status of a batch after each kind of event. "back" means rolled back. */
+const BATCH_STATUS = {
   "mig.start": "moving", "mig.chunk": "moving", "mig.flip": "moved", "mig.done": "moved", "mig.abort": "back",
 };
-const WHAT = { "timer.set": "set", "timer.fire": "fired", "timer.cancel": "cancelled" };
-const STATES = {
+const TIMER_STATUS = { "timer.set": "set", "timer.fire": "fired", "timer.cancel": "cancelled" };
+const PLAN_STATUS = {
   "mig.plan": "planned", "mig.start": "running", "mig.chunk": "running", "mig.flip": "running",
   "mig.done": "done", "mig.abort": "aborted",
 };
@@ -24,29 +26,35 @@ export function timer(draft, event) {
   if (!node) return;
   const timers = { ...node.timers };
   if (!(event.name in timers) && Object.keys(timers).length >= TIMERS_MAX) return;
-  timers[event.name] = { is: WHAT[event.k], ts: event.ts, due: event.due ?? 0 };
+  timers[event.name] = { is: TIMER_STATUS[event.k], ts: event.ts, due: event.due ?? 0 };
   node.timers = timers;
 }
 
+/** Handle `map.epoch`: record the highest epoch so far, and the new owner of the accounts that the event lists. */
 export function epoch(draft, event) {
   draft.state.epoch = Math.max(draft.state.epoch, event.epoch);
   if ("accounts" in event) claim(draft, event, event.cl ?? 0);
 }
 
-/** Owners that no event has named. */
+/**
+ * Handle `map.moved`, which reports moves whose events the site missed. `rows` is a flat list of triples: account,
+ * cluster, epoch.
+ */
 export function moved(draft, { rows }) {
   own(draft, Array.from({ length: Math.floor(rows.length / 3) }, (_, index) => rows.slice(3 * index, 3 * index + 3)));
 }
 
-/** The accounts of an event belong to `cluster`. */
+/** Record `cluster` as the owner of the accounts that an event lists. */
 function claim(draft, { accounts, epochs = [] }, cluster) {
   own(draft, accounts.map((account, index) => [account, cluster, epochs[index] ?? 0]));
 }
 
 /**
- * Apply claims `[account, cluster, epoch]`. The higher epoch wins, since nodes report at different times. Claims
- * without an epoch (older recordings) apply in order. An account that is back in its first cluster stays in the map,
- * since an event of its first move may arrive late.
+ * Update `state.owners` from claims `[account, cluster, epoch]`. An account's epoch counts its changes of owner.
+ *
+ * The higher epoch wins, because nodes report at different times. Claims without an epoch, from older recordings, are
+ * applied in order. An account that is back in its first cluster stays in the map, because an event of its first move
+ * may still arrive late.
  */
 function own(draft, claims) {
   const owners = draft.part("owners");
@@ -62,10 +70,10 @@ function own(draft, claims) {
   }
 }
 
-/** Whether a `mig.*` is about a plan, and not about one of its batches. */
+/** Whether a `mig.*` event is about a whole plan rather than one of its batches. */
 export const whole = (event) => !("batch" in event);
 
-/** Update a plan's progress. Done and aborted are final. */
+/** Update a plan's progress from a `mig.*` event. The states "done" and "aborted" are final. */
 export function migration(draft, event) {
   if ("accounts" in event && !whole(event)) {
     batchOf(draft, event);
@@ -79,7 +87,7 @@ export function migration(draft, event) {
     index = plans.length - 1;
   }
   const plan = draft.own(plans, index);
-  if (plan.state !== "done" && plan.state !== "aborted") plan.state = whole(event) ? STATES[event.k] : "running";
+  if (plan.state !== "done" && plan.state !== "aborted") plan.state = whole(event) ? PLAN_STATUS[event.k] : "running";
   plan.ts = event.ts;
   plan.batch = Math.max(plan.batch, event.batch ?? 0);
   plan.chunks += event.k === "mig.chunk" ? 1 : 0;
@@ -100,18 +108,18 @@ function batchOf(draft, event) {
     draft.push("moves", fresh, BATCHES_MAX);
     index = batches.length - 1;
   }
-  Object.assign(draft.own(batches, index), { is: BATCH[event.k], ts: event.ts });
+  Object.assign(draft.own(batches, index), { is: BATCH_STATUS[event.k], ts: event.ts });
 }
 
-/** Update the partitioner's progress on its current plan. */
+/** Update `state.hg`, the progress of the hypergraph partitioner. `km1` is the cost of the current cut. */
 export function partitioner(draft, event) {
   let known = draft.state.hg;
   if (known.plan !== event.plan || event.k === "hg.snapshot") {
     known = { plan: event.plan, level: 0, moved: 0, km1: 0, imbalance: 0, ts: 0 };
   }
   const moves = event.k === "hg.moves" ? (event.count ?? event.moves.length) : 0;
-  const told = { is: event.k.slice(3), trial: event.trial ?? false, ts: event.ts };
-  const named = ["level", "vertices", "km1", "imbalance"].filter((name) => name in event);
-  const figures = Object.fromEntries(named.map((name) => [name, event[name]]));
-  draft.state.hg = { ...known, ...figures, ...told, moved: known.moved + moves };
+  const latest = { is: event.k.slice(3), trial: event.trial ?? false, ts: event.ts };
+  const reported = ["level", "vertices", "km1", "imbalance"].filter((name) => name in event);
+  const figures = Object.fromEntries(reported.map((name) => [name, event[name]]));
+  draft.state.hg = { ...known, ...figures, ...latest, moved: known.moved + moves };
 }

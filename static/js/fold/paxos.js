@@ -1,6 +1,9 @@
 /**
- * Folds each cluster's consensus: slots, ballots, messages, pace. Twin of
- * consensus/trace/fold_paxos.py, where the shape of `state.paxos` is described.
+ * The part of reducer.js that tracks Paxos in each cluster: slots, views (one entry per ballot), messages, and `pace`
+ * (each node's last chosen and applied slot over time). A `group` is one cluster's entry in `state.paxos`.
+ *
+ * "Writable" means already copied by the copy-on-write `draft`. consensus/trace/fold_paxos.py is the same code in
+ * Python, and describes the fields.
  */
 
 import { compareBallots } from "./ballots.js";
@@ -8,16 +11,21 @@ import { compareBallots } from "./ballots.js";
 export const SLOTS_MAX = 48;
 const SLOT_TX_MAX = 8;
 export const VIEWS_MAX = 20;
-/** Per list. Election messages have their own: they are rare and viewed later. */
+/**
+ * The maximum length of each message list. Election messages have a separate list, because they are rare and are often
+ * looked at long afterwards.
+ */
 export const MESSAGES_MAX = 160;
+/** How many recent messages are searched to match a send with its receive. */
 const MESSAGES_BACK = 80;
 export const PACE_MAX = 48;
-/** Width of a bucket of `pace`, in microseconds. */
+/** The period that one entry of `pace` covers, in microseconds. */
 export const PACE_US = 250_000;
 
-const ELECTION = new Set(["prevote", "prepare", "promise", "newview", "nack"]);
-const OF_SLOTS = new Set(["accept", "accepted", "commit", "heartbeat"]);
-const MORE = ["w", "again", "first", "last", "granted", "body"];
+const ELECTION_MESSAGES = new Set(["prevote", "prepare", "promise", "newview", "nack"]);
+const SLOT_MESSAGES = new Set(["accept", "accepted", "commit", "heartbeat"]);
+/** Event fields that are copied into a message's entry if they are present. */
+const OPTIONAL_FIELDS = ["w", "again", "first", "last", "granted", "body"];
 
 /** The initial state of a cluster. */
 export const fresh = () => ({ slots: [], views: [], messages: [], elections: [], pace: [] });
@@ -31,7 +39,8 @@ function groupOf(draft, node) {
 }
 
 /**
- * Find or insert an entry in a sorted list, writable; undefined if it is too old.
+ * Return the writable entry of a sorted list for which `order(entry)` is 0, inserting `make()` if there is none.
+ * Returns undefined if the list is full and the new entry would be its oldest.
  */
 function findOrInsert(draft, list, order, make, limit) {
   let index = list.length;
@@ -71,7 +80,7 @@ export function accepted(draft, event) {
   if (compareBallots(event.b, entry.b) > 0) entry.b = [...event.b];
 }
 
-/** `node` has every slot up to `slot` as `field`: chosen or applied. */
+/** Record that `node` has every slot up to `slot` chosen or applied. `field` is "chosen" or "applied". */
 export function reached(draft, node, slot, field, ts) {
   const group = groupOf(draft, node);
   if (!group) return;
@@ -112,7 +121,7 @@ function viewOf(draft, event) {
   return findOrInsert(draft, draft.own(group, "views"), (view) => compareBallots(view.b, event.b), make, VIEWS_MAX);
 }
 
-/** A node stands for election, or promises. */
+/** Handle `paxos.ballot`: a node has become a candidate, or has promised a candidate's ballot. */
 export function ballot(draft, event) {
   const view = viewOf(draft, event);
   if (!view) return;
@@ -124,7 +133,7 @@ export function ballot(draft, event) {
   if (!view.promised.includes(event.n)) view.promised = [...view.promised, event.n];
 }
 
-/** The node of a ballot leads. */
+/** Handle `paxos.leader`: the candidate of a ballot has become the leader. */
 export function leader(draft, event) {
   const view = event.leader === event.b[1] ? viewOf(draft, event) : undefined;
   if (!view) return;
@@ -138,7 +147,7 @@ export function leader(draft, event) {
 
 // --- messages ---------------------------------------------------------------------------------------
 
-/** Whether a node is an external program; only those have names. */
+/** Whether a node belongs to an external program under test rather than to this bank. Only such nodes have names. */
 function isNamed({ state }, node) {
   const known = state.nodes[node];
   return known !== undefined && "names" in state.clusters[known.cluster];
@@ -146,14 +155,14 @@ function isNamed({ state }, node) {
 
 /** Record a message within a cluster. For the bank's own nodes, only slot and election messages are kept. */
 export function message(draft, event) {
-  const isElection = ELECTION.has(event.m);
-  if (!isElection && !("s" in event && OF_SLOTS.has(event.m)) && !isNamed(draft, event.n)) return;
+  const isElection = ELECTION_MESSAGES.has(event.m);
+  if (!isElection && !("s" in event && SLOT_MESSAGES.has(event.m)) && !isNamed(draft, event.n)) return;
   const group = groupOf(draft, event.n);
   if (!group) return;
   const messages = draft.own(group, isElection ? "elections" : "messages");
   let index = find(messages, event.mid);
   if (index < 0) {
-    const more = Object.fromEntries(MORE.filter((name) => name in event).map((name) => [name, event[name]]));
+    const more = Object.fromEntries(OPTIONAL_FIELDS.filter((name) => name in event).map((name) => [name, event[name]]));
     messages.push({
       mid: event.mid, m: event.m, n: event.n, to: event.to, s: event.s ?? 0,
       b: [...(event.b ?? [0, 0])], sent: 0, got: 0, lost: "", ...more,
@@ -166,6 +175,7 @@ export function message(draft, event) {
   if (event.k === "msg.drop") entry.lost = event.why ?? "lost";
 }
 
+/** The index of the recent message with the id `mid`, or -1. */
 function find(messages, mid) {
   const last = Math.max(0, messages.length - MESSAGES_BACK);
   for (let index = messages.length - 1; mid !== "" && index >= last; index -= 1) {

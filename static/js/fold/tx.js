@@ -1,19 +1,22 @@
-/** Folds the last transactions. Twin of consensus/trace/fold_tx.py. */
+/**
+ * The part of reducer.js that tracks the most recent transactions. Ambient transactions are the background traffic that
+ * the site generates itself. consensus/trace/fold_tx.py is the same code in Python.
+ */
 
 import { holds } from "./paxos.js";
 
 export const TRANSACTIONS_MAX = 100;
-/** How many of these may be ambient: they replace each other, not the transactions of visitors. */
+/** How many of the stored transactions may be ambient. The limit stops them from pushing out those of visitors. */
 export const AMBIENT_MAX = 20;
 /** Id prefix of ambient transactions (consensus/protocol/types.py, AMBIENT_PREFIX). */
 const AMBIENT_HEX = "616d6269";
-/** Nodes remembered per transaction as having applied it. */
+/** The maximum length of a transaction's list of nodes that have applied it. */
 const APPLIED_MAX = 16;
 
-/** Whether an event's `tx` is an ambient id; in `agg`, `tx` is a map of counts. */
+/** Whether an event's `tx` is the id of an ambient transaction. In `agg` events, `tx` is a map of counts instead. */
 export const isAmbient = (tx) => typeof tx === "string" && tx.startsWith(AMBIENT_HEX);
 
-/** The entry of the event's transaction, writable, created if missing. */
+/** Return the writable entry of the event's transaction, creating it if it is missing. */
 function transaction(draft, event) {
   let index = draft.state.tx.findLastIndex((entry) => entry.id === event.tx);
   if (index < 0) {
@@ -28,9 +31,10 @@ function transaction(draft, event) {
   return draft.entry("tx", index);
 }
 
+/** Drop the oldest ambient transaction if their limit is reached. */
 function makeRoom(draft) {
-  const places = draft.state.tx.flatMap((entry, index) => (isAmbient(entry.id) ? [index] : []));
-  if (places.length >= AMBIENT_MAX) draft.part("tx").splice(places[0], 1);
+  const indices = draft.state.tx.flatMap((entry, index) => (isAmbient(entry.id) ? [index] : []));
+  if (indices.length >= AMBIENT_MAX) draft.part("tx").splice(indices[0], 1);
 }
 
 /** Copy sender, receiver and amount if the event has them. */

@@ -1,11 +1,15 @@
-/** One benchmark while it runs and afterwards: throughput and latency over its time, as charts and as a table. */
+/**
+ * The page of one benchmark, running or finished: throughput and latency over time, as charts and as a table. In the
+ * REST response and the `data-` attributes, `course` is that time series.
+ */
 
 import { find, findAll } from "../dom.js";
 import { count, millis } from "../format.js";
 import { TimeChart, fillTable } from "../parts/timechart.js";
 import { read, repeat } from "../rest.js";
 
-const EVERY_MS = 1_000;
+const POLL_MS = 1_000;
+/** Each entry of `lines` is [label, CSS colour property, column of the time series]. */
 const CHARTS = {
   rate: { label: "Operations per second", title: "Operations per second", format: count, lines: [["per second", "--c1", 1]] },
   latency: {
@@ -27,9 +31,9 @@ export function start({ onTheme }) {
   // The server-rendered rows, for browsers without scripts, are only a sample.
   find("[data-course-rows]").replaceChildren();
   repeat(async () => {
-    const one = await read(`benchmarks/${key}/`);
-    for (const chart of Object.values(charts)) chart.show(one.course);
-    fillTable(find("[data-course-rows]"), one.course, [(at) => `${at}`, count, millis, millis]);
-    return !["done", "failed", "cancelled"].includes(one.status);
-  }, EVERY_MS, () => {});
+    const benchmark = await read(`benchmarks/${key}/`);
+    for (const chart of Object.values(charts)) chart.show(benchmark.course);
+    fillTable(find("[data-course-rows]"), benchmark.course, [(at) => `${at}`, count, millis, millis]);
+    return !["done", "failed", "cancelled"].includes(benchmark.status);
+  }, POLL_MS, () => {});
 }

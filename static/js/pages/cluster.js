@@ -1,4 +1,4 @@
-/** The Cluster page: puts its parts together. */
+/** The Cluster page: creates its components and passes each new state to them. */
 
 import { find, show, text } from "../dom.js";
 import { Paced } from "../paced.js";
@@ -19,7 +19,7 @@ import { figures, sampling } from "../select.js";
 const FIGURES_MS = 500;
 const NODES_MS = 100;
 
-/** Events used to estimate the sampling rate. */
+/** How many recent events are used to estimate what share of the transactions is traced. */
 const SAMPLE_EVENTS = 3_000;
 
 /** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves,
@@ -42,7 +42,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
     transfer(view);
     hosts(view);
   }, NODES_MS);
-  const read = new Paced((view) => {
+  const metrics = new Paced((view) => {
     showFigures(figures(view));
     showScale(particles);
     showSampling(store.recent(SAMPLE_EVENTS));
@@ -56,9 +56,9 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
   });
   store.subscribe((view) => {
     if (!view.run) return;
-    // When a visitor steps from event to event, each one is drawn.
+    // While the view is paused or replaying (`held`), skip the throttle so that every step is drawn.
     nodes.update(view, store.held);
-    read.update(view, store.paused);
+    metrics.update(view, store.paused);
     particles.update(view, store.paused, store.timeline?.speed);
     charts.update(view);
     feed.update(view);
@@ -69,7 +69,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
 
 /** Update the legend's note on transaction sampling. */
 function showSampling(events) {
-  const found = sampling(events);
-  const words = { none: "", all: "every transaction is recorded", some: `1 of ≈ ${found.of} transactions is recorded` };
-  text(find("[data-legend=sampling]"), words[found.share]);
+  const sampled = sampling(events);
+  const words = { none: "", all: "every transaction is recorded", some: `1 of ≈ ${sampled.of} transactions is recorded` };
+  text(find("[data-legend=sampling]"), words[sampled.share]);
 }

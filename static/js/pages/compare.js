@@ -1,4 +1,4 @@
-/** Curves of several benchmarks, drawn with Plotly, which is loaded when there is something to draw. */
+/** The page that compares benchmarks. It draws their latency curves with Plotly, which is loaded only if needed. */
 
 import { colour, find, make, show } from "../dom.js";
 import { read } from "../rest.js";
@@ -6,7 +6,7 @@ import { read } from "../rest.js";
 const HUES = ["--c1", "--c2", "--c3", "--c4", "--c5", "--c6"];
 const DASHES = ["solid", "dash", "dot", "dashdot"];
 
-function plotly(address) {
+function loadPlotly(address) {
   return new Promise((resolve, reject) => {
     const script = make("script", { src: address });
     script.addEventListener("load", () => resolve(globalThis.Plotly));
@@ -28,10 +28,10 @@ function layout(title, x, y) {
   };
 }
 
-/** Whether the curve of one run would lie flat on the axis beside another's. */
-function farApart(runs) {
-  const halves = runs.map((run) => run.result.latency_ms.p50).filter(Boolean);
-  return Math.max(...halves) > 10 * Math.min(...halves);
+/** Whether median latencies differ so much that, on a linear scale, the fastest run would lie flat on the axis. */
+function needsLogScale(runs) {
+  const medians = runs.map((run) => run.result.latency_ms.p50).filter(Boolean);
+  return Math.max(...medians) > 10 * Math.min(...medians);
 }
 
 /** @param {{onTheme: (listener: () => void) => void}} shell */
@@ -41,7 +41,7 @@ export async function start({ onTheme }) {
   if (!keys.length) return;
   const titles = JSON.parse(box.dataset.titles);
   const runs = await Promise.all(keys.map((key) => read(`benchmarks/${key}/`)));
-  const library = await plotly(box.dataset.plotly);
+  const library = await loadPlotly(box.dataset.plotly);
   const settings = { responsive: true, displaylogo: false, showSendToCloud: false, toImageButtonOptions: { format: "png" } };
 
   function style(index) {
@@ -62,7 +62,7 @@ export async function start({ onTheme }) {
       "Waiting time by share of operations",
       { type: "log", title: { text: "% of the operations took at most this long" }, tickvals: [1, 2, 10, 100, 1000, 10000],
         ticktext: ["0", "50", "90", "99", "99.9", "99.99"] },
-      farApart(runs) ? { title: { text: "waiting time, ms (log scale)" }, type: "log" }
+      needsLogScale(runs) ? { title: { text: "waiting time, ms (log scale)" }, type: "log" }
         : { title: { text: "waiting time, ms" }, rangemode: "tozero" },
     ), settings);
     const swept = runs.map((run, index) => ({ run, index })).filter(({ run }) => run.result.sweep?.length);

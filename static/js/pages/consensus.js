@@ -13,19 +13,19 @@ import { newestWhole } from "../spacetime.js";
 
 /** The diagram moves on to a newer slot at most this often, so that it can be read. */
 const FOLLOW_MS = 1_500;
-/** Messages in the unfiltered diagram. */
-const LAST = 30;
-const LATELY = "the last moment";
+/** How many messages the diagram shows when no slot or ballot is selected. */
+const RECENT_MESSAGES = 30;
+const RECENT_NAME = "the last moment";
 
 /** The selection: the newest slot, the last messages, one slot, or one ballot. It is stored in the URL. */
-class Wanted {
+class UrlSelection {
   constructor() {
-    const asked = new URLSearchParams(location.search);
-    const slot = Number(asked.get("slot"));
-    const parts = (asked.get("ballot") ?? "").split(".").map(Number);
+    const parameters = new URLSearchParams(location.search);
+    const slot = Number(parameters.get("slot"));
+    const parts = (parameters.get("ballot") ?? "").split(".").map(Number);
     this.slot = Number.isSafeInteger(slot) && slot > 0 ? slot : 0;
     this.ballot = !this.slot && parts.length === 2 && parts.every(Number.isSafeInteger) ? parts : null;
-    this.last = asked.get("show") === "last";
+    this.last = parameters.get("show") === "last";
   }
 
   set({ slot = 0, ballot = null, last = false }) {
@@ -54,26 +54,27 @@ class ConsensusPage {
     this.store = store;
     this.moves = moves;
     this.cluster = Number(root.dataset.consensus);
-    this.wanted = new Wanted();
+    this.selected = new UrlSelection();
+    /** The slot shown while none is selected, how many newer slots are chosen, and when it last changed. */
     this.followed = { slot: 0, newer: 0, at: -FOLLOW_MS };
-    /** The selected slot as it was last seen: a state keeps the last ones only. */
+    /** A copy of the selected slot, because the state holds only the most recent slots and may drop it. */
     this.remembered = null;
-    this.grid = new SlotGrid(find("[data-panel=grid]"), (slot) => this.want({ slot }));
+    this.grid = new SlotGrid(find("[data-panel=grid]"), (slot) => this.select({ slot }));
     this.detail = new SlotDetail(find("[data-panel=slot]"), root.dataset.transaction);
     this.diagram = new SpaceTime(find("[data-panel=spacetime]"));
-    this.ballots = new Ballots(find("[data-panel=views]"), narrate, (b) => this.want({ ballot: b }));
+    this.ballots = new Ballots(find("[data-panel=views]"), narrate, (b) => this.select({ ballot: b }));
     for (const button of findAll("[data-show]")) {
-      button.addEventListener("click", () => this.want({ last: button.dataset.show === "last" }));
+      button.addEventListener("click", () => this.select({ last: button.dataset.show === "last" }));
     }
     const log = find("[data-viewlog]");
     this.log = log ? new ViewLog(log, this.cluster) : null;
-    this.grid.point(this.wanted.slot);
+    this.grid.point(this.selected.slot);
   }
 
-  want(what) {
-    this.wanted.set(what);
+  select(what) {
+    this.selected.set(what);
     this.remembered = null;
-    this.grid.point(this.wanted.slot);
+    this.grid.point(this.selected.slot);
     this.show();
   }
 
@@ -87,7 +88,7 @@ class ConsensusPage {
     this.grid.update(view, this.cluster, this.store.paused);
     this.#slot(group, nodes);
     this.#messages(group, nodes);
-    this.ballots.update(group, this.cluster, this.wanted.ballot);
+    this.ballots.update(group, this.cluster, this.selected.ballot);
     this.log?.update(view.clusters[this.cluster]?.ballot);
     this.root.dataset.ready = "";
   }
@@ -99,53 +100,53 @@ class ConsensusPage {
     const newest = newestWhole(group, nodes);
     if (newest !== followed.slot) followed.at = now;
     followed.slot = newest;
-    followed.newer = newest ? Math.max(0, topOf(nodes) - newest) : 0;
+    followed.newer = newest ? Math.max(0, lastChosenSlot(nodes) - newest) : 0;
   }
 
   #head(view, nodes) {
     this.#tabs();
     const known = view.clusters[this.cluster];
     text(find("[data-head=leader]"), known ? leaderSentence(view, known) : "there is no such cluster here");
-    text(find("[data-head=rate]"), `${rate(slotRate(view, this.cluster))} slots/s, chosen up to slot ${count(topOf(nodes))}`);
+    text(find("[data-head=rate]"), `${rate(slotRate(view, this.cluster))} slots/s, chosen up to slot ${count(lastChosenSlot(nodes))}`);
   }
 
-  /** While the view is held, the other clusters are shown at the same moment. */
+  /** While the view is paused or replaying, make the tabs of the other clusters link to the same point in time. */
   #tabs() {
     const search = this.store.held ? new URL(this.moves.link()).search : "";
     for (const tab of findAll("[data-tab]")) attribute(tab, "href", `${tab.dataset.tab}${search}`);
   }
 
-  /** The selected slot, or else the one that the diagram follows. */
+  /** Show the details of the selected slot, or else of the slot that the diagram follows. */
   #slot({ slots }, nodes) {
-    const number = this.wanted.slot || this.followed.slot;
+    const number = this.selected.slot || this.followed.slot;
     const found = slots.find(({ s }) => s === number) ?? null;
-    if (found && this.wanted.slot) this.remembered = found;
+    if (found && this.selected.slot) this.remembered = found;
     this.detail.update(number, found ?? this.remembered, nodes, {
-      isGone: found === null && this.remembered !== null, newer: this.wanted.slot ? 0 : this.followed.newer,
+      isGone: found === null && this.remembered !== null, newer: this.selected.slot ? 0 : this.followed.newer,
     });
   }
 
   #messages(group, nodes) {
-    const { slot, ballot: chosen, last } = this.wanted;
+    const { slot, ballot: chosen, last } = this.selected;
     for (const button of findAll("[data-show]")) {
       attribute(button, "aria-pressed", String(!slot && !chosen && (button.dataset.show === "last") === last));
     }
     const [what, name] = this.#selection();
-    text(find("[data-spacetime=title]"), name === LATELY ? "The last messages" : `Messages of ${name}`);
-    // The live state may drop messages while their slot is still shown; keep them.
+    text(find("[data-spacetime=title]"), name === RECENT_NAME ? "The last messages" : `Messages of ${name}`);
+    // The live state may drop a slot's messages while the slot is still shown. `grows` keeps them in the diagram.
     this.diagram.update(group, nodes, what, { name, grows: !this.store.held && what.most === undefined });
   }
 
   /** What the diagram shows, and its name. */
   #selection() {
-    const { wanted, followed } = this;
-    if (wanted.slot) return [{ slot: wanted.slot }, `slot ${count(wanted.slot)}`];
-    if (wanted.ballot) return [{ ballot: wanted.ballot }, `ballot ${ballot(wanted.ballot)}`];
-    const lately = [{ most: LAST }, LATELY];
-    if (wanted.last) return lately;
-    return followed.slot ? [{ slot: followed.slot }, `slot ${count(followed.slot)}, the newest reported`] : lately;
+    const { selected, followed } = this;
+    if (selected.slot) return [{ slot: selected.slot }, `slot ${count(selected.slot)}`];
+    if (selected.ballot) return [{ ballot: selected.ballot }, `ballot ${ballot(selected.ballot)}`];
+    const recent = [{ most: RECENT_MESSAGES }, RECENT_NAME];
+    if (selected.last) return recent;
+    return followed.slot ? [{ slot: followed.slot }, `slot ${count(followed.slot)}, the newest reported`] : recent;
   }
 }
 
 /** The last slot that a node of the cluster has learned as chosen. */
-const topOf = (nodes) => Math.max(0, ...nodes.map((node) => node.watermark));
+const lastChosenSlot = (nodes) => Math.max(0, ...nodes.map((node) => node.watermark));

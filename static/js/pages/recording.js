@@ -1,4 +1,4 @@
-/** The page of a recording: nodes and events as they were at the current moment. */
+/** The page of a recording. It shows the nodes and events as they were at the playback position. */
 
 import { attribute, find, make, text } from "../dom.js";
 import { ballot, count, moment } from "../format.js";
@@ -31,7 +31,7 @@ function showNodes(state) {
   find("[data-nodes]").replaceChildren(...rows);
 }
 
-/** The events with sentences that the state keeps: as many as the feed of the Cluster page. */
+/** List the most recent notable events, chosen in the same way as for the feed of the Cluster page. */
 function showFeed(view, narrate, start) {
   const items = feedRows(view, "all", FEED_ROWS).map((event) => make("li", {},
     make("time", { class: "muted" }, moment(event.ts, view.src, start).replace(/\.\d+$/, "")), ` ${narrate(event) ?? plain(event)}`));
@@ -39,14 +39,14 @@ function showFeed(view, narrate, start) {
   find("[data-told]").replaceChildren(...items);
 }
 
-/** Describe the current event, ignoring `agg` events. */
-function where(at, view, narrate) {
+/** Describe the playback position: the current event `at`, or else the last event in the feed. */
+function describePosition(at, view, narrate) {
   const event = at ?? view.feed.at(-1);
   if (!event) return "the start";
   return `${at ? "event" : "after event"} ${count(event.q)}: ${narrate(event) ?? plain(event)}`;
 }
 
-/** How many marks of each class the recording has. */
+/** Show how many time bar marks of each class (faults, elections and so on) the recording has. */
 function showTally(marks) {
   const { counts } = marks;
   const words = Object.entries(MARK_WORDS).filter(([cls]) => counts[cls])
@@ -59,11 +59,11 @@ export function start(shell) {
   const { store, narrate, moves, onLevel, onTheme } = shell;
   const shown = { state: null, marks: -1 };
   const link = find("[data-same-moment]");
-  // A saved page has no site that could list the transactions.
+  // A recording saved as a single HTML file has no such list, because no server is there to provide it.
   const list = find("[data-steps]") && new RecordedList(shell, document.body.dataset.replay.replace(/^\/api\//, ""));
   const diagram = find("[data-panel=spacetime]");
   const messages = diagram && new RecordedMessages(diagram);
-  // An external program has messages, but no accounts.
+  // A recording of an external program has a message diagram instead of a map of accounts.
   const map = diagram ? null : new RecordedMap();
   const stage = new Stage(find("#stage"));
   const particles = new Particles(find("[data-particles]"), stage);
@@ -79,7 +79,7 @@ export function start(shell) {
   });
   store.subscribe((view) => {
     if (!view.run) return;
-    // The list reads the whole recording, so the player loads first.
+    // Listing the transactions makes the site read the whole recording, so wait until the player has loaded.
     if (list && !isListed && "replayReady" in document.body.dataset) {
       isListed = true;
       list.open();
@@ -92,7 +92,7 @@ export function start(shell) {
     stage.update(view);
     shown.state = view;
     const { at } = store;
-    text(find("[data-at]"), where(at, view, narrate));
+    text(find("[data-at]"), describePosition(at, view, narrate));
     showNodes(view);
     map?.update(view);
     messages?.update(view);

@@ -1,4 +1,7 @@
-/** One redistribution: the falling cross-shard share, and the hypergraph as its accounts move. */
+/**
+ * The page of one redistribution. It charts the share of cross-shard transactions, and animates the hypergraph of the
+ * traffic (accounts are vertices, transactions are nets) as the plan moves accounts between clusters.
+ */
 
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
@@ -8,26 +11,30 @@ import { ShareChart } from "../parts/sharechart.js";
 import { Stepper } from "../parts/stepper.js";
 import { read, repeat } from "../rest.js";
 
-const EVERY_MS = 1_000;
+const POLL_MS = 1_000;
 const HUES = 6;
 /** Room for the name of a cluster beside its accounts. */
 const LABEL_PX = 20;
 /** Length of the animation, and its maximum number of batches. */
-const FILM_MS = 8_000;
+const ANIMATION_MS = 8_000;
 const BATCHES = 60;
+/** How long an account takes to slide to its new position. */
 const GLIDE_MS = 220;
 const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;
-const stillness = matchMedia("(prefers-reduced-motion: reduce)");
+const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
-/** The hypergraph on its canvas. `shown` counts the moves drawn so far. */
+/**
+ * Draws the hypergraph on a canvas. Only a subset of the accounts is drawn. `film` holds the moves of those accounts,
+ * and `shown` counts how many of them the picture includes so far.
+ */
 class Graph {
-  constructor(canvas, levels, one, shown) {
+  constructor(canvas, levels, redistribution, onShown) {
     this.canvas = canvas;
-    this.total = one.moves.length;
+    this.total = redistribution.moves.length;
     /** Called with the number of the plan's moves drawn so far. */
-    this.onShown = shown;
+    this.onShown = onShown;
     this.snapshot = levels.snapshot;
-    this.film = film(levels.snapshot, one.moves);
+    this.film = film(levels.snapshot, redistribution.moves);
     this.clusters = [...new Set([
       ...this.film.homes, ...this.film.moves.map(({ to }) => to),
     ])].sort((a, b) => a - b);
@@ -37,13 +44,13 @@ class Graph {
     this.draw();
   }
 
-  /** Show the state after `moves` of the shown accounts' moves; animate unless reduced motion is set. */
+  /** Show the state after the first `moves` moves of `film`. Animate unless the visitor prefers reduced motion. */
   show(moves) {
     const before = this.points();
     this.shown = Math.min(moves, this.film.moves.length);
     const last = this.shown === this.film.moves.length ? this.total : this.film.moves[this.shown - 1]?.at;
     this.onShown(last ?? 0);
-    this.from = stillness.matches ? null : before;
+    this.from = reducedMotion.matches ? null : before;
     this.since = performance.now();
     this.#frame();
   }
@@ -60,7 +67,7 @@ class Graph {
     this.timer = setInterval(() => {
       if (this.shown >= total) clearInterval(this.timer);
       else this.show(this.shown + batch);
-    }, FILM_MS / Math.ceil(total / batch || 1));
+    }, ANIMATION_MS / Math.ceil(total / batch || 1));
   }
 
   #frame() {
@@ -112,7 +119,7 @@ class Graph {
       context.fill();
     }
     this.#labels(context, size, ratio);
-    this.#say(homes);
+    this.#describe(homes);
   }
 
   #labels(context, size, ratio) {
@@ -128,7 +135,7 @@ class Graph {
     });
   }
 
-  #say(homes) {
+  #describe(homes) {
     const { across, all } = cut(this.snapshot.nets, homes);
     const share = all ? (100 * across) / all : 0;
     const moves = this.film.moves.length;
@@ -157,28 +164,29 @@ export function start({ store, onTheme }) {
     course?.draw();
   });
 
-  async function graphOf(one) {
+  async function loadGraph(redistribution) {
     const levels = await read(`redistributions/${key}/levels/`);
     if (!levels.snapshot?.vertices?.length) return;
     if (levels.course.length) course = new CourseChart(find("[data-course]"), levels.course);
-    graph = new Graph(find("[data-graph=canvas]"), levels, one, (made) => course?.show(made));
-    show(button, one.moves.length > 0);
+    graph = new Graph(find("[data-graph=canvas]"), levels, redistribution, (made) => course?.show(made));
+    show(button, redistribution.moves.length > 0);
   }
 
   repeat(async () => {
-    const one = await read(`redistributions/${key}/`);
-    // The table of moves, or why there is none, comes from the site.
-    if (find("[data-planning]") && one.status !== "planning") {
+    const redistribution = await read(`redistributions/${key}/`);
+    // Planning has finished. Reload, because the server renders the table of moves or the reason why there are none.
+    if (find("[data-planning]") && redistribution.status !== "planning") {
       location.reload();
       return false;
     }
     // Without moves there is nothing to draw, and nothing is measured.
-    show(find("[data-charts]"), one.moves.length > 0);
-    chart.update(one);
-    if (!graph && one.moves.length) await graphOf(one);
-    if (graph && ["running", "done", "aborted", "failed"].includes(one.status)) {
-      graph.show(Math.round((graph.film.moves.length * one.progress.moved) / Math.max(1, one.progress.total)));
+    show(find("[data-charts]"), redistribution.moves.length > 0);
+    chart.update(redistribution);
+    if (!graph && redistribution.moves.length) await loadGraph(redistribution);
+    if (graph && ["running", "done", "aborted", "failed"].includes(redistribution.status)) {
+      const { moved, total } = redistribution.progress;
+      graph.show(Math.round((graph.film.moves.length * moved) / Math.max(1, total)));
     }
-    return !["done", "refused", "failed", "aborted"].includes(one.status);
-  }, EVERY_MS, (error) => text(find("[data-share-text]"), error.message));
+    return !["done", "refused", "failed", "aborted"].includes(redistribution.status);
+  }, POLL_MS, (error) => text(find("[data-share-text]"), error.message));
 }

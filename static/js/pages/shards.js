@@ -1,4 +1,9 @@
-/** The shard map: who owns which account, how busy it is, what moves; and accounts over time. */
+/**
+ * The Shards page: a map of each account's owner and activity, the migrations in progress, and accesses over time.
+ *
+ * While the view is live, the data is polled over REST. While it is paused or replaying (`store.held`), the data is
+ * computed from the displayed state.
+ */
 
 import { historyAt } from "../busy.js";
 import { attribute, find, show, text } from "../dom.js";
@@ -8,7 +13,7 @@ import { MoveList } from "../parts/movelist.js";
 import { drawHistory, ShardMap } from "../parts/shardmap.js";
 import { read, repeat } from "../rest.js";
 
-const EVERY_MS = 1_000;
+const POLL_MS = 1_000;
 
 /** @param {{store: import("../store.js").Store, onTheme: (listener: () => void) => void}} shell */
 export function start({ store, onTheme }) {
@@ -17,18 +22,18 @@ export function start({ store, onTheme }) {
   canvas.addEventListener("click", () => {
     if (map.cursor !== null && map.map.per_cell === 1) location.assign(`/accounts/${map.cursor + 1}/`);
   });
-  // The URL may name the account for the cursor.
+  // The `account` query parameter sets where the cursor starts.
   map.wanted = Number(new URLSearchParams(location.search).get("account") ?? 0);
   onTheme(() => map.draw());
   const moves = new MoveList(find("[data-moves=ends]"));
   const owners = new OwnersMap();
   let shown = null;
-  const draw = (shards, about) => {
+  const draw = (shards, note) => {
     shown = shards;
     const words = shards.clusters.map(({ id, accounts }) => `C${id} ${count(accounts)}`).join(", ");
     const cell = shards.per_cell > 1 ? `${count(shards.per_cell)} neighbouring accounts` : "an account";
-    text(find("[data-map=legend]"), `${words}; ${about}. A cell is ${cell}: point at one, or use the arrow keys.`
-      + (shards.moving.length ? " Framed and struck through: on its way to the cluster of that colour." : ""));
+    text(find("[data-map=legend]"), `${words}; ${note}. A cell is ${cell}: point at one, or use the arrow keys.`
+      + (shards.moving.length ? " A hatched cell is moving to the cluster of that colour." : ""));
     attribute(canvas, "aria-label",
       `Map of ${count(shards.accounts)} accounts: ${words}. ${shards.moving.length} on their way. Arrow keys move the cursor.`);
     const picture = find("[data-map=picture]");
@@ -44,21 +49,21 @@ export function start({ store, onTheme }) {
     if (!view.run) return;
     moves.update(view);
     if (!store.held) return;
-    const then = owners.at(view);
-    if (then === shown) return;
-    draw(then, `at the moment on view${then.heat ? "; the stronger the colour, the busier its neighbourhood" : ""}`);
-    drawHistory(find("[data-map=history]"), historyAt(view, then.accounts), then.accounts);
+    const heldMap = owners.at(view);
+    if (heldMap === shown) return;
+    draw(heldMap, `at the moment on view${heldMap.heat ? "; the stronger the colour, the busier its neighbourhood" : ""}`);
+    drawHistory(find("[data-map=history]"), historyAt(view, heldMap.accounts), heldMap.accounts);
   });
   const failed = (error) => text(find("[data-map=cursor]"), error.message);
   repeat(async () => {
     if (store.held) return;
     const shards = await read("shard-map/?cells=9000");
-    // The view may have been paused meanwhile.
+    // The visitor may have paused the view during the request.
     if (!store.held) draw(shards, "the stronger the colour, the busier");
-  }, EVERY_MS, failed);
+  }, POLL_MS, failed);
   repeat(async () => {
     if (store.held) return;
     const { history } = await read("access-stats/");
     if (!store.held && shown) drawHistory(find("[data-map=history]"), history, shown.accounts);
-  }, EVERY_MS, failed);
+  }, POLL_MS, failed);
 }

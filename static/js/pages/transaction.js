@@ -1,12 +1,12 @@
-/** The page of one transaction: its steps, polled until no more come. */
+/** The page of one transaction. It polls the transaction's traced steps until all nodes have reported them. */
 
 import { find, show } from "../dom.js";
 import { Steps } from "../parts/steps.js";
 
-const AGAIN_MS = 500;
+const POLL_MS = 500;
 const TRIES_MAX = 40;
 const NOT_RECORDED =
-  "Its steps were not recorded: it was sent in a batch, or among more than 50 single calls a second, or no node could report it.";
+  "Its steps were not recorded: it was sent in a batch, more than 50 single calls a second were arriving, or no node could report it.";
 
 /** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves}} shell */
 export function start(shell) {
@@ -17,27 +17,27 @@ export function start(shell) {
 }
 
 async function follow(root, steps) {
-  let shown = -1;
-  let missing = true;
+  let shownCount = -1;
+  let awaitsNodes = true;
   for (let tries = 0; tries < TRIES_MAX; tries += 1) {
-    const told = await ask(root.dataset.steps);
-    if (told.problem) {
-      steps.say(`The steps could not be fetched: ${told.problem}`);
-    } else if (told.steps.length > 0) {
+    const reply = await fetchSteps(root.dataset.steps);
+    if (reply.problem) {
+      steps.say(`The steps could not be fetched: ${reply.problem}`);
+    } else if (reply.steps.length > 0) {
       steps.say("");
-      if (told.steps.length !== shown) missing = steps.update(told.steps, told.clusters).missing.length > 0;
-      shown = told.steps.length;
+      if (reply.steps.length !== shownCount) awaitsNodes = steps.update(reply.steps, reply.clusters).missing.length > 0;
+      shownCount = reply.steps.length;
     }
-    if (told.settled) root.dataset.stepsReady = "";
+    if (reply.settled) root.dataset.stepsReady = "";
     // A node that is cut off or slow may report much later than the others.
-    if (told.settled && (!missing || told.steps.length === 0)) break;
-    await new Promise((resume) => setTimeout(resume, AGAIN_MS));
+    if (reply.settled && (!awaitsNodes || reply.steps.length === 0)) break;
+    await new Promise((resume) => setTimeout(resume, POLL_MS));
   }
-  if (shown < 0) steps.say(NOT_RECORDED);
+  if (shownCount < 0) steps.say(NOT_RECORDED);
   root.dataset.stepsReady = "";
 }
 
-async function ask(address) {
+async function fetchSteps(address) {
   try {
     const answer = await fetch(address, { headers: { accept: "application/json" } });
     const body = await answer.json();

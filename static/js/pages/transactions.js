@@ -1,4 +1,4 @@
-/** The transactions pages: the preview under the form; everything else is htmx and links. */
+/** The Transactions page. This starts the preview under the transfer form; the rest of the page needs only htmx. */
 
 import { startTransfer } from "../parts/transfer.js";
 

@@ -1,4 +1,4 @@
-/** The status of ambient traffic, beside its switch. */
+/** Shows the status of ambient traffic, the background transfers that the site generates, next to its switch. */
 
 import { attribute, find, text } from "../dom.js";
 

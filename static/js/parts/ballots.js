@@ -1,4 +1,7 @@
-/** The ballots of a cluster, newest first: which node stood and why, which nodes promised, how it ended. */
+/**
+ * Lists a cluster's ballots, newest first: the candidate, why it started the election, which nodes promised, and the
+ * result. Each `view` here is one ballot's entry in `state.paxos[cluster].views`.
+ */
 
 import { attribute, find, findAll, make, show } from "../dom.js";
 import { ballot, count, millis, timeOfDay } from "../format.js";
@@ -11,7 +14,7 @@ export class Ballots {
   /**
    * @param {HTMLElement} root
    * @param {(event: object) => string} narrate
-   * @param {(b: number[]) => void} select a ballot whose messages are wanted
+   * @param {(b: number[]) => void} select called with a ballot when its Messages button is pressed
    */
   constructor(root, narrate, select) {
     this.list = find("[data-views=list]", root);
@@ -31,8 +34,8 @@ export class Ballots {
     this.views = null;
   }
 
-  update({ views }, cluster, chosen) {
-    const key = JSON.stringify(chosen);
+  update({ views }, cluster, selected) {
+    const key = JSON.stringify(selected);
     if (this.views === views && this.shown === key) return;
     this.views = views;
     this.shown = key;
@@ -41,17 +44,17 @@ export class Ballots {
     const focused = this.list.contains(document.activeElement) ? document.activeElement.dataset.ballot : null;
     const opened = new Set(findAll("details[open]", this.list).map((group) => group.dataset.group));
     this.list.replaceChildren(...groupsOf(views).map((group) => {
-      const rows = group.map((view) => this.#row(view, views, cluster, chosen));
+      const rows = group.map((view) => this.#row(view, views, cluster, selected));
       return rows.length === 1 ? rows[0] : grouped(group, rows, opened);
     }));
     if (focused) find(`[data-ballot="${focused}"]`, this.list)?.focus();
   }
 
-  #row(view, views, cluster, chosen) {
+  #row(view, views, cluster, selected) {
     const end = endOf(view, views);
-    const took = view.led && view.why ? `, ${millis((view.led - view.ts) / 1000)} ms from standing to leading` : "";
+    const took = view.led && view.why ? `, ${millis((view.led - view.ts) / 1000)} ms from candidate to leader` : "";
     const button = make("button", { type: "button", class: "button button-s", "data-ballot": view.b.join(".") }, "Messages");
-    attribute(button, "aria-pressed", String(chosen !== null && sameBallot(chosen, view.b)));
+    attribute(button, "aria-pressed", String(selected !== null && sameBallot(selected, view.b)));
     attribute(button, "aria-label", `Messages of ballot ${ballot(view.b)}`);
     return make("li", { "data-view": view.b.join("."), "data-end": end },
       make("div", { class: "view-head" }, make("strong", {}, ballot(view.b)), make("span", { class: `tag ${TAGS[end] ?? ""}` }, end),
@@ -60,7 +63,7 @@ export class Ballots {
   }
 }
 
-/** A collapsed list of failed elections. The oldest is its key, so that it stays open while it grows. */
+/** A collapsed group of failed elections. Its key is the oldest ballot, so an open group stays open as it grows. */
 function grouped(views, rows, opened) {
   const key = views.at(-1).b.join(".");
   const nodes = [...new Set(views.map(({ n }) => `n${n}`))].join(", ");

@@ -1,19 +1,23 @@
 /**
- * Describes the form's workload: each change fetches the description and the placeholders from the site. A file is read
- * as soon as it is chosen.
+ * Keeps the workload description on the benchmark form up to date. After each change, the form is posted to the site,
+ * which returns the description and the default value of each field. A workload file is uploaded as soon as it is
+ * chosen.
  */
 
 import { find, show, text } from "../dom.js";
 
-const PATIENCE_MS = 250;
+const DEBOUNCE_MS = 250;
 /** Show a notice if reading a file takes longer than this. */
 const READING_MS = 1000;
 
-/** The form's data; the file is large, so it is sent only when new. */
-function filled(form, isNew) {
+/**
+ * The form data for a preview request (`look=1`). The file may be large, so it is sent only when it was just chosen.
+ * The fields that refer to the previous file are then left out.
+ */
+function previewData(form, isNewFile) {
   const data = new FormData(form);
-  if (!isNew) data.delete("replay");
-  for (const name of isNew ? ["kept", "workload", "file_name"] : []) data.delete(name);
+  if (!isNewFile) data.delete("replay");
+  for (const name of isNewFile ? ["kept", "workload", "file_name"] : []) data.delete(name);
   data.set("look", "1");
   return data;
 }
@@ -37,26 +41,26 @@ function showFile(part) {
 function start(form) {
   const { preset, shown_for: shown, replay: file } = form.elements;
   const reading = find("[data-reading]", form);
-  let due = 0;
-  let asked = 0;
+  let timer = 0;
+  let latestRequest = 0;
   let leaving = false;
 
   /** @param {EventTarget} changed the field */
-  async function ask(changed) {
-    const number = ++asked;
-    const isNew = changed === file;
+  async function preview(changed) {
+    const number = ++latestRequest;
+    const isNewFile = changed === file;
     const slow = setTimeout(() => show(reading, true), READING_MS);
     try {
-      const answer = await fetch(form.action, { method: "POST", body: filled(form, isNew), headers: { "HX-Request": "true" } });
+      const answer = await fetch(form.action, { method: "POST", body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
       if (!answer.ok) throw new Error(`the site answered ${answer.status}`);
-      const said = new DOMParser().parseFromString(await answer.text(), "text/html");
-      if (number !== asked) return;
-      const plan = find("#plan", said);
+      const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+      if (number !== latestRequest) return;
+      const plan = find("#plan", page);
       text(find("#plan"), plan.textContent);
-      const found = find("#plan-file", said);
-      // A file takes the place of the preset. Update its section only if that does not interrupt typing.
-      if (found.dataset.kind) preset.value = "";
-      if (isNew || changed.closest?.("#plan-file select")) showFile(found);
+      const filePart = find("#plan-file", page);
+      // A file replaces the preset. The file's section is redrawn only when that cannot interrupt typing.
+      if (filePart.dataset.kind) preset.value = "";
+      if (isNewFile || changed.closest?.("#plan-file select")) showFile(filePart);
       showValues(form, JSON.parse(plan.dataset.values));
     } catch (error) {
       if (!leaving) text(find("#plan"), `The site did not describe this load: ${error.message}.`);
@@ -67,21 +71,21 @@ function start(form) {
   }
 
   form.addEventListener("input", ({ target }) => {
-    clearTimeout(due);
-    due = setTimeout(() => {
-      // By now the file input has checked its size.
-      if (target.validity?.valid !== false) ask(target);
-    }, target === file ? 0 : PATIENCE_MS);
+    clearTimeout(timer);
+    timer = setTimeout(() => {
+      // filesize.js has checked the file's size by the time this timer fires.
+      if (target.validity?.valid !== false) preview(target);
+    }, target === file ? 0 : DEBOUNCE_MS);
   });
   form.addEventListener("submit", () => {
     leaving = true;
     shown.value = preset.value;
   });
-  // After Back and Reload the browser has kept what was typed.
+  // After Back or Reload the browser restores the fields, so the description must be fetched again.
   window.addEventListener("pageshow", (event) => {
-    const [way] = performance.getEntriesByType("navigation");
+    const [navigation] = performance.getEntriesByType("navigation");
     leaving = false;
-    if (event.persisted || way?.type !== "navigate") ask(preset);
+    if (event.persisted || navigation?.type !== "navigate") preview(preset);
   });
 }
 

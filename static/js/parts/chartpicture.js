@@ -1,5 +1,6 @@
 /** A chart as a standalone image, with title, legend and units. */
 
+/** Sizes in CSS pixels: the space above and below the chart, the margin, and the width of a legend line. */
 const HEAD = 72;
 const FOOT = 26;
 const MARGIN = 16;
@@ -10,9 +11,10 @@ const SWATCH = 18;
  *
  * @param {(width: number, height: number) => HTMLCanvasElement} create
  * @param {HTMLCanvasElement} chart
- * @param {{title: string, note: string, x: string, lines: [string, string][]}} words the captions: `note` is what
- *   was measured, `x` names the axis below, `lines` are the labels and colours of the legend
- * @param {{ground: string, text: string, muted: string, font: string, ratio: number}} look
+ * @param {{title: string, note: string, x: string, lines: [string, string][]}} words the captions. `note` describes
+ *   what was measured, `x` labels the horizontal axis, and `lines` holds the legend's labels and colours.
+ * @param {{ground: string, text: string, muted: string, font: string, ratio: number}} look the background and text
+ *   colours, the font, and the device pixel ratio
  * @returns {HTMLCanvasElement}
  */
 export function pictureOf(create, chart, words, look) {

@@ -5,10 +5,10 @@ import { millis, rate } from "../format.js";
 import { chartSeries } from "../select.js";
 
 export const CHART_SECONDS = 180;
-/** Seconds in the table beside a chart. */
+/** How many seconds the table next to a chart lists. */
 const TABLE_SECONDS = 10;
 /** The axis reaches at least this far, so that a quiet bank does not look busy. */
-const LEAST_TOP = 4;
+const Y_AXIS_MIN = 4;
 
 const CHARTS = {
   throughput: {
@@ -27,7 +27,7 @@ const CHARTS = {
   },
 };
 
-const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
 class Chart {
   constructor(root, spec) {
@@ -47,7 +47,7 @@ class Chart {
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
     this.#showLast();
-    this.#say();
+    this.#describe();
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -64,10 +64,10 @@ class Chart {
       padding: [8, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { live: true },
-      scales: { y: { range: (_, low, high) => [0, Math.max(LEAST_TOP, high ?? 0) * 1.1] } },
+      scales: { y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, space: 70, values: "{HH}:{mm}:{ss}", size: 30 },
-        { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => short.format(tick)) },
+        { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => compact.format(tick)) },
       ],
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
@@ -84,7 +84,7 @@ class Chart {
     return { width: Math.max(160, this.root.clientWidth - 16), height: Math.max(90, this.root.clientHeight - legend - 12) };
   }
 
-  /** Without a pointer on the plot its legend gives the values of the last second. */
+  /** While the pointer is off the plot, show the values of the last second in the legend. */
   #showLast() {
     if ((this.plot.cursor.left ?? -1) < 0) this.plot.setLegend({ idx: this.rows.time.length - 1 });
   }
@@ -94,7 +94,7 @@ class Chart {
   }
 
   /** Describe the chart in words and as a table. */
-  #say() {
+  #describe() {
     const { label, unit, format, lines } = this.spec;
     const last = lines.map((line) => `${line.label} ${format(this.rows[line.key].at(-1) ?? null) }`);
     attribute(this.root, "aria-label", `${label}, ${unit}, last second: ${last.join(", ")}`);

@@ -1,4 +1,7 @@
-/** The cut and the cluster imbalance while a plan's moves are made, drawn with uPlot. */
+/**
+ * Charts how a redistribution plan's cost and balance change as its moves are made, with uPlot. The cost is the cut
+ * (`km1`): a transaction that spans k clusters adds k − 1 to it. `course` is the series of these measurements.
+ */
 
 import { attribute, colour } from "../dom.js";
 import { count } from "../format.js";
@@ -8,8 +11,8 @@ const PLOT_HEIGHT = 200;
 const percent = (value) => (value === null || value === undefined ? "–" : `${value.toFixed(1)} %`);
 
 /**
- * Columns for the chart: moves made, the cut as a percentage of its initial value, imbalance of load and of accounts.
- * Rows after `made` moves hold null, but the axis reaches to the end of the plan.
+ * The chart's columns: moves made, the cut as a percentage of its initial value, load imbalance and account imbalance.
+ * Values beyond `made` moves are null, so the lines stop there while the axis covers the whole plan.
  * @param {number[][]} course rows [moves, km1, load imbalance, account imbalance]
  */
 export function columns(course, made) {
@@ -35,7 +38,7 @@ export class CourseChart {
   show(made) {
     this.made = made;
     this.plot.setData(columns(this.course, made));
-    this.#say();
+    this.#describe();
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -63,10 +66,10 @@ export class CourseChart {
         line("across clusters, before = 100 %", "--c1"), line("load imbalance", "--c2", [6, 4]), line("account imbalance", "--c3", [2, 3]),
       ],
     }, columns(this.course, this.made), this.root);
-    this.#say();
+    this.#describe();
   }
 
-  #say() {
+  #describe() {
     const [moves, km1, load, accounts] = this.course.findLast(([made]) => made <= this.made) ?? this.course[0];
     attribute(this.root, "aria-label",
       `After ${count(moves)} moves ${percent((100 * km1) / Math.max(1, this.course[0][1]))} of what was cut is still cut; `

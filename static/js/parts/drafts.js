@@ -1,15 +1,15 @@
 /**
- * Restores the input of a form that was rejected because the session expired. The tab keeps it while the user signs in
- * again, then refills the original page.
+ * Restores the input of a form that was rejected because the session had expired. The input stays in sessionStorage
+ * while the user signs in again, and is filled in when the browser returns to the original page.
  */
 
 import { find, findAll } from "../dom.js";
 
-const KEY = "typed";
+const STORAGE_KEY = "typed";
 /** Pages shown after a form is rejected. */
-const REFUSING = new Set(["sign-in", "error"]);
-/** Field types not saved: secrets, and fields a script cannot set. */
-const LEFT_OUT = new Set(["hidden", "password", "file", "submit", "button", "reset", "image"]);
+const REJECTION_PAGES = new Set(["sign-in", "error"]);
+/** Field types that are not saved: secrets, and fields that a script cannot set. */
+const UNSAVED_TYPES = new Set(["hidden", "password", "file", "submit", "button", "reset", "image"]);
 
 const isChoice = ({ type }) => type === "checkbox" || type === "radio";
 const optionsOf = (field) => [...(field.options ?? [])];
@@ -28,7 +28,7 @@ const valueOf = (field) => {
 /** The changed fields: `[action, index in the form, name, value]`. */
 export function typed(forms) {
   return forms.flatMap((form) => [...form.elements].flatMap((field, place) =>
-    (!field.name || LEFT_OUT.has(field.type) || !isChanged(field) ? [] : [[form.getAttribute("action"), place, field.name, valueOf(field)]])));
+    (!field.name || UNSAVED_TYPES.has(field.type) || !isChanged(field) ? [] : [[form.getAttribute("action"), place, field.name, valueOf(field)]])));
 }
 
 /** Restore saved fields, skipping missing ones. @returns {number} how many were restored */
@@ -59,29 +59,29 @@ function withStorage(change) {
 const address = () => location.pathname + location.search;
 const forms = () => findAll("main form");
 
-/** Save the page's form input. `refused`: it was not sent, so the next visit of the page fills it in. */
+/** Save the page's form input. If `refused` is true, the next visit to the page restores it. */
 export function keepTyped(refused) {
   const rows = typed(forms());
-  withStorage((storage) => storage.setItem(KEY, JSON.stringify({ address: address(), rows, refused })));
+  withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: address(), rows, refused })));
 }
 
-const forget = () => withStorage((storage) => storage.removeItem(KEY));
+const forget = () => withStorage((storage) => storage.removeItem(STORAGE_KEY));
 
 /**
  * @param {() => boolean} isSignedOut
  * @param {(words: string, tone: string) => void} say
  */
 export function startDrafts(isSignedOut, say) {
-  const kept = JSON.parse(withStorage((storage) => storage.getItem(KEY)) ?? "null");
-  if (REFUSING.has(document.body.dataset.page)) {
-    if (kept) withStorage((storage) => storage.setItem(KEY, JSON.stringify({ ...kept, refused: true })));
+  const saved = JSON.parse(withStorage((storage) => storage.getItem(STORAGE_KEY)) ?? "null");
+  if (REJECTION_PAGES.has(document.body.dataset.page)) {
+    if (saved) withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ ...saved, refused: true })));
     return;
   }
-  if (kept) {
+  if (saved) {
     // Sign-in returns to the same page; on any other page, discard the draft.
     forget();
-    if (kept.refused && kept.address === address() && fill(forms(), kept.rows) > 0) {
-      say("What you typed is here again. It was not sent.", "info");
+    if (saved.refused && saved.address === address() && fill(forms(), saved.rows) > 0) {
+      say("Your input has been restored. It was not sent.", "info");
     }
   }
   const link = find("#signed-out a");

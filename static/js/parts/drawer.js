@@ -1,30 +1,31 @@
 /**
- * Opens a node's panel when its card is selected or the URL fragment names it. Like the link picker, the panel docks at
- * the bottom of the window; the page scrolls to keep the node's cluster visible above it.
+ * Opens a node's details panel (its drawer) when its card is selected or the URL fragment refers to it. The panel docks
+ * at the bottom of the window, as does the dialog for link faults (`#link-picker`). The page scrolls to keep the node's
+ * cluster visible above whichever is open.
  */
 
 import { attribute, find, findAll } from "../dom.js";
 
-const PATTERN = /^#node-\d+$/;
+const NODE_FRAGMENT = /^#node-\d+$/;
 
-const opened = () => (PATTERN.test(location.hash) ? find(location.hash) : null);
+const openDrawer = () => (NODE_FRAGMENT.test(location.hash) ? find(location.hash) : null);
 
 export function startDrawers() {
-  const links = find("#link-picker");
-  const settle = (moves) => {
-    const open = links?.open ? links : opened();
+  const linkPicker = find("#link-picker");
+  const dock = (scrollToNode) => {
+    const open = linkPicker?.open ? linkPicker : openDrawer();
     document.documentElement.style.setProperty("--dock", `${open?.offsetHeight ?? 0}px`);
-    if (open && moves) reveal(open === links ? find("select", links).value : open.dataset.drawer);
+    if (open && scrollToNode) reveal(open === linkPicker ? find("select", linkPicker).value : open.dataset.drawer);
   };
-  const mark = (focus) => {
-    const open = opened();
+  const syncCards = (focus) => {
+    const open = openDrawer();
     for (const card of findAll("[data-node]")) {
       attribute(card, "aria-expanded", String(open?.dataset.drawer === card.dataset.node));
     }
     if (open && focus) open.focus({ preventScroll: true });
-    settle(true);
+    dock(true);
   };
-  addEventListener("hashchange", () => mark(true));
+  addEventListener("hashchange", () => syncCards(true));
   document.addEventListener("click", (event) => {
     const card = event.target.closest("a[data-node]");
     if (card && !event.ctrlKey && !event.metaKey && !event.shiftKey) {
@@ -36,10 +37,10 @@ export function startDrawers() {
       closeDrawer();
     }
   });
-  // A fault notice makes the frame taller; expanded metrics make the panel taller.
-  const observer = new ResizeObserver(() => settle(links?.open || isInView()));
-  for (const element of [find(".shell-top"), links, ...findAll("[data-drawer]")]) if (element) observer.observe(element);
-  mark(false);
+  // The page header grows when it shows a fault, and a panel grows when its metrics are expanded.
+  const observer = new ResizeObserver(() => dock(linkPicker?.open || isInView()));
+  for (const element of [find(".shell-top"), linkPicker, ...findAll("[data-drawer]")]) if (element) observer.observe(element);
+  syncCards(false);
 }
 
 /** Set the URL fragment without scrolling. */
@@ -51,7 +52,7 @@ function setHash(hash) {
 
 /** Whether the open node's card is visible. A visitor who scrolled away is not pulled back. */
 function isInView() {
-  const open = opened();
+  const open = openDrawer();
   const card = open && find(`[data-node="${open.dataset.drawer}"]`)?.getBoundingClientRect();
   return Boolean(card) && card.bottom > 0 && card.top < innerHeight;
 }
@@ -65,7 +66,7 @@ function reveal(node) {
 
 /** Close the panel and give the focus back to the node's card. */
 export function closeDrawer() {
-  const open = opened();
+  const open = openDrawer();
   if (!open) return;
   setHash("");
   history.replaceState(null, "", location.pathname + location.search);

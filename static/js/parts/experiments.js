@@ -1,8 +1,11 @@
-/** The banner of experiments that have the live bank to themselves, on every page. */
+/** The banner on every page that lists experiments, such as scenarios, that have exclusive use of the running bank. */
 
 import { find, make, show, text } from "../dom.js";
 
-/** @param {object} view the displayed state @param {boolean} live false in a recording, whose experiments are over */
+/**
+ * @param {object} view the displayed state
+ * @param {boolean} live false in a recording, whose experiments are over
+ */
 export function showExperiments(view, live) {
   const running = view.experiments ?? [];
   const list = find("[data-experiments]");
@@ -19,7 +22,7 @@ export function showExperiments(view, live) {
   list.replaceChildren(...running.map((one) => make("li", {}, make("a", { href: addressOf(one, live) }, one.title))));
 }
 
-/** An experiment's URL. A live scenario opens beside the nodes. */
+/** The URL of an experiment. A running scenario links to its panel on the Cluster page. */
 function addressOf({ what, path }, live) {
   const [, id] = /(\d+)\/$/.exec(path) ?? [];
   return live && what === "scenario" && id ? `${find("a.brand").pathname}?scenario=${id}#story` : path;

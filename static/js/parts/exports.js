@@ -1,11 +1,14 @@
-/** The form that exports a recording around the current moment. Short exports can be copied. */
+/** The form that exports part of a recording around the playback position, as a download or to the clipboard. */
 
 import { find, make, show, text } from "../dom.js";
 import { count } from "../format.js";
 
 const SECOND_US = 1_000_000;
 
-/** The selected time range around a moment: `[from, to]`, or null for all. */
+/**
+ * The time range `[from, to]` to export, or null for the whole recording. `choice` holds the seconds before and after
+ * `clock`, such as "60 0".
+ */
 export function spanOf(choice, clock) {
   if (choice === "") return null;
   const [before, after] = choice.split(" ").map(Number);
@@ -16,7 +19,7 @@ export function spanOf(choice, clock) {
 export function startExports(store) {
   const form = find("[data-export]");
   if (!form) return;
-  const said = find("[data-export-said]");
+  const statusLine = find("[data-export-said]");
 
   function fill() {
     const span = spanOf(find("[data-export-span]").value, store.timeline?.clock ?? 0);
@@ -28,7 +31,7 @@ export function startExports(store) {
 
   async function fetchExport() {
     fill();
-    text(said, "Making it");
+    text(statusLine, "Preparing the export…");
     const answer = await fetch(`${form.action}?${new URLSearchParams(new FormData(form))}`);
     if (!answer.ok) throw new Error((await answer.json()).detail);
     return answer;
@@ -42,9 +45,9 @@ export function startExports(store) {
       const link = make("a", { href: URL.createObjectURL(await answer.blob()), download: name });
       link.click();
       URL.revokeObjectURL(link.href);
-      text(said, `${name} is among your downloads.`);
+      text(statusLine, `${name} is among your downloads.`);
     } catch (error) {
-      text(said, `Not exported: ${error.message}`);
+      text(statusLine, `Not exported: ${error.message}`);
     }
   });
   const copy = find("[data-export-copy]");
@@ -53,9 +56,9 @@ export function startExports(store) {
     try {
       const body = await (await fetchExport()).text();
       await navigator.clipboard.writeText(body);
-      text(said, `Copied, ${count(body.split("\n").length - 1)} lines.`);
+      text(statusLine, `Copied, ${count(body.split("\n").length - 1)} lines.`);
     } catch (error) {
-      text(said, `Not copied: ${error.message}`);
+      text(statusLine, `Not copied: ${error.message}`);
     }
   });
 }

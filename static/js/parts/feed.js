@@ -1,4 +1,4 @@
-/** The event feed: the narrator's sentence for each notable event, newest first. */
+/** The event feed: one sentence (from narrate.js) for each notable trace event, newest first. */
 
 import { find, findAll, icon, make, show } from "../dom.js";
 import { timeOfDay } from "../format.js";
@@ -8,7 +8,7 @@ import { whyButton } from "./why.js";
 import { isAmbient } from "../fold/tx.js";
 
 const ROWS_MAX = 60;
-/** The list is drawn at most this often, and less often while most of it is new each time and cannot be read. */
+/** The minimum time between redraws. `FLOOD_MS` applies while each redraw replaces most rows, too fast to read. */
 const CALM_MS = 300;
 const FLOOD_MS = 1_000;
 
@@ -21,7 +21,7 @@ const ICONS = {
 
 const iconOf = (event) => (event.k === "check" && event.ok ? "check" : (ICONS[event.k] ?? "forward"));
 
-/** good, warn or bad; none for most. */
+/** The colour class of an event: "good", "warn", "bad", or "" for a neutral one. */
 export function toneOf(event) {
   if (["node.fail", "node.down", "node.pause", "link.cut", "gap"].includes(event.k)) return "bad";
   if (event.k === "check") return event.ok ? "good" : "bad";
@@ -31,25 +31,26 @@ export function toneOf(event) {
 }
 
 /**
- * Feed events and finished transactions of a state as events, newest first, at most `limit`. Ambient transactions
- * appear only under the transfers filter, so that they do not drown out the rest.
+ * The newest `limit` rows of the feed, newest first: system events and finished transactions. `filter` is "all",
+ * "system" or "tx". Ambient transactions (the site's background traffic) appear only under "tx", so that they do not
+ * drown out the rest.
  */
-export function feedRows(view, wanted, limit = ROWS_MAX) {
-  const system = wanted === "tx" ? [] : view.feed;
-  const transactions = wanted === "system" ? [] : view.tx.filter((tx) => tx.outcome && (wanted === "tx" || !isAmbient(tx.id)));
+export function feedRows(view, filter, limit = ROWS_MAX) {
+  const system = filter === "tx" ? [] : view.feed;
+  const transactions = filter === "system" ? [] : view.tx.filter((tx) => tx.outcome && (filter === "tx" || !isAmbient(tx.id)));
   const rows = [...system, ...transactions.map((tx) => ({ ...tx, k: "tx.reply", tx: tx.id }))];
-  // Each node reports once a period: events of one period arrive in any order.
+  // Nodes send their events in periodic batches, so events from different nodes can arrive out of order.
   rows.sort((a, b) => b.ts - a.ts || b.q - a.q);
   return rows.slice(0, limit);
 }
 
-/** Id prefix of transactions that the bank keeps in full (consensus/protocol/types.py, KEPT_PREFIX). */
+/** Id prefix of transactions whose every step is recorded (consensus/protocol/types.py, KEPT_PREFIX). */
 const KEPT_HEX = "6b656570";
 
-/** Whether a transaction has a page here: a recorded one may belong to another bank. */
+/** Whether a transaction has a details page. One in a recording has none, because it may be from another bank. */
 const hasPage = (tx) => typeof tx === "string" && tx.startsWith(KEPT_HEX) && "live" in document.body.dataset;
 
-/** The query for an event's Why button; "" if it has none. */
+/** The `data-why` value for an event's Why button (see why.js), or "" if the event has no such button. */
 export function whyOf(event) {
   if (event.k === "tx.reply") return event.outcome === "committed" ? "" : `tx ${event.tx}`;
   if (event.k === "paxos.leader") return `node ${event.leader}`;
@@ -61,7 +62,7 @@ export class Feed {
   constructor(narrate) {
     this.narrate = narrate;
     this.list = find("[data-feed-list]");
-    this.wanted = "all";
+    this.filter = "all";
     this.rows = new Map();
     this.view = null;
     this.paced = new Paced((view) => this.#draw(view), CALM_MS);
@@ -71,7 +72,7 @@ export class Feed {
   }
 
   #choose(chosen) {
-    this.wanted = chosen.dataset.feed;
+    this.filter = chosen.dataset.feed;
     for (const button of findAll("[data-feed]")) button.setAttribute("aria-pressed", String(button === chosen));
     if (this.view) this.update(this.view, true);
   }
@@ -88,12 +89,12 @@ export class Feed {
   }
 
   #draw(view) {
-    const wanted = feedRows(view, this.wanted);
-    show(find("[data-feed-empty]"), wanted.length === 0);
+    const events = feedRows(view, this.filter);
+    show(find("[data-feed-empty]"), events.length === 0);
     const next = new Map();
     let fresh = 0;
-    for (const event of wanted) {
-      // A transaction keeps its row while its fields fill up; its sentence shows whether it changed.
+    for (const event of events) {
+      // A transaction's fields are filled in over several events. Its row is reused until its sentence changes.
       const sentence = this.narrate(event);
       if (sentence === null) continue;
       const key = `${event.tx ?? event.q}|${sentence}`;
@@ -107,7 +108,7 @@ export class Feed {
     this.#place([...next.values()]);
   }
 
-  /** Put rows into order; rows in their place are not touched. */
+  /** Put the rows in order, without touching those that are already in the right place. */
   #place(rows) {
     rows.forEach((row, index) => {
       const there = this.list.children[index];
@@ -120,11 +121,11 @@ export class Feed {
     const words = make("span", {}, sentence);
     if (isAmbient(event.tx)) words.append(" ", make("span", { class: "tag" }, "ambient"));
     markTerms(words, this.list);
-    const asked = whyOf(event);
+    const question = whyOf(event);
     if (hasPage(event.tx)) {
       words.append(" ", make("a", { href: `/transactions/${event.tx}/`, "aria-label": `Details of: ${sentence}` }, "Details"));
     }
     return make("li", { "data-tone": toneOf(event), "data-kind": event.k }, time, icon(iconOf(event)), words,
-      ...(asked ? [whyButton(asked, `Why? ${sentence}`)] : []));
+      ...(question ? [whyButton(question, `Why? ${sentence}`)] : []));
   }
 }

@@ -4,11 +4,11 @@ import { findAll } from "../dom.js";
 
 const MIB = 2 ** 20;
 
-/** The error for a file above `most` bytes; otherwise "". */
-export function complaint(file, most) {
-  if (!file || file.size <= most) return "";
+/** The error message for a file larger than `maxBytes` bytes, or "" if the file is small enough. */
+export function complaint(file, maxBytes) {
+  if (!file || file.size <= maxBytes) return "";
   const size = file.size / MIB;
-  return `${file.name} has ${size.toFixed(size < 10 ? 2 : 0)} MB; choose one of at most ${(most / MIB).toFixed(1)} MB.`;
+  return `${file.name} has ${size.toFixed(size < 10 ? 2 : 0)} MB; choose one of at most ${(maxBytes / MIB).toFixed(1)} MB.`;
 }
 
 function check(field) {
@@ -19,7 +19,7 @@ function check(field) {
 if (globalThis.document) {
   for (const field of findAll("input[type=file][data-bytes-max]")) {
     field.addEventListener("change", () => check(field));
-    // After Back the browser has kept the file.
+    // After Back, the browser may have restored a chosen file.
     check(field);
   }
 }

@@ -1,4 +1,7 @@
-/** The status in each page's frame: badge, pause strip, faults, checks. */
+/**
+ * Updates the status displays in the header of every page: the connection badge, the strip shown while the view is
+ * paused or replaying ("held"), the banners for faults and full disks, and the chips of the invariant checks.
+ */
 
 import { attribute, find, icon, iconAddress, make, show, text } from "../dom.js";
 import { age, ago, count } from "../format.js";
@@ -13,16 +16,16 @@ const CHECKS = {
   "locks drained": ["locks", "No account stays locked by a transfer that is over."],
 };
 
-const COPIES = "replicas agree";
-const MAJORITY = "majority";
-const STANDSTILL = "Fewer than a majority of its nodes are up and reach each other. Transfers on its accounts wait or are refused until Recover, Restart or Heal everything brings a majority back. Nothing that was decided is lost.";
+const REPLICAS_CHECK = "replicas agree";
+const MAJORITY_CHIP = "majority";
+const NO_MAJORITY_TIP = "Fewer than a majority of its nodes are up and reach each other. Transfers on its accounts wait or are refused until Recover, Restart or Heal everything brings a majority back. Nothing that was decided is lost.";
 /** States of a node in which it applies nothing. */
-const AWAY = new Set(["failed", "down", "killed", "paused"]);
+const INACTIVE_STATES = new Set(["failed", "down", "killed", "paused"]);
 
-/** The check that has its own banner; each line of its detail is a sentence. */
-const DISKS = "disks have room";
+/** This check gets a banner instead of a chip. Each line of its `detail` is one sentence. */
+const DISKS_CHECK = "disks have room";
 
-/** Keep `--frame` equal to the height of the sticky frame. */
+/** Keep the CSS property `--frame` equal to the height of the sticky header. */
 export function startFrame() {
   const frame = find(".shell-top");
   new ResizeObserver(() => {
@@ -31,7 +34,7 @@ export function startFrame() {
   }).observe(frame);
 }
 
-/** The badge: what is shown, how old it is, how much is missing. */
+/** Update the badge: whether the page is live or replaying, how old its data is, and how many events it missed. */
 export function showBadge(store, live) {
   const box = find("#live");
   const status = live ? live.status() : "replay";
@@ -51,7 +54,10 @@ export function showBadge(store, live) {
   show(find("#signed-out"), status === "signed-out");
 }
 
-/** Live: seconds since the last frame. In a recording: how long ago its moment was; a simulated run has no date. */
+/**
+ * The age of the displayed data. On a live page, it is the time since the last message from the site. In a recording,
+ * it is how long ago the playback position was. A simulated run has no real time, so it gets "".
+ */
 function ageOf(store, live) {
   if (live) {
     const seconds = live.ageSeconds();
@@ -60,7 +66,7 @@ function ageOf(store, live) {
   return store.view.src === "sim" || !store.view.run ? "" : ago(store.timeline.clock);
 }
 
-/** The strip under the bar while the view is held. */
+/** Update the Pause button, and the strip that shows the playback position while the view is held. */
 export function showHeld(store, narrate) {
   const { timeline, live } = store;
   show(find("#held"), store.held);
@@ -73,17 +79,17 @@ export function showHeld(store, narrate) {
   text(find("[data-live=new]"), `+${count(store.fresh)} new`);
   show(find("#held [data-do=live]"), live);
   const { at, view } = store;
-  const told = at ? `at event ${count(at.q)}: ${narrate(at) ?? plain(at)}` : `at event ${count(view.q)}`;
-  text(find("[data-live=where]"), timeline.error || (timeline.loading ? "Looking it up" : told));
+  const position = at ? `at event ${count(at.q)}: ${narrate(at) ?? plain(at)}` : `at event ${count(view.q)}`;
+  text(find("[data-live=where]"), timeline.error || (timeline.loading ? "Loading…" : position));
 }
 
 function heldLabel({ timeline, live, paused, view }) {
   if (!live) return view.src === "sim" ? "Simulated run" : "Recording";
   if (paused) return "View paused, bank running";
-  return `Playing what was, ${age((timeline.end - timeline.clock) / 1e6)} behind`;
+  return `Replaying, ${age((timeline.end - timeline.clock) / 1e6)} behind`;
 }
 
-/** A short text for an event without a sentence. */
+/** A short fallback text for an event that has no sentence in sentences.json. */
 export function plain(event) {
   const parts = [event.k];
   if (event.n) parts.push(`n${event.n}`);
@@ -94,7 +100,8 @@ export function plain(event) {
 export function showFaults(view, live) {
   const faults = activeFaults(view);
   const list = find("[data-faults]");
-  // In a recording faults come and go by themselves: the banner stays, so that no button moves under the pointer.
+  // In a recording the banner is always shown. Otherwise playback would shift buttons under the pointer whenever a
+  // fault begins or ends.
   show(find("#faults"), faults.length > 0 || !live);
   attribute(find("#faults"), "data-none", faults.length > 0 ? null : "");
   show(find("#faults form"), live);
@@ -106,7 +113,7 @@ export function showFaults(view, live) {
 
 /** The banner of disks that are full. */
 export function showDisks(view) {
-  const check = view.checks[DISKS];
+  const check = view.checks[DISKS_CHECK];
   const list = find("[data-disks]");
   // Keep the server-rendered banner until the first check.
   if (!check || list.dataset.shown === check.detail) return;
@@ -115,26 +122,26 @@ export function showDisks(view) {
   list.replaceChildren(...check.detail.split("\n").map((words) => make("li", {}, words)));
 }
 
-/** Chips for the invariants that were really checked, and one for clusters that can decide nothing now. */
+/** Show a chip for each invariant that has been checked, and one more if any cluster has no majority. */
 export function showChecks(view) {
   const box = find("[data-checks]");
-  const away = Object.values(view.nodes).filter(({ up }) => AWAY.has(up)).map(({ id }) => `n${id}`).join(", ");
-  const still = Object.values(view.clusters).filter(({ id }) => !hasMajority(view, id)).map(({ id }) => id).join(", ");
-  const key = JSON.stringify([view.checks, away, still]);
+  const inactive = Object.values(view.nodes).filter(({ up }) => INACTIVE_STATES.has(up)).map(({ id }) => `n${id}`).join(", ");
+  const stalled = Object.values(view.clusters).filter(({ id }) => !hasMajority(view, id)).map(({ id }) => id).join(", ");
+  const key = JSON.stringify([view.checks, inactive, stalled]);
   if (!box || box.dataset.shown === key) return;
   box.dataset.shown = key;
   const known = new Map([...box.children].map((element) => [element.dataset.check, element]));
-  const chips = Object.entries(view.checks).filter(([name]) => name !== DISKS).map(([name, { ok, detail }]) => {
-    // A chip under the pointer stays while its details change.
+  const chips = Object.entries(view.checks).filter(([name]) => name !== DISKS_CHECK).map(([name, { ok, detail }]) => {
+    // Reuse the chip while only its details change, so that its tooltip stays open.
     const element = known.get(name)?.dataset.ok === String(ok) ? known.get(name) : chip(name, ok);
-    if (name === COPIES && ok) text(find(".term", element), away ? `${CHECKS[name][0]}, without ${away}` : CHECKS[name][0]);
+    if (name === REPLICAS_CHECK && ok) text(find(".term", element), inactive ? `${CHECKS[name][0]}, without ${inactive}` : CHECKS[name][0]);
     find(".term", element).dataset.tip = [CHECKS[name]?.[1], ok ? "Last checked:" : "THIS DOES NOT HOLD:", detail].filter(Boolean).join(" ");
     return element;
   });
-  if (still) {
-    const element = known.get(MAJORITY) ?? chip(MAJORITY, false);
-    text(find(".term", element), `no majority in cluster ${still}`);
-    find(".term", element).dataset.tip = STANDSTILL;
+  if (stalled) {
+    const element = known.get(MAJORITY_CHIP) ?? chip(MAJORITY_CHIP, false);
+    text(find(".term", element), `no majority in cluster ${stalled}`);
+    find(".term", element).dataset.tip = NO_MAJORITY_TIP;
     chips.unshift(element);
   }
   show(box, chips.length > 0);

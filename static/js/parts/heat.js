@@ -1,4 +1,7 @@
-/** Colours of maps: a cluster's hue, lighter or darker by heat; and Cividis for heat alone. */
+/**
+ * Colours and layout for the shard map and the heat maps. Heat is how busy a cell is. The shard map tints each
+ * cluster's colour by heat; plots of heat alone use the Cividis colour scale.
+ */
 
 /** Cividis (Nuñez, Anderton and Renslow 2018) at nine points. */
 const CIVIDIS = [
@@ -14,12 +17,12 @@ export function cividis(share) {
   return CIVIDIS[low].map((value, i) => Math.round(value + (CIVIDIS[high][i] - value) * (at - low)));
 }
 
-/** Heat on a log scale: 0 for none, 1 for the busiest. */
+/** Scale an access count logarithmically: 0 for no accesses, 1 for the highest count, `most`. */
 export function share(heat, most) {
   return heat > 0 && most > 0 ? Math.log1p(heat) / Math.log1p(most) : 0;
 }
 
-/** A cluster's colour for a share of heat: from near the background to the full hue. */
+/** Blend a colour with the background `ground`. A `heat` of 0 is close to the background, and 1 is the full colour. */
 export function tinted([red, green, blue], ground, heat) {
   const weight = 0.22 + 0.78 * heat;
   return [red, green, blue].map((value, i) => Math.round(ground[i] + (value - ground[i]) * weight));

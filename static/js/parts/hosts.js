@@ -10,7 +10,7 @@ export function startHosts(root = document) {
   };
 }
 
-/** Whether each of the nodes is down, and none was stopped on purpose. */
+/** Whether all of the nodes are "down". A node that was stopped on purpose has another state, such as "killed". */
 export function isGone(view, nodes) {
   return nodes.every((node) => view.nodes[node]?.up === "down");
 }

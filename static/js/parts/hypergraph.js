@@ -1,16 +1,21 @@
 /**
- * A picture of the hypergraph: accounts in a disc per cluster, busiest in the middle, nets between them; and how
- * it changes as moves are made. Pure functions; the page draws what they return.
+ * Lays out the hypergraph of the traffic, in which a vertex is an account and a net joins the accounts of a
+ * transaction. Each cluster is a disc with its busiest accounts in the middle. A `place` is a vertex's index in the
+ * snapshot, and its `home` is its cluster. The functions are pure; pages/redistribution.js draws their results.
  */
 
+/** The golden angle, which spreads points evenly along a spiral. */
 const GOLDEN = Math.PI * (3 - Math.sqrt(5));
 
 /**
- * @param {{vertices: number[][], nets: number[][]}} snapshot rows [account, cluster, load], [weight, …places]
+ * Prepare the animation of a plan: select the moves of the accounts that are in the snapshot.
+ *
+ * @param {{vertices: number[][], nets: number[][]}} snapshot a vertex is [account, cluster, load], and a net is
+ *   [weight, …places]
  * @param {number[][]} moves rows [account, from, to]
  * @returns {{places: Map<number, number>, homes: number[], moves: {place: number, from: number, to: number, at: number}[]}}
- *   moves among the shown accounts, in order; `at` is a move's position in the whole plan; `homes` is the initial
- *   cluster of each vertex (`place`).
+ *   `places` maps accounts to vertices, and `homes` has the initial cluster of each vertex. A move's `at` is its
+ *   position in the whole plan, counted from 1.
  */
 export function film(snapshot, moves) {
   const places = new Map(snapshot.vertices.map(([account], place) => [account, place]));
@@ -30,7 +35,7 @@ export function homesAfter({ homes, moves }, count) {
   return now;
 }
 
-/** Weight of the nets that cross clusters, and of all. */
+/** The total weight of the nets that cross clusters (`across`) and of all nets (`all`). */
 export function cut(nets, homes) {
   let across = 0;
   let all = 0;
@@ -42,8 +47,8 @@ export function cut(nets, homes) {
 }
 
 /**
- * Vertex positions from -1 to 1: clusters on a circle, each cluster's accounts on a spiral in index order, so that a
- * move shifts only the moved account and later ones.
+ * The position of each vertex, with coordinates from -1 to 1. The clusters lie on a circle. A cluster's accounts lie on
+ * a spiral in index order, so that a move shifts only the moved account and those after it.
  * @returns {[number, number][]}
  */
 export function positions(homes, clusters) {

@@ -2,14 +2,14 @@
 
 import { find } from "../dom.js";
 
-/** How long `g` waits for the letter of a page. */
+/** Pressing `g` and then a letter goes to a page. This is how long the second key may take. */
 const GO_MS = 1_500;
 /** How long after a digit a point or a comma counts as part of a number. */
 const NUMBER_MS = 2_000;
 
 const isTyping = (target) =>
   target instanceof Element && target.closest("input:not([type=range]), select, textarea, [contenteditable]") !== null;
-const takesSpace = (target) => target instanceof Element && target.closest("button, summary") !== null;
+const isActivatedBySpace = (target) => target instanceof Element && target.closest("button, summary") !== null;
 
 /**
  * @param {Record<"play"|"back"|"forward"|"earlier"|"later"|"live"|"keys"|"close", () => void>} actions
@@ -38,7 +38,7 @@ export function startKeyboard(actions) {
       return;
     }
     const act = {
-      " ": takesSpace(event.target) ? null : actions.play,
+      " ": isActivatedBySpace(event.target) ? null : actions.play,
       ",": actions.back,
       ".": actions.forward,
       "[": actions.earlier,

@@ -1,6 +1,8 @@
 /** The legend of a uPlot chart. */
 
-/** Hooks of a plot: when the pointer is off it, the legend shows the row `rowOf()` instead of dashes. */
+/**
+ * uPlot hooks that make the legend show the data row `rowOf()`, instead of dashes, while the pointer is off the plot.
+ */
 export function legendHooks(rowOf) {
   const show = (plot) => {
     const row = rowOf();

@@ -1,4 +1,4 @@
-/** The link picker: makes the link between two nodes faulty, or heals it. The page lists the faults. */
+/** The dialog that injects a fault into the network link between two nodes, or heals the link. */
 
 import { find, findAll, show, text } from "../dom.js";
 import { faultOf } from "../select.js";
@@ -10,10 +10,10 @@ export class LinkPicker {
     this.form = find("[data-link-form]", dialog);
     this.view = null;
     for (const button of findAll("[data-link-act]", dialog)) {
-      button.addEventListener("click", () => this.#act(button.dataset.linkAct));
+      button.addEventListener("click", () => this.#submit(button.dataset.linkAct));
     }
     find("[data-link-close]", dialog).addEventListener("click", () => dialog.close());
-    this.form.addEventListener("change", () => this.#say());
+    this.form.addEventListener("change", () => this.#showStatus());
     this.form.addEventListener("htmx:afterRequest", (event) => {
       if (event.detail.successful) dialog.close();
     });
@@ -29,25 +29,26 @@ export class LinkPicker {
     if (a !== null) source.value = a;
     if (b !== null) target.value = b;
     if (source.value === target.value) target.selectedIndex = source.selectedIndex === 0 ? 1 : 0;
-    this.#say();
+    this.#showStatus();
     this.dialog.showModal();
   }
 
   update(view) {
     this.view = view;
-    if (this.dialog.open) this.#say();
+    if (this.dialog.open) this.#showStatus();
   }
 
-  #say() {
+  #showStatus() {
     const { source, target } = this.form.elements;
-    const found = this.view ? [[source.value, target.value], [target.value, source.value]]
+    const faults = this.view ? [[source.value, target.value], [target.value, source.value]]
       .map(([a, b]) => [a, b, faultOf(this.view, a, b)])
       .filter(([, , words]) => words)
       .map(([a, b, words]) => `n${a} → n${b} ${words}`) : [];
-    text(find("[data-link-now]", this.dialog), found.length ? found.join("; ") : "The link works.");
+    text(find("[data-link-now]", this.dialog), faults.length ? faults.join("; ") : "The link works.");
   }
 
-  #act(name) {
+  /** Submit the form with only the field of the action `name` enabled. */
+  #submit(name) {
     for (const { dataset } of findAll("[data-link-act]", this.dialog)) {
       const field = this.form.elements[dataset.linkAct];
       if (field) field.disabled = dataset.linkAct !== name;

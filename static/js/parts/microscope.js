@@ -1,4 +1,9 @@
-/** Plays one transaction in slow motion: client, leaders, replicas, and the messages between them. */
+/**
+ * Plays one transaction in slow motion: the client, leaders and replicas, and the messages between them.
+ *
+ * ../microscope.js computes each scene from the chart that waterfall() returns; a lane of that chart is the client or
+ * one node. `play` is the playback position from 0 to 1, and `at` is real time in milliseconds.
+ */
 
 import { attribute, find, show, svg, text } from "../dom.js";
 import { millis } from "../format.js";
@@ -16,16 +21,17 @@ const LEADER_R = 24;
 const REPLICA_R = 15;
 /** With reduced motion, playback jumps between steps at this interval. */
 const DWELL_S = 1.2;
-const SCALE = 1_000;
+/** The number of positions of the slider. */
+const SLIDER_STEPS = 1_000;
 /** Gap between a node and a message that is about to leave. */
 const GAP = 8;
-/** Share of the width up to which a message's label is on its right. */
-const ROOM = 0.65;
+/** A message's label is on its right, unless the message is beyond this share of the width. */
+const LABEL_FLIP = 0.65;
 
 export class Microscope {
   /**
    * @param {HTMLElement} root
-   * @param {(at: number, row: number) => void} moved called with the moment that is shown, and its last step
+   * @param {(at: number, row: number) => void} moved called with the time shown and the index of the last step reached
    * @param {(playing: boolean) => void} played called when playback starts or stops
    */
   constructor(root, moved, played) {
@@ -36,17 +42,17 @@ export class Microscope {
     this.button = find("[data-microscope-play]", root);
     this.position = find("[data-microscope-position]", root);
     this.speed = find("[data-microscope-speed]", root);
-    this.still = matchMedia("(prefers-reduced-motion: reduce)");
+    this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.chart = null;
     this.play = 0;
     this.playing = false;
-    this.before = 0;
-    this.dwelt = 0;
-    this.due = 0;
+    this.lastFrameAt = 0;
+    this.secondsOnStep = 0;
+    this.frameRequest = 0;
     this.button.addEventListener("click", () => (this.playing ? this.pause() : this.#start()));
     this.position.addEventListener("input", () => {
       this.pause();
-      this.#seek(Number(this.position.value) / SCALE);
+      this.#seek(Number(this.position.value) / SLIDER_STEPS);
     });
   }
 
@@ -68,7 +74,7 @@ export class Microscope {
     this.play = 0;
   }
 
-  /** The time bar or the waterfall went to a moment. */
+  /** Pause and jump to the time `at`. Called when the visitor moves the time bar or the waterfall's cursor. */
   stand(at) {
     this.pause();
     this.play = playOf(this.paced, at);
@@ -82,8 +88,8 @@ export class Microscope {
 
   #start() {
     this.playing = true;
-    this.before = 0;
-    this.dwelt = 0;
+    this.lastFrameAt = 0;
+    this.secondsOnStep = 0;
     if (this.play >= 1) this.play = 0;
     this.#label();
     this.#next();
@@ -98,23 +104,23 @@ export class Microscope {
   /** Playback loops until paused. */
   #frame(now) {
     if (!this.playing || !this.root.isConnected) return;
-    const passed_s = this.before ? Math.min(0.1, (now - this.before) / 1_000) * Number(this.speed.value) : 0;
-    this.before = now;
-    if (this.still.matches) this.#stride(passed_s);
+    const passed_s = this.lastFrameAt ? Math.min(0.1, (now - this.lastFrameAt) / 1_000) * Number(this.speed.value) : 0;
+    this.lastFrameAt = now;
+    if (this.reducedMotion.matches) this.#advanceByStep(passed_s);
     else this.#seek((this.play + passed_s / this.paced.seconds) % 1);
     this.#next();
   }
 
   /** Keep only one frame pending, even after a quick pause and play. */
   #next() {
-    cancelAnimationFrame(this.due);
-    this.due = requestAnimationFrame((now) => this.#frame(now));
+    cancelAnimationFrame(this.frameRequest);
+    this.frameRequest = requestAnimationFrame((now) => this.#frame(now));
   }
 
-  #stride(passed_s) {
-    this.dwelt += passed_s;
-    if (this.dwelt < DWELL_S) return;
-    this.dwelt = 0;
+  #advanceByStep(passed_s) {
+    this.secondsOnStep += passed_s;
+    if (this.secondsOnStep < DWELL_S) return;
+    this.secondsOnStep = 0;
     const next = this.chart.rows.find(({ at }) => playOf(this.paced, at) > this.play + 1e-9);
     this.#seek(next ? playOf(this.paced, next.at) : 0);
   }
@@ -135,7 +141,7 @@ export class Microscope {
       const [a, b] = [this.places[from], this.places[to]];
       return svg("line", { class: "ms-link", x1: a.x, y1: a.y, x2: b.x, y2: b.y });
     });
-    const behind = lanes.flatMap((lane, index) => {
+    const replicaLinks = lanes.flatMap((lane, index) => {
       if (lane.role !== "replica") return [];
       const leader = lanes.findIndex((other) => other.cluster === lane.cluster);
       const [a, b] = [this.places[leader], this.places[index]];
@@ -149,7 +155,7 @@ export class Microscope {
       return svg("text", { class: "ms-cluster", x: first.x, y: LEADER_Y - LEADER_R - 10 }, `cluster ${cluster}`);
     });
     this.picture = svg("svg", { class: "microscope", viewBox: `0 0 ${WIDTH} ${height}`, role: "img" },
-      ...links, ...behind, ...titles, ...this.nodes.map(({ group }) => group), this.flights);
+      ...links, ...replicaLinks, ...titles, ...this.nodes.map(({ group }) => group), this.flights);
     this.stage.replaceChildren(this.picture);
   }
 
@@ -165,7 +171,7 @@ export class Microscope {
     return { group, glyph, lane };
   }
 
-  /** Draw the moment; returns its last step. */
+  /** Draw the current scene. Returns the index of the last step reached. */
   #show() {
     const at = momentOf(this.paced, this.play);
     const scene = sceneAt(this.chart, this.paced, at);
@@ -177,17 +183,17 @@ export class Microscope {
       attribute(group, "data-mark", state.mark || null);
       if (lane.cluster) text(glyph, state.no ? "×" : (GLYPHS[state.mark] ?? ""));
     });
-    this.#fly(scene.flights);
+    this.#drawMessages(scene.flights);
     const clock = `${millis(Math.min(this.chart.span, Math.max(0, at)))} of ${millis(this.chart.span)} ms`;
     text(find("[data-microscope-clock]", this.root), clock);
-    attribute(this.picture, "aria-label", `Slow motion at ${clock}: ${wordsOf(scene, this.chart.lanes)}`);
-    const place = Math.round(this.play * SCALE);
+    attribute(this.picture, "aria-label", `Slow motion at ${clock}: ${describeScene(scene, this.chart.lanes)}`);
+    const place = Math.round(this.play * SLIDER_STEPS);
     if (Number(this.position.value) !== place) this.position.value = place;
     attribute(this.position, "aria-valuetext", clock);
     return scene.row;
   }
 
-  #fly(flights) {
+  #drawMessages(flights) {
     while (this.flights.childElementCount > flights.length) this.flights.lastElementChild.remove();
     while (this.flights.childElementCount < flights.length) {
       this.flights.append(svg("g", {}, svg("circle", { class: "ms-dot", r: 6 }), svg("text", { class: "ms-word", y: 4 })));
@@ -196,8 +202,8 @@ export class Microscope {
       const dot = this.flights.children[index];
       const { x, y } = pointBetween(this.places[from], this.places[to], part);
       dot.setAttribute("transform", `translate(${x} ${y})`);
-      // Beside the dot, on the side where there is room.
-      const left = x > WIDTH * ROOM;
+      // Put the label on the side of the dot that has room for it.
+      const left = x > WIDTH * LABEL_FLIP;
       attribute(dot.lastElementChild, "x", left ? -10 : 10);
       dot.lastElementChild.style.textAnchor = left ? "end" : "start";
       attribute(dot, "class", `ms-flight ms-${m.replace(".", "-")}${guessed ? " ms-guessed" : ""}`);
@@ -214,7 +220,10 @@ function pointBetween(a, b, part) {
   return { x: a.x + ((b.x - a.x) * at) / far, y: a.y + ((b.y - a.y) * at) / far };
 }
 
-/** The client above, each cluster's leader below it, the leader's replicas in rows under it. */
+/**
+ * The position of each lane: the client at the top, the leaders below it, and each leader's replicas in rows below
+ * that.
+ */
 function placesOf(lanes) {
   const clusters = [...new Set(lanes.map(({ cluster }) => cluster).filter(Boolean))];
   const wide = WIDTH / Math.max(1, clusters.length);
@@ -233,13 +242,14 @@ function placesOf(lanes) {
   });
 }
 
-/** Which lanes exchange messages, each pair once. */
+/** The pairs of lanes that exchange messages, without duplicates. */
 function pairsOf(arrows) {
   const pairs = new Map(arrows.map(({ from, to }) => [[from, to].sort((a, b) => a - b).join(), [from, to]]));
   return [...pairs.values()];
 }
 
-function wordsOf(scene, lanes) {
+/** Describe a scene for screen readers. */
+function describeScene(scene, lanes) {
   const name = (index) => (lanes[index].cluster ? `n${lanes[index].node}` : "client");
   const moving = scene.flights.map(({ from, to, m }) => `${MESSAGES[m] ?? m} from ${name(from)} to ${name(to)}`);
   const standing = scene.lanes.flatMap(({ mark, phase, locked, no }, index) => {

@@ -4,17 +4,17 @@ import { attribute, find, make, show } from "../dom.js";
 import { count } from "../format.js";
 
 /** How long a finished move stays listed. */
-const STAYS_US = 6_000_000;
-const SHOWN = 24;
-const WORDS = { moving: "on its way", moved: "arrived", back: "went back" };
+const LISTED_FOR_US = 6_000_000;
+const ROWS_MAX = 24;
+const STATUS_LABELS = { moving: "on its way", moved: "arrived", back: "went back" };
 
 /**
- * By cluster, accounts that leave it or arrive there now or did a moment ago, newest first.
+ * For each cluster, the accounts that are leaving or arriving, or did so in the last few seconds, newest first.
  * @param {object} view the displayed state
  * @returns {{id: number, leaving: object[], arriving: object[]}[]}
  */
 export function ends(view) {
-  const recent = (view.moves ?? []).filter((one) => one.is === "moving" || view.ts - one.ts < STAYS_US);
+  const recent = (view.moves ?? []).filter((one) => one.is === "moving" || view.ts - one.ts < LISTED_FOR_US);
   const rows = recent.toReversed().flatMap((one) => one.accounts.map((account) => ({ ...one, account })));
   return Object.values(view.clusters).map(({ id }) => ({
     id,
@@ -24,18 +24,21 @@ export function ends(view) {
 }
 
 function list(rows, other, redistributions) {
-  const items = rows.slice(0, SHOWN).map((row) => {
+  const items = rows.slice(0, ROWS_MAX).map((row) => {
     const link = redistributions ? make("a", {
-      href: `${redistributions}${row.plan}/?account=${row.account}#why`, title: `${WORDS[row.is]}. Why?`,
-    }, String(row.account)) : make("span", { title: WORDS[row.is] }, String(row.account));
+      href: `${redistributions}${row.plan}/?account=${row.account}#why`, title: `${STATUS_LABELS[row.is]}. Why?`,
+    }, String(row.account)) : make("span", { title: STATUS_LABELS[row.is] }, String(row.account));
     return make("li", { "data-is": row.is }, link, " ",
       make("span", { class: "tag cluster-tag", "data-hue": String(other(row)) }, `C${other(row)}`));
   });
-  if (rows.length > SHOWN) items.push(make("li", { class: "muted" }, `and ${count(rows.length - SHOWN)} more`));
+  if (rows.length > ROWS_MAX) items.push(make("li", { class: "muted" }, `and ${count(rows.length - ROWS_MAX)} more`));
   return make("ul", { class: "move-list" }, ...items);
 }
 
-/** `data-redistributions` of the root: the base URL of plan pages; without it there are no links. */
+/**
+ * The list in the element `root`. Its `data-redistributions` attribute is the base URL of the plans' pages; without it,
+ * accounts are not linked.
+ */
 export class MoveList {
   constructor(root) {
     this.root = root;
@@ -47,7 +50,7 @@ export class MoveList {
     const any = clusters.some(({ leaving }) => leaving.length);
     show(find("[data-moves=none]"), !any);
     const key = JSON.stringify(clusters.map(({ leaving, arriving }) => [leaving, arriving].map((rows) =>
-      rows.slice(0, SHOWN + 1).map(({ account, is, batch }) => `${account}${is}${batch}`))));
+      rows.slice(0, ROWS_MAX + 1).map(({ account, is, batch }) => `${account}${is}${batch}`))));
     if (key === this.shown) return;
     this.shown = key;
     const { redistributions } = this.root.dataset;

@@ -1,6 +1,8 @@
 /**
- * Messages as dots on a canvas over the stage, at real rates: the exact counts per link and window (`agg.links`) are
- * sampled, so that a link shows about 1 + 3·log10(rate) dots, at most DOTS_MAX in all.
+ * Animates messages as dots on a canvas that lies over the node cards (stage.js).
+ *
+ * Nodes report exact message counts per link for each short reporting window (`agg.links` in the trace). The counts are
+ * sampled, so that a link shows about 1 + 3·log10(rate) dots and the page at most DOTS_MAX.
  */
 
 import { colour, find, findAll, text } from "../dom.js";
@@ -9,16 +11,16 @@ import { CLASSES, classOf } from "../select.js";
 export const DOTS_MAX = 300;
 /** Seconds a dot takes to cross its link. */
 const TRAVEL_S = 1.1;
-/** Start delay per class in seconds, so that a reply follows its request. */
-const SETS_OFF_S = { accept: 0, accepted: TRAVEL_S, repair: 2 * TRAVEL_S, election: 0, twopc: 0, heartbeat: 0 };
+/** The start delay for each class of message, in seconds, so that a reply follows its request. */
+const START_DELAY_S = { accept: 0, accepted: TRAVEL_S, repair: 2 * TRAVEL_S, election: 0, twopc: 0, heartbeat: 0 };
 /** Dots keep to the right of the line by this many pixels, so that both directions show. */
 const SIDE = 4.5;
-/** However slow the playback, dots still move. */
+/** The lowest animation speed, so that dots still move in very slow playback. */
 const PACE_MIN = 0.02;
-/** A larger time step counts as a seek; a link with older counts is idle. */
+/** A jump in time larger than this counts as a seek. A link whose counts are older than this counts as idle. */
 const JUMP_US = 5_000_000;
 /** Weight of the newest window in the running rate of a link. */
-const NEWEST = 0.1;
+const NEWEST_WEIGHT = 0.1;
 
 /** The share of messages that become dots, given their rate per second. */
 export function shareDrawn(rate) {
@@ -29,7 +31,7 @@ export function shareDrawn(rate) {
 /** Whether a node at either end of a link is not up, so that no message gets through. */
 const isOff = ({ nodes }, key) => key.split(">").some((id) => nodes?.[id] && nodes[id].up !== "up");
 
-/** Decides which messages become dots. Holds running rates; does not draw. */
+/** Decides which messages become dots, from a moving average of each link's rate. It does not draw. */
 export class Sampler {
   constructor() {
     this.links = new Map();
@@ -37,15 +39,18 @@ export class Sampler {
   }
 
   /**
-   * Dots for the windows that are new in `view`: [{a, b, cls, delay}] with seconds, and how many messages they stand for.
-   * `isElsewhere`: the view has jumped in time, so dots in flight are stale.
+   * Sample the reporting windows that are new in `view`.
+   *
+   * Each of the returned `dots` has a sender `a`, a receiver `b`, a message class and a delay in seconds. `messages` is
+   * how many messages they represent. `isElsewhere` is true if the view has jumped in time, which makes the dots in
+   * flight stale.
    */
   take(view) {
     const dots = [];
     let messages = 0;
     const isBack = view.ts < this.ts;
     const isElsewhere = isBack || view.ts - this.ts > JUMP_US;
-    // After a backward seek, the known windows are in the future.
+    // After a backward seek, the stored windows lie in the future and would hide the new ones.
     if (isBack) this.links.clear();
     this.ts = view.ts;
     for (const [key, link] of Object.entries(view.links)) {
@@ -69,7 +74,8 @@ export class Sampler {
     for (const cls of CLASSES) {
       const seen = counts[cls] ?? 0;
       const rate = (seen * 1000) / link.window;
-      known.rates[cls] = (known.rates[cls] ?? 0) * (1 - NEWEST) + rate * NEWEST;
+      known.rates[cls] = (known.rates[cls] ?? 0) * (1 - NEWEST_WEIGHT) + rate * NEWEST_WEIGHT;
+      // `owed` carries the fraction of a dot that was left over from the previous window.
       const due = (known.owed[cls] ?? 0) + seen * shareDrawn(known.rates[cls]);
       const whole = Math.floor(due + 1e-9);
       known.owed[cls] = due - whole;
@@ -91,10 +97,11 @@ export class Particles {
     /** Animation time in seconds: real time, or slower in slow playback. */
     this.clock = 0;
     this.pace = 1;
-    this.still = matchMedia("(prefers-reduced-motion: reduce)");
+    this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.running = false;
+    /** Decaying sums of the dots drawn and of the messages that they represent, for the legend. */
     this.drawn = 0;
-    this.stood = 0;
+    this.represented = 0;
     stage.onLayout(() => this.#fit());
     this.recolour();
     canvas.hidden = false;
@@ -117,13 +124,13 @@ export class Particles {
     this.pace = Math.max(PACE_MIN, Math.min(1, speed));
     const { dots, messages, isElsewhere } = this.sampler.take(view);
     if (isElsewhere) this.dots = [];
-    if (held || this.still.matches) return;
+    if (held || this.reducedMotion.matches) return;
     for (const dot of dots) {
       if (this.dots.length >= DOTS_MAX) break;
-      this.dots.push({ ...dot, born: this.clock + SETS_OFF_S[dot.cls] + dot.delay });
+      this.dots.push({ ...dot, born: this.clock + START_DELAY_S[dot.cls] + dot.delay });
     }
     this.drawn = this.drawn * 0.98 + dots.length;
-    this.stood = this.stood * 0.98 + messages;
+    this.represented = this.represented * 0.98 + messages;
     if (this.dots.length && !this.running) {
       this.running = true;
       this.last = performance.now() / 1000;
@@ -133,7 +140,7 @@ export class Particles {
 
   /** About how many messages one dot stands for. */
   messagesPerDot() {
-    return this.drawn < 1 ? 1 : Math.max(1, Math.round(this.stood / this.drawn));
+    return this.drawn < 1 ? 1 : Math.max(1, Math.round(this.represented / this.drawn));
   }
 
   #fit() {
@@ -161,7 +168,7 @@ export class Particles {
 
   #draw() {
     const now = performance.now() / 1000;
-    // Dots do not advance while the view is held or the page is hidden.
+    // Dots stand still while the view is paused. The cap on the step stops them from jumping after the page was hidden.
     if (!this.held) this.clock += Math.min(0.25, now - this.last) * this.pace;
     this.last = now;
     this.dots = this.dots.filter((dot) => this.clock - dot.born < TRAVEL_S);

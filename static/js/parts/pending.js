@@ -2,19 +2,19 @@
 
 import { find, text } from "../dom.js";
 
-const AFTER_MS = 500;
+const SHOW_AFTER_MS = 500;
 /** The notice times out, since a cancelled navigation fires no event. */
-const AT_MOST_MS = 60_000;
-const WORDS = "The site is working on it…";
-/** Requests of these events come from a visitor; the others are a page's own updates. */
-const BY_HAND = new Set(["click", "submit", "change"]);
+const HIDE_AFTER_MS = 60_000;
+const NOTICE = "The site is working on it…";
+/** An htmx request triggered by one of these events comes from the visitor. Other requests are background updates. */
+const USER_EVENTS = new Set(["click", "submit", "change"]);
 
 let timer = 0;
 /** The button that sent a form; disabled until the response arrives. */
 let pressed = null;
 
 function press(button) {
-  // Wait until the browser has read the form: a disabled button does not count as pressed.
+  // Wait until the browser has read the form, because it leaves a disabled button's name and value out of the request.
   setTimeout(() => {
     pressed = button;
     button.disabled = true;
@@ -32,9 +32,9 @@ function release() {
 function begin() {
   clearTimeout(timer);
   timer = setTimeout(() => {
-    text(find("[data-pending]"), WORDS);
-    timer = setTimeout(end, AT_MOST_MS);
-  }, AFTER_MS);
+    text(find("[data-pending]"), NOTICE);
+    timer = setTimeout(end, HIDE_AFTER_MS);
+  }, SHOW_AFTER_MS);
 }
 
 function end() {
@@ -44,7 +44,7 @@ function end() {
 }
 
 /** Whether a click leads to another page of the site. URLs below /api/ are downloads: the page stays. */
-function leaves(event) {
+function leavesPage(event) {
   const link = event.target.closest?.("a[href]");
   if (!link || link.target || event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return false;
   const { origin, pathname, search } = new URL(link.href);
@@ -55,7 +55,7 @@ function leaves(event) {
 export function startPending() {
   // Listen on the window, so that other handlers can prevent the default first.
   addEventListener("click", (event) => {
-    if (!event.defaultPrevented && leaves(event)) begin();
+    if (!event.defaultPrevented && leavesPage(event)) begin();
   });
   addEventListener("submit", (event) => {
     const { method, action } = event.target;
@@ -63,9 +63,9 @@ export function startPending() {
     begin();
     if (event.submitter) press(event.submitter);
   });
-  const isByHand = ({ detail }) => BY_HAND.has(detail.requestConfig?.triggeringEvent?.type);
-  document.addEventListener("htmx:beforeRequest", (event) => isByHand(event) && begin());
-  document.addEventListener("htmx:afterRequest", (event) => isByHand(event) && end());
+  const isFromUser = ({ detail }) => USER_EVENTS.has(detail.requestConfig?.triggeringEvent?.type);
+  document.addEventListener("htmx:beforeRequest", (event) => isFromUser(event) && begin());
+  document.addEventListener("htmx:afterRequest", (event) => isFromUser(event) && end());
   // A page restored from the back/forward cache would still look busy.
   addEventListener("pageshow", end);
 }

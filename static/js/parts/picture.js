@@ -1,18 +1,21 @@
 /**
- * A picture (PNG) of what a page shows, made in the browser: the elements are copied with their computed styles into an
- * SVG, canvases as images of themselves, icons out of the sprite, and the SVG is drawn on a canvas.
+ * Takes a PNG screenshot of the page, in the browser.
+ *
+ * The elements are copied with their computed styles into an SVG, which is then drawn on a canvas. Canvases are
+ * embedded as images, and icons are inlined from the sprite sheet.
  */
 
 import { colour, find, findAll, make } from "../dom.js";
 
 const SVG = "http://www.w3.org/2000/svg";
-/** Browsers draw no larger canvas; a longer page is cut. */
+/** The largest canvas side that browsers support, in pixels. A longer page is cut off. */
 const SIDE_MAX = 16_000;
 const MARGIN = 16;
 /** Elements left out of the image. */
 const LEFT_OUT = "script, [hidden], .unseen, dialog";
-const KEPT_ATTRIBUTES = ["type", "placeholder", "colspan", "rowspan", "start", "open", "max", "checked"];
-const LEFT_ATTRIBUTES = /^(class|style|href|id|tabindex|role|aria-.*|data-.*|xmlns.*|on.*)$/;
+/** An HTML element keeps only `HTML_ATTRIBUTES`. An SVG element keeps all but `DROPPED_SVG_ATTRIBUTES`. */
+const HTML_ATTRIBUTES = ["type", "placeholder", "colspan", "rowspan", "start", "open", "max", "checked"];
+const DROPPED_SVG_ATTRIBUTES = /^(class|style|href|id|tabindex|role|aria-.*|data-.*|xmlns.*|on.*)$/;
 /** Styles that are copied; others have no effect on these pages. */
 const STYLES = [
   "display", "position", "inset", "z-index", "float", "box-sizing", "width", "height", "min-width", "min-height", "max-width",
@@ -27,9 +30,9 @@ const STYLES = [
   "stroke-opacity", "vector-effect", "writing-mode",
 ];
 
-const NAMES = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;" };
+const ENTITIES = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;" };
 // Remove characters that XML forbids, and escape markup.
-const escaped = (words) => words.replace(/[^\t\n\r\u{20}-\u{D7FF}\u{E000}-\u{FFFD}\u{10000}-\u{10FFFF}]/gu, "").replace(/[&<>"]/g, (sign) => NAMES[sign]);
+const escaped = (words) => words.replace(/[^\t\n\r\u{20}-\u{D7FF}\u{E000}-\u{FFFD}\u{10000}-\u{10FFFF}]/gu, "").replace(/[&<>"]/g, (sign) => ENTITIES[sign]);
 
 /**
  * An element as self-contained XML. It is built as text because the page's CSP forbids setting style attributes; the
@@ -59,7 +62,7 @@ function pseudo(element, which) {
 }
 
 function attributesOf(element) {
-  const names = element instanceof SVGElement ? element.getAttributeNames().filter((name) => !LEFT_ATTRIBUTES.test(name)) : KEPT_ATTRIBUTES;
+  const names = element instanceof SVGElement ? element.getAttributeNames().filter((name) => !DROPPED_SVG_ATTRIBUTES.test(name)) : HTML_ATTRIBUTES;
   const pairs = names.filter((name) => element.hasAttribute(name)).map((name) => [name, element.getAttribute(name)]);
   if (element.localName === "input") pairs.push(["value", element.value]);
   if (element.localName === "svg") pairs.push(["xmlns", SVG]);
@@ -76,7 +79,7 @@ function styles(style) {
 
 const imageOf = (canvas) => (canvas.width && canvas.height ? canvas.toDataURL() : "data:,");
 
-/** Inline the symbol of a `use`: an image cannot fetch the sprite. */
+/** Inline the symbol that a `<use>` element refers to, because an image cannot fetch the sprite sheet. */
 function iconOf(use, icons) {
   const symbol = icons.get(use.getAttribute("href")?.split("#")[1]);
   if (!symbol) return "";
@@ -89,16 +92,18 @@ async function sprite() {
   return new Map([...parsed.querySelectorAll("symbol")].map((symbol) => [symbol.id, symbol]));
 }
 
-/** Inline the page's fonts, which an image cannot fetch, to keep glyphs and line breaks. */
+/**
+ * The page's fonts as inline `@font-face` rules. An image cannot fetch fonts, and others would change the line breaks.
+ */
 async function fonts() {
   const rules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules].map((rule) => [rule, sheet.href]));
   const faces = rules.filter(([rule]) => rule instanceof CSSFontFaceRule);
   return Promise.all(faces.map(async ([rule, href]) => {
     const source = new URL(/url\("?([^")]+)"?\)/.exec(rule.style.getPropertyValue("src"))[1], href);
     const bytes = new Uint8Array(await (await fetch(source)).arrayBuffer());
-    const packed = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
-    const told = ["font-family", "font-style", "font-weight"].map((name) => `${name}:${rule.style.getPropertyValue(name)}`);
-    return `@font-face{${told.join(";")};src:url(data:font/woff2;base64,${packed})}`;
+    const base64 = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+    const descriptors = ["font-family", "font-style", "font-weight"].map((name) => `${name}:${rule.style.getPropertyValue(name)}`);
+    return `@font-face{${descriptors.join(";")};src:url(data:font/woff2;base64,${base64})}`;
   }));
 }
 

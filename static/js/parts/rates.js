@@ -1,4 +1,4 @@
-/** The table beside the canvas: messages per second on each link. Filled only while it is open. */
+/** The table of messages per second on each link, on the Cluster page. It is updated only while it is expanded. */
 
 import { find, make } from "../dom.js";
 import { rate } from "../format.js";

@@ -1,18 +1,18 @@
-/** Forms with `data-reads`: after a second they say that the site is still reading the file. */
+/** A second after a form with `data-reads` is submitted, shows a notice that the site is still reading the file. */
 
 import { find, findAll, show } from "../dom.js";
 
-const PATIENCE_MS = 1000;
+const NOTICE_DELAY_MS = 1000;
 
 for (const form of findAll("form[data-reads]")) {
-  const words = find("[data-reading]", form);
-  let due = 0;
+  const notice = find("[data-reading]", form);
+  let timer = 0;
   form.addEventListener("submit", () => {
-    due = setTimeout(() => show(words, true), PATIENCE_MS);
+    timer = setTimeout(() => show(notice, true), NOTICE_DELAY_MS);
   });
-  // Back restores the page as it was left.
+  // The Back button restores the page as it was left, with the notice still visible.
   window.addEventListener("pageshow", () => {
-    clearTimeout(due);
-    show(words, false);
+    clearTimeout(timer);
+    show(notice, false);
   });
 }

@@ -1,4 +1,4 @@
-/** The transactions of a recording: a list with a filter, and the one selected in the URL. */
+/** Lists the transactions of a recording, with filters, and shows the steps of the one that the URL selects. */
 
 import { addressWith, asked, keep } from "../address.js";
 import { attribute, find, findAll, icon, make, show, text } from "../dom.js";
@@ -21,14 +21,17 @@ export function queryOf({ outcome, account, ambient }, before = null) {
   return query;
 }
 
-/** The line above the steps of a transaction. */
+/** The heading above the steps of a transaction. */
 export function titleOf({ id, from, to, amt, parties, outcome }) {
   const what = from && parties <= 2 ? `${count(amt)} from account ${from} to ${to}` : `Transaction ${id}`;
   return `${what}: ${outcome === "unknown" ? "no event says what became of it" : outcome}`;
 }
 
 export class RecordedList {
-  /** @param {object} shell as pages get it @param {string} base URL of the recording, below /api/ */
+  /**
+   * @param {object} shell the object that shell.js passes to a page's `start`
+   * @param {string} base the recording's REST path, relative to /api/
+   */
   constructor(shell, base) {
     this.shell = shell;
     this.base = base;
@@ -37,10 +40,10 @@ export class RecordedList {
     this.form = find("[data-recorded-filter]");
     this.body = find("[data-recorded-rows]");
     this.more = find("[data-recorded-more]");
-    this.said = find("[data-recorded-said]");
+    this.statusLine = find("[data-recorded-said]");
     this.next = null;
-    this.turn = 0;
-    this.chosen = "";
+    this.requestNumber = 0;
+    this.selectedTx = "";
     this.#listen();
   }
 
@@ -51,7 +54,7 @@ export class RecordedList {
     if (ambient) ambient.checked = asked("ambient") !== "0";
     await Promise.all([this.#list(), this.choose(asked("tx"))]);
     this.panel.dataset.recordedReady = "";
-    // At page load, the fragment's target was missing or elsewhere.
+    // When the page loaded, the target of the URL fragment did not exist yet or was in another position.
     document.getElementById(location.hash.slice(1))?.scrollIntoView();
   }
 
@@ -92,27 +95,27 @@ export class RecordedList {
     this.panel.scrollIntoView({ block: "nearest" });
   }
 
-  /** Show the steps of a transaction; "" for none. */
+  /** Show the steps of a transaction. An id of "" hides them. */
   async choose(tx) {
-    this.chosen = tx;
+    this.selectedTx = tx;
     keep({ tx });
-    this.#mark();
+    this.#highlightSelected();
     this.steps.clear();
     show(this.panel, tx !== "");
     if (tx === "") return;
     text(find("[data-steps-title]", this.panel), "How it came about");
     this.steps.say("Reading its steps…");
-    let found;
+    let transaction;
     try {
-      found = await read(`${this.base}transactions/${encodeURIComponent(tx)}`);
+      transaction = await read(`${this.base}transactions/${encodeURIComponent(tx)}`);
     } catch (error) {
-      if (this.chosen === tx) this.steps.say(`Its steps cannot be shown: ${error.message}`);
+      if (this.selectedTx === tx) this.steps.say(`Its steps cannot be shown: ${error.message}`);
       return;
     }
-    if (this.chosen !== tx) return;
-    text(find("[data-steps-title]", this.panel), titleOf(found));
+    if (this.selectedTx !== tx) return;
+    text(find("[data-steps-title]", this.panel), titleOf(transaction));
     this.steps.say("");
-    this.steps.update(found.steps, found.clusters);
+    this.steps.update(transaction.steps, transaction.clusters);
   }
 
   /** Reload the list with the URL's filters. */
@@ -127,24 +130,24 @@ export class RecordedList {
 
   /** Fetch the next rows; ignore the response if a newer request has started. */
   async #fetch(place) {
-    this.turn += 1;
-    const { turn } = this;
+    this.requestNumber += 1;
+    const { requestNumber } = this;
     const filters = Object.fromEntries(FILTERS.map((name) => [name, asked(name)]));
-    let told;
+    let page;
     try {
-      told = await read(`${this.base}transactions?${queryOf(filters, this.next)}`);
+      page = await read(`${this.base}transactions?${queryOf(filters, this.next)}`);
     } catch (error) {
-      if (turn === this.turn) text(this.said, `The transactions cannot be listed: ${error.message}`);
+      if (requestNumber === this.requestNumber) text(this.statusLine, `The transactions cannot be listed: ${error.message}`);
       return;
     }
-    if (turn !== this.turn) return;
-    place(told.transactions.map((row) => this.#row(row)));
-    this.next = told.next;
-    show(this.more.parentElement, told.next !== null);
+    if (requestNumber !== this.requestNumber) return;
+    place(page.transactions.map((row) => this.#row(row)));
+    this.next = page.next;
+    show(this.more.parentElement, page.next !== null);
     const { length } = this.body.children;
     show(find("[data-recorded-table]"), length > 0);
-    text(this.said, wordsOf(length, told, FILTERS.some((name) => filters[name] !== "")));
-    this.#mark();
+    text(this.statusLine, listSummary(length, page, FILTERS.some((name) => filters[name] !== "")));
+    this.#highlightSelected();
   }
 
   #row(row) {
@@ -172,8 +175,8 @@ export class RecordedList {
     return { src: store.view.src, start: store.timeline?.start ?? 0 };
   }
 
-  #mark() {
-    for (const row of findAll("tr", this.body)) attribute(row, "aria-current", row.dataset.row === this.chosen ? "true" : null);
+  #highlightSelected() {
+    for (const row of findAll("tr", this.body)) attribute(row, "aria-current", row.dataset.row === this.selectedTx ? "true" : null);
   }
 }
 
@@ -182,10 +185,11 @@ const accountFilter = (account) => make("a", {
   href: addressWith({ account }), "data-account": account, title: `Only transactions of account ${account}`,
 }, String(account));
 
-function wordsOf(length, { next, left_out: leftOut }, filtered) {
+function listSummary(length, { next, left_out: leftOut }, filtered) {
   if (length === 0) {
     return filtered ? "No transaction of this recording fits the filter."
-      : "This recording has no transactions. Those from forms and single calls are always recorded; of others a sample, while a page is open.";
+      : "This recording has no transactions. Transactions from forms and single API calls are always recorded. "
+        + "Others are sampled, and only while a page is open.";
   }
   const more = next !== null ? ", older ones below" : "";
   const lost = leftOut > 0 ? `; ${count(leftOut)} older ones are not listed` : "";

@@ -1,4 +1,7 @@
-/** The shard map of a recording at the current moment, with its clusters, moved accounts and activity. */
+/**
+ * The shard map of a recording at the playback position, with tables of its clusters, its moved accounts and its
+ * busiest accounts. An account is "away" if it is no longer in its first cluster, its "home".
+ */
 
 import { historyAt, hottestAt, RECENT_S } from "../busy.js";
 import { attribute, find, make, show, text } from "../dom.js";
@@ -11,7 +14,7 @@ const AWAY_ROWS = 200;
 
 const tag = (cluster) => make("span", { class: "tag cluster-tag", "data-hue": String(cluster) }, `C${cluster}`);
 
-/** What a map shows, in words. */
+/** Describe a map for screen readers. */
 export function wordsOf({ accounts, clusters, away, moving, full }) {
   const owned = clusters.map(({ id, accounts: owns }) => `C${id} ${count(owns)}`).join(", ");
   return `Map of ${count(accounts)} accounts at this moment: ${owned}. ${full ? "At least " : ""}${count(away.length)} away from `
@@ -25,8 +28,8 @@ export class RecordedMap {
     this.map = new ShardMap(this.canvas, find("[data-map=cursor]"));
     this.moves = new MoveList(find("[data-moves=ends]"));
     this.shown = null;
-    this.open = find("[data-map=away-panel]");
-    this.open.addEventListener("toggle", () => this.#away());
+    this.movedPanel = find("[data-map=away-panel]");
+    this.movedPanel.addEventListener("toggle", () => this.#listMovedAccounts());
   }
 
   draw() {
@@ -44,21 +47,21 @@ export class RecordedMap {
       make("th", { scope: "row" }, tag(id)),
       ...[accounts, came, left].map((value) => make("td", { class: "num" }, count(value))))));
     text(find("[data-map=away-title]"), `${map.full ? "At least " : ""}${count(map.away.length)} away from their first home`);
-    this.#away();
-    this.#busy(view, map.accounts);
+    this.#listMovedAccounts();
+    this.#showActivity(view, map.accounts);
   }
 
-  #busy(view, accounts) {
+  #showActivity(view, accounts) {
     const history = historyAt(view, accounts);
     show(find("[data-map=busy]"), history !== null);
     drawHistory(find("[data-map=history]"), history, accounts);
     const hottest = hottestAt(view).map(([account, uses]) => `${account} (${count(uses)})`).join(", ");
-    text(find("[data-map=hottest]"), hottest ? `Busiest in the last ${RECENT_S} s, with how often at least: ${hottest}.` : "");
+    text(find("[data-map=hottest]"), hottest ? `Busiest in the last ${RECENT_S} s (at least this many accesses): ${hottest}.` : "");
   }
 
-  /** The list of accounts, made when it is opened. */
-  #away() {
-    if (!this.open.open || !this.shown) return;
+  /** Fill the table of moved accounts, but only while its panel is open. */
+  #listMovedAccounts() {
+    if (!this.movedPanel.open || !this.shown) return;
     const { away } = this.shown;
     find("[data-map=away]").replaceChildren(...away.slice(0, AWAY_ROWS).map(({ account, home, cluster }) => make("tr", {},
       make("th", { scope: "row", class: "num" }, String(account)), make("td", {}, tag(home)), make("td", {}, tag(cluster)))));

@@ -1,9 +1,11 @@
-/** The last messages of external nodes, up to the current moment. */
+/**
+ * For a recording of an external program, draws the last messages before the playback position in a space-time diagram.
+ */
 
 import { lastMessages } from "../spacetime.js";
 import { SpaceTime } from "./spacetime.js";
 
-const LAST = 30;
+const RECENT_MESSAGES = 30;
 
 export class RecordedMessages {
   /** @param {HTMLElement} root */
@@ -14,10 +16,10 @@ export class RecordedMessages {
   update(view) {
     const [cluster] = Object.values(view.clusters);
     const group = view.paxos[cluster.id];
-    const ends = new Set(lastMessages(group, LAST).flatMap(({ n, to }) => [n, to]));
-    // Clients and services are never reported as up: they get a lane only if they have a message.
+    const ends = new Set(lastMessages(group, RECENT_MESSAGES).flatMap(({ n, to }) => [n, to]));
+    // Clients and services never report being up. They get a line in the diagram only if they have a message in it.
     const lanes = cluster.nodes.filter((id) => ends.has(id) || view.nodes[id].up !== "unknown");
     const nodes = lanes.map((id) => ({ id, name: cluster.names[id] }));
-    this.diagram.update(group, nodes, { most: LAST }, { name: "the last moment", grows: false });
+    this.diagram.update(group, nodes, { most: RECENT_MESSAGES }, { name: "the last moment", grows: false });
   }
 }

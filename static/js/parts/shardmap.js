@@ -1,25 +1,31 @@
-/** The map of all accounts on a canvas, with a cursor; and accounts over time on another. */
+/**
+ * Draws the shard map, which shows all accounts and has a cursor, and a heat map of accesses over time. Heat is the
+ * number of recent accesses. An account's home is the cluster that owned it first.
+ */
 
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
 import { channels, cividis, shape, share, tinted } from "./heat.js";
 
 const HUES = 6;
-const lineOf = (size, least) => Math.max(least, Math.min(LINE_MOST * devicePixelRatio, size / 4));
+const lineWidthFor = (size, least) => Math.max(least, Math.min(LINE_MAX_PX * devicePixelRatio, size / 4));
 const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;
 /** Heat assumed for a cell without data. */
 const UNKNOWN_HEAT = 0.75;
 /** Minimum size of a migrating account, in device pixels. */
-const MOVING_LEAST = 5;
+const MOVING_MIN_PX = 5;
 /** Maximum line width and hatch spacing for large cells, in CSS pixels. */
-const LINE_MOST = 3;
+const LINE_MAX_PX = 3;
 const HATCH_EVERY = 10;
 
-/** One cell per account, or per run of neighbours: hue is the cluster, lightness the heat, where it is known. */
+/**
+ * The map has one cell per account, or per range of accounts in a large bank. A cell's colour shows its cluster, and
+ * the colour's strength shows its heat. `caption` is the element that describes the cell under the cursor.
+ */
 export class ShardMap {
-  constructor(canvas, said) {
+  constructor(canvas, caption) {
     this.canvas = canvas;
-    this.said = said;
+    this.caption = caption;
     this.cursor = null;
     /** The account at which the cursor starts; 0 for none. */
     this.wanted = 0;
@@ -34,7 +40,7 @@ export class ShardMap {
     if (this.wanted > 0 && this.wanted <= map.accounts) this.cursor = Math.floor((this.wanted - 1) / map.per_cell);
     this.wanted = 0;
     this.draw();
-    this.#say();
+    this.#describeCursor();
   }
 
   draw() {
@@ -60,7 +66,7 @@ export class ShardMap {
     map.moving.forEach((moving) => this.#hatch(context, scale, moving));
     if (this.cursor === null) return;
     context.strokeStyle = colour("--text");
-    context.lineWidth = lineOf(scale, 2);
+    context.lineWidth = lineWidthFor(scale, 2);
     context.strokeRect(...this.#corner(this.cursor, scale), scale, scale);
   }
 
@@ -70,12 +76,12 @@ export class ShardMap {
 
   /** Hatch a migrating account in its target cluster's colour. */
   #hatch(context, scale, { account, to }) {
-    const size = Math.max(scale, MOVING_LEAST);
+    const size = Math.max(scale, MOVING_MIN_PX);
     const [left, top] = this.#corner(Math.floor((account - 1) / this.map.per_cell), scale);
     context.fillStyle = colour("--surface");
     context.fillRect(left, top, size, size);
     context.strokeStyle = colour(hue(to));
-    context.lineWidth = lineOf(size, 1);
+    context.lineWidth = lineWidthFor(size, 1);
     context.save();
     context.beginPath();
     context.rect(left, top, size, size);
@@ -111,10 +117,10 @@ export class ShardMap {
   #move(cell) {
     this.cursor = Math.min(this.map.cells.length - 1, Math.max(0, cell));
     this.draw();
-    this.#say();
+    this.#describeCursor();
   }
 
-  #say() {
+  #describeCursor() {
     const { map, cursor } = this;
     if (cursor === null) return;
     const first = cursor * map.per_cell + 1;
@@ -123,18 +129,21 @@ export class ShardMap {
     const moving = map.moving.find(({ account }) => account >= first && account <= last);
     const way = moving ? `, on the way from C${moving.from} to C${moving.to}` : "";
     const home = map.homes && map.homes[cursor] !== map.cells[cursor] ? `, whose first home is C${map.homes[cursor]}` : "";
-    text(this.said, `${name}: C${map.cells[cursor]}${home}${heatInWords(map, cursor)}${way}.`);
+    text(this.caption, `${name}: C${map.cells[cursor]}${home}${heatInWords(map, cursor)}${way}.`);
   }
 }
 
-/** Describe the accesses to a cell's accounts, or to their bin if only that is known. */
+/** Describe the accesses to a cell's accounts or, if only that is known, to the `near` accounts around it. */
 function heatInWords({ heat, near, recent_s: seconds }, cell) {
   if (!heat) return "";
   const around = near ? ` to the ${count(near)} accounts around it` : "";
   return `, ${count(heat[cell])} accesses${around} in the last ${seconds} s`;
 }
 
-/** Rows of time, newest on top, columns of neighbouring accounts; brighter is busier. Null: nothing is known. */
+/**
+ * Draw accesses over time. Each row is a period, newest on top, and each column is a range of accounts. Brighter means
+ * busier. `history` is null if nothing was recorded.
+ */
 export function drawHistory(canvas, history, accounts) {
   show(canvas, history !== null);
   if (!history) {

@@ -1,4 +1,7 @@
-/** The cross-shard share and the throughput, second by second, each with its prediction. Drawn with uPlot. */
+/**
+ * Charts a redistribution's effect with uPlot: the share of cross-shard transactions and the throughput, second by
+ * second, each with the plan's prediction.
+ */
 
 import { attribute, colour, find, text } from "../dom.js";
 import { count } from "../format.js";
@@ -9,36 +12,40 @@ const percent = (value) => (value === null || value === undefined ? "–" : `${v
 const rate = (value) => (value === null || value === undefined ? "–" : `${count(Math.round(value))} /s`);
 
 /**
- * Columns for the chart: seconds since the moves began (relative to now until they do); share (measured, before,
- * predicted); throughput (measured, predicted). Predictions start with the moves.
- * @param {object} one the document of a redistribution
+ * The chart's columns, in order:
+ * - seconds since the moves began (relative to now, if they have not begun);
+ * - the cross-shard share: measured, before the moves, and predicted;
+ * - the throughput: measured and predicted.
+ *
+ * The predictions are drawn from the start of the moves.
+ * @param {object} redistribution as REST returns it
  */
-export function columns(one) {
-  const rows = one.series.length ? one.series : [[0], [1]];
+export function columns(redistribution) {
+  const rows = redistribution.series.length ? redistribution.series : [[0], [1]];
   const begun = rows.some(([at]) => at >= 0);
   const after = (value) => rows.map(([at]) => (at >= 0 || !begun ? (value ?? null) : null));
   return [
     rows.map(([at]) => at),
-    rows.map(([, share]) => share ?? null), rows.map(() => one.before?.cross_shard_pct ?? null),
-    after(one.predicted?.cross_shard_pct),
-    rows.map(([, , , tps]) => tps ?? null), after(one.predicted?.throughput_tps),
+    rows.map(([, share]) => share ?? null), rows.map(() => redistribution.before?.cross_shard_pct ?? null),
+    after(redistribution.predicted?.cross_shard_pct),
+    rows.map(([, , , tps]) => tps ?? null), after(redistribution.predicted?.throughput_tps),
   ];
 }
 
 /** What the chart shows, in words. */
-export function words(one) {
-  const last = one.series.findLast(([, share]) => share !== null && share !== undefined);
+export function words(redistribution) {
+  const last = redistribution.series.findLast(([, share]) => share !== null && share !== undefined);
   if (!last) return "Nothing measured yet.";
   const [, share, , tps] = last;
   const compared = [
-    one.before ? `Before ${percent(one.before.cross_shard_pct)}` : "",
-    one.predicted ? `predicted ${percent(one.predicted.cross_shard_pct)}` : "",
+    redistribution.before ? `Before ${percent(redistribution.before.cross_shard_pct)}` : "",
+    redistribution.predicted ? `predicted ${percent(redistribution.predicted.cross_shard_pct)}` : "",
   ].filter(Boolean).join(", ");
   const speed = tps ? ` ${rate(tps)} committed` : "";
-  const faster = tps && one.before?.throughput_tps && one.started
-    ? `, ${(tps / one.before.throughput_tps).toFixed(1)} times as many as before` : "";
-  const hoped = one.predicted?.throughput_tps ? `; expected ${rate(one.predicted.throughput_tps)}` : "";
-  return `Now ${percent(share)} across clusters.${compared ? ` ${compared}.` : ""}${speed}${faster}${speed ? hoped : ""}${speed ? "." : ""}`;
+  const faster = tps && redistribution.before?.throughput_tps && redistribution.started
+    ? `, ${(tps / redistribution.before.throughput_tps).toFixed(1)} times as many as before` : "";
+  const expectation = redistribution.predicted?.throughput_tps ? `; expected ${rate(redistribution.predicted.throughput_tps)}` : "";
+  return `Now ${percent(share)} across clusters.${compared ? ` ${compared}.` : ""}${speed}${faster}${speed ? expectation : ""}${speed ? "." : ""}`;
 }
 
 export class ShareChart {
@@ -47,14 +54,14 @@ export class ShareChart {
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
   }
 
-  /** @param {object} one the document of a redistribution */
-  update(one) {
-    this.data = columns(one);
+  /** @param {object} redistribution as REST returns it */
+  update(redistribution) {
+    this.data = columns(redistribution);
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
-    const said = words(one);
-    text(find("[data-share-text]"), said);
-    attribute(this.root, "aria-label", `Share across clusters and throughput. ${said}`);
+    const description = words(redistribution);
+    text(find("[data-share-text]"), description);
+    attribute(this.root, "aria-label", `Share across clusters and throughput. ${description}`);
   }
 
   /** Rebuild the plot with the current theme's colours. */

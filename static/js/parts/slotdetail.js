@@ -14,8 +14,8 @@ export class SlotDetail {
 
   /**
    * @param {object | null} slot entry of the state, or null if unknown
-   * @param {{isGone: boolean, newer: number}} about `isGone`: no longer in the state; `newer`: slots that are chosen
-   *   after it
+   * @param {{isGone: boolean, newer: number}} options `isGone` is true if the state has dropped the slot and `slot`
+   *   is an earlier copy. `newer` is how many later slots are chosen.
    */
   update(number, slot, nodes, { isGone, newer }) {
     const cells = slot ? nodes.map((node) => cellOf(slot, node)) : [];
@@ -41,7 +41,7 @@ export class SlotDetail {
   #transactions(slot) {
     const list = find("[data-slot=tx]", this.root);
     list.replaceChildren(...slot.tx.map((tx) => make("li", {},
-      make("a", { href: this.transaction.replace("ID", tx), class: "mono" }, short(tx)))));
+      make("a", { href: this.transaction.replace("ID", tx), class: "mono" }, shortTxId(tx)))));
     show(list, slot.tx.length > 0);
   }
 
@@ -61,14 +61,14 @@ export class SlotDetail {
   }
 }
 
-const short = (tx) => (tx.length > 14 ? `${tx.slice(0, 8)}…${tx.slice(tx.indexOf("-"))}` : tx);
+const shortTxId = (tx) => (tx.length > 14 ? `${tx.slice(0, 8)}…${tx.slice(tx.indexOf("-"))}` : tx);
 
 function note(number, slot, { isGone, newer }, nodes) {
   if (!number) return "Choose a slot in the grid.";
   const isPast = nodes.some(({ watermark }) => number <= watermark);
   if (!slot && isPast) return "It is chosen. This page keeps the steps of the last slots only: move the time bar back to when it was decided.";
   if (!slot) return "No node has proposed it yet.";
-  if (isGone) return "It has left the grid; this is the last that the page saw of it.";
+  if (isGone) return "It has left the grid. This is its last known state.";
   if (newer === 0) return "";
   return `This is the newest slot whose steps are all reported. The cluster has chosen ${count(newer)} more since.`;
 }

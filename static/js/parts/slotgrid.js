@@ -1,4 +1,8 @@
-/** Replicas by slots on a canvas, with a cursor and a table beside it; a strip of rates if there are too many slots. */
+/**
+ * Draws a cluster's log on a canvas, with a row per replica and a column per slot. The grid has a cursor and an
+ * equivalent table. When slots are chosen too fast to see, a heat strip of rates replaces it. ../slotgrid.js computes
+ * the data.
+ */
 
 import { attribute, colour, find, make, show, text } from "../dom.js";
 import { ballot, count, rate } from "../format.js";
@@ -7,6 +11,7 @@ import {
 } from "../slotgrid.js";
 import { channels, cividis, share, tinted } from "./heat.js";
 
+/** Sizes in CSS pixels: the node labels, a cell's width and height, the header and the footer. */
 const LABEL = 74;
 const COLUMN = 32;
 const ROW = 40;
@@ -18,13 +23,17 @@ const FILL = 0.06;
 const STRIPE = 0.12;
 const STRIPES_PX = 7;
 /** The table and the label change at most this often, so that they can be read. */
-const WORDS_MS = 500;
+const TEXT_UPDATE_MS = 500;
 
 export class SlotGrid {
-  /** @param {HTMLElement} root @param {(slot: number) => void} select called with the slot under the cursor; 0: none */
+  /**
+   * The grid inside the element `root`.
+   * @param {HTMLElement} root
+   * @param {(slot: number) => void} select called with the slot under the cursor, or with 0 if there is none
+   */
   constructor(root, select) {
     this.canvas = find("[data-grid=canvas]", root);
-    this.said = find("[data-grid=cursor]", root);
+    this.caption = find("[data-grid=cursor]", root);
     this.rows = find("[data-grid=rows]", root);
     this.head = find("[data-grid=head]", root);
     this.table = find("[data-grid=table]", root);
@@ -34,7 +43,7 @@ export class SlotGrid {
     this.cursor = null;
     this.model = null;
     this.isStrip = false;
-    this.wordsAt = -WORDS_MS;
+    this.textUpdatedAt = -WORDS_MS;
     this.recolour();
     this.canvas.addEventListener("click", (event) => this.#click(event));
     this.canvas.addEventListener("keydown", (event) => this.#key(event));
@@ -49,7 +58,7 @@ export class SlotGrid {
     this.#redraw();
   }
 
-  /** Show a state; `paused`: the view stands still, so single slots can be told apart at any rate. */
+  /** Show a state. While the view is `paused`, the grid is drawn however fast slots were being chosen. */
   update(state, cluster, paused) {
     this.state = state;
     this.cluster = cluster;
@@ -58,8 +67,8 @@ export class SlotGrid {
     this.perSecond = perSecond;
     this.#redraw();
     const now = performance.now();
-    if (now - this.wordsAt < WORDS_MS && !paused) return;
-    this.wordsAt = now;
+    if (now - this.textUpdatedAt < TEXT_UPDATE_MS && !paused) return;
+    this.textUpdatedAt = now;
     this.#label();
     this.#tabulate();
   }
@@ -68,7 +77,7 @@ export class SlotGrid {
   point(slot) {
     this.cursor = slot ? { s: slot, row: this.cursor?.row ?? 0 } : null;
     this.#redraw();
-    this.#say();
+    this.#describeCursor();
   }
 
   #redraw() {
@@ -79,7 +88,7 @@ export class SlotGrid {
     if (this.isStrip) this.#drawStrip();
     else this.#drawGrid();
     show(this.busy, this.isStrip);
-    show(this.said, !this.isStrip);
+    show(this.caption, !this.isStrip);
   }
 
   // --- drawing ----------------------------------------------------------------------------------------
@@ -143,15 +152,15 @@ export class SlotGrid {
 
   #cell(pen, cell, x, y, node, column) {
     pen.globalAlpha = node.up === "up" ? 1 : 0.5;
-    const isHeld = cell.stage !== "" && cell.stage !== "promised";
-    const own = this.colours[isHeld ? "--hue" : "--muted"];
+    const hasValue = cell.stage !== "" && cell.stage !== "promised";
+    const ink = this.colours[hasValue ? "--hue" : "--muted"];
     const ground = channels(this.colours[column.next ? "--sunken" : "--surface"]);
     const age = cell.b ? this.ages.get(String(cell.b)) : -1;
-    if (isHeld && age === 0) {
-      pen.fillStyle = `rgb(${tinted(channels(own), ground, FILL)})`;
+    if (hasValue && age === 0) {
+      pen.fillStyle = `rgb(${tinted(channels(ink), ground, FILL)})`;
       pen.fillRect(x + 1, y + 1, COLUMN - 2, ROW - 2);
-    } else if (isHeld && age > 0) {
-      this.#stripes(pen, x, y, `rgb(${tinted(channels(own), ground, STRIPE)})`, age % 2 === 1);
+    } else if (hasValue && age > 0) {
+      this.#stripes(pen, x, y, `rgb(${tinted(channels(ink), ground, STRIPE)})`, age % 2 === 1);
       // A plain background for the ballot number.
       pen.fillStyle = `rgb(${ground})`;
       pen.fillRect(x + 2, y + ROW - 18, COLUMN - 4, 15);
@@ -164,7 +173,7 @@ export class SlotGrid {
     if (cell.stage !== "") {
       pen.font = `600 15px ${this.font}`;
       pen.textAlign = "center";
-      pen.fillStyle = own;
+      pen.fillStyle = ink;
       pen.fillText(GLYPHS[cell.stage], x + COLUMN / 2, y + 13);
       this.#write(pen, cell.b ? `${cell.b[0]},${cell.b[1]}` : "", x + COLUMN / 2, y + 29);
     }
@@ -201,7 +210,7 @@ export class SlotGrid {
   }
 
   #outline(pen) {
-    const index = this.#place();
+    const index = this.#cursorColumn();
     if (index < 0) return;
     const { columns, nodes } = this.model;
     const x = this.canvas.clientWidth - (columns.length - index) * COLUMN;
@@ -227,8 +236,8 @@ export class SlotGrid {
 
   // --- the cursor ---------------------------------------------------------------------------------------
 
-  /** Which column the cursor is on; -1 when its slot is not in view. */
-  #place() {
+  /** The index of the column that the cursor is on, or -1 if its slot is not in view. */
+  #cursorColumn() {
     return this.cursor && this.model ? this.model.columns.findIndex(({ s }) => s === this.cursor.s) : -1;
   }
 
@@ -238,7 +247,7 @@ export class SlotGrid {
     const { columns, nodes } = this.model;
     const index = columns.length - Math.ceil((box.right - event.clientX) / COLUMN);
     const row = Math.floor((event.clientY - box.top - HEAD) / ROW);
-    if (index >= 0 && index < columns.length) this.#go(index, Math.min(nodes.length - 1, Math.max(0, row)));
+    if (index >= 0 && index < columns.length) this.#moveCursor(index, Math.min(nodes.length - 1, Math.max(0, row)));
   }
 
   #key(event) {
@@ -246,8 +255,8 @@ export class SlotGrid {
     const { columns, nodes } = this.model;
     const last = columns.length - 1;
     // The "next" column is empty, so the cursor starts at the newest slot.
-    const index = this.#place() < 0 ? Math.max(0, last - 1) : this.#place();
-    const isNew = this.#place() < 0;
+    const index = this.#cursorColumn() < 0 ? Math.max(0, last - 1) : this.#cursorColumn();
+    const isNew = this.#cursorColumn() < 0;
     const row = this.cursor?.row ?? 0;
     const moves = {
       ArrowLeft: [index - (isNew ? 0 : 1), row], ArrowRight: [index + (isNew ? 0 : 1), row],
@@ -257,30 +266,30 @@ export class SlotGrid {
     if (event.key === "Escape") this.select(0);
     else if (event.key in moves) {
       const [column, line] = moves[event.key];
-      this.#go(Math.min(last, Math.max(0, column)), Math.min(nodes.length - 1, Math.max(0, line)));
+      this.#moveCursor(Math.min(last, Math.max(0, column)), Math.min(nodes.length - 1, Math.max(0, line)));
     } else return;
     event.preventDefault();
     event.stopPropagation();
   }
 
-  #go(index, row) {
+  #moveCursor(index, row) {
     this.cursor = { s: this.model.columns[index].s, row };
     this.#redraw();
-    this.#say();
+    this.#describeCursor();
     this.select(this.cursor.s);
   }
 
-  #say() {
-    const index = this.#place();
+  #describeCursor() {
+    const index = this.#cursorColumn();
     if (index < 0) {
-      text(this.said, this.cursor ? `Slot ${count(this.cursor.s)} has left the grid.`
+      text(this.caption, this.cursor ? `Slot ${count(this.cursor.s)} has left the grid.`
         : "Click a cell, or use the arrow keys, to see what is in a slot.");
       return;
     }
     const column = this.model.columns[index];
     const node = this.model.nodes[this.cursor.row];
-    const told = contentsInWords(column);
-    text(this.said, `${cellInWords(column, node, column.cells[this.cursor.row])}. In it: ${told}.`);
+    const summary = contentsInWords(column);
+    text(this.caption, `${cellInWords(column, node, column.cells[this.cursor.row])}. In it: ${summary}.`);
   }
 
   // --- words ----------------------------------------------------------------------------------------------
@@ -297,7 +306,7 @@ export class SlotGrid {
     show(this.sampled, missing > 0);
     text(this.sampled, `${count(missing)} slots between these are not drawn, at the dotted lines: while a cluster chooses many, `
       + "its nodes report some of them one by one and count the others.");
-    this.#say();
+    this.#describeCursor();
   }
 
   #tabulate() {

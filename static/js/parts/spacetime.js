@@ -1,4 +1,8 @@
-/** Draws a space-time diagram. Hovering over a message or selecting it by key highlights its causes and effects. */
+/**
+ * Draws the space-time diagram that ../spacetime.js computes. Each node has a horizontal line (a lane), and messages
+ * are arrows between lanes. Hovering over a message, or selecting it with the keyboard, highlights its causes and
+ * effects.
+ */
 
 import { attribute, find, make, svg, text } from "../dom.js";
 import { ballot, millis } from "../format.js";
@@ -6,7 +10,8 @@ import { axis, cone, isIn, spaceTime } from "../spacetime.js";
 
 /** Number of `data-hue` colours for messages of external programs. */
 const HUES = 6;
-const ANSWER = /_ok$/;
+/** In the protocol of external programs, a reply's type is the request's type plus "_ok". */
+const REPLY_SUFFIX = /_ok$/;
 const BODY_CHARS = 160;
 
 const LABEL_PX = 48;
@@ -15,7 +20,7 @@ const LETTER_PX = 8;
 const RIGHT_PX = 24;
 const TOP_PX = 30;
 const LANE_PX = 62;
-const WIDTH_LEAST = 480;
+const WIDTH_MIN = 480;
 /** Width needed for a wait's duration label. */
 const WAIT_PX = 48;
 const GLYPHS = { accepted: "◐", chosen: "●", applied: "■", stood: "▲", leads: "★" };
@@ -28,7 +33,7 @@ export class SpaceTime {
   /** @param {HTMLElement} root */
   constructor(root) {
     this.frame = find("[data-spacetime=frame]", root);
-    this.said = find("[data-spacetime=said]", root);
+    this.caption = find("[data-spacetime=said]", root);
     this.rows = find("[data-spacetime=rows]", root);
     this.table = find("[data-spacetime=table]", root);
     this.legend = find("[data-spacetime=legend]", root);
@@ -36,15 +41,16 @@ export class SpaceTime {
     this.group = null;
     this.name = "";
     this.key = "";
-    this.lit = -1;
+    /** The index of the highlighted message, or -1. */
+    this.highlighted = -1;
     this.names = new Map();
     this.label = LABEL_PX;
     /** Colour of each kind of message that is not the bank's own; a reply uses its request's colour. */
     this.hues = new Map();
     this.frame.addEventListener("keydown", (event) => this.#key(event));
     this.frame.addEventListener("pointerover", (event) => this.#hover(event));
-    this.frame.addEventListener("pointerleave", () => this.#light(-1));
-    this.frame.addEventListener("blur", () => this.#light(-1));
+    this.frame.addEventListener("pointerleave", () => this.#highlight(-1));
+    this.frame.addEventListener("blur", () => this.#highlight(-1));
     this.table.addEventListener("toggle", () => this.#tabulate());
     new ResizeObserver(() => this.#draw()).observe(this.frame);
   }
@@ -52,9 +58,9 @@ export class SpaceTime {
   /**
    * @param {object} group a cluster's Paxos state
    * @param {{id: number, name?: string}[]} nodes its replicas
-   * @param {{slot?: number, ballot?: number[], most?: number}} wanted
-   * @param {{name: string, grows: boolean}} about `name` of what is shown; `grows`: ignore updates to it with fewer
-   *   messages
+   * @param {{slot?: number, ballot?: number[], most?: number}} wanted one slot, one ballot, or the last `most` messages
+   * @param {{name: string, grows: boolean}} options `name` is the name of the selection. If `grows` is true, an
+   *   update of the same selection is ignored when it has fewer messages.
    */
   update(group, nodes, wanted, { name, grows }) {
     // States are never changed in place: the same group has the same messages.
@@ -68,10 +74,10 @@ export class SpaceTime {
     const key = JSON.stringify([name, diagram]);
     if (key === this.key) return;
     this.key = key;
-    const before = this.diagram?.messages[this.lit];
+    const before = this.diagram?.messages[this.highlighted];
     this.diagram = diagram;
     this.name = name;
-    this.lit = before ? diagram.messages.findIndex(({ mid, m }) => mid === before.mid && m === before.m) : -1;
+    this.highlighted = before ? diagram.messages.findIndex(({ mid, m }) => mid === before.mid && m === before.m) : -1;
     this.#draw();
     this.#tabulate();
   }
@@ -81,10 +87,10 @@ export class SpaceTime {
     const { nodes, points, messages } = this.diagram;
     if (points.length === 0) {
       this.frame.replaceChildren(make("p", { class: "empty muted" }, `No message of ${this.name} was recorded.`));
-      this.#say();
+      this.#describeHighlight();
       return;
     }
-    const width = Math.max(WIDTH_LEAST, this.frame.clientWidth);
+    const width = Math.max(WIDTH_MIN, this.frame.clientWidth);
     const height = TOP_PX + nodes.length * LANE_PX;
     this.scale = axis(points.map(({ ts }) => ts));
     const room = width - this.label - RIGHT_PX;
@@ -99,7 +105,7 @@ export class SpaceTime {
     this.picture = picture;
     this.frame.replaceChildren(picture);
     this.#legend();
-    this.#light(this.lit);
+    this.#highlight(this.highlighted);
   }
 
   /** Idle periods are compressed and labelled with their duration. */
@@ -120,7 +126,7 @@ export class SpaceTime {
   }
 
   #message(message, index) {
-    const group = svg("g", { ...this.#look(message.m, "st-message"), "data-message": index });
+    const group = svg("g", { ...this.#styleOf(message.m, "st-message"), "data-message": index });
     const [y1, y2] = [this.y(message.n), this.y(message.to)];
     const start = message.sent || message.got;
     // Draw half a line if a message was lost or only one end reported it.
@@ -132,7 +138,7 @@ export class SpaceTime {
     group.append(svg("line", { class: "st-hit", ...ends }), svg("line", { class: isWhole ? "st-line" : "st-line st-half", ...ends }));
     if (message.lost) group.append(svg("text", { class: "st-lost", x: x2, y: to + 4, "text-anchor": "middle" }, "×"));
     else if (message.got) group.append(svg("path", { class: "st-tip", d: tip(x1, from, x2, to) }));
-    group.append(svg("title", {}, this.#words(message)));
+    group.append(svg("title", {}, this.#describe(message)));
     return group;
   }
 
@@ -145,14 +151,14 @@ export class SpaceTime {
   }
 
   /** Class and colour of a kind of message. */
-  #look(kind, more) {
+  #styleOf(kind, more) {
     if (kind in NAMES) return { class: `${more} st-${kind}` };
-    const request = kind.replace(ANSWER, "");
+    const request = kind.replace(REPLY_SUFFIX, "");
     if (!this.hues.has(request)) this.hues.set(request, (this.hues.size % HUES) + 1);
-    return { class: `${more} st-other${ANSWER.test(kind) ? " st-answer" : ""}`, "data-hue": this.hues.get(request) };
+    return { class: `${more} st-other${REPLY_SUFFIX.test(kind) ? " st-answer" : ""}`, "data-hue": this.hues.get(request) };
   }
 
-  #words({ m, n, to, s, b, sent, got, lost, body }) {
+  #describe({ m, n, to, s, b, sent, got, lost, body }) {
     const about = `${s ? ` of slot ${s}` : ""}${body ? "" : `, ballot ${ballot(b)}`}`;
     const way = lost ? `lost: ${lost}` : sent && got ? `${millis((got - sent) / 1000)} ms on the way`
       : got ? "its sending was not recorded" : "its arrival was not recorded";
@@ -164,7 +170,7 @@ export class SpaceTime {
     const used = [...new Set(this.diagram.messages.map(({ m }) => m))];
     const listed = [...Object.keys(NAMES).filter((m) => used.includes(m)), ...used.filter((m) => !(m in NAMES)).sort()];
     this.legend.replaceChildren(...listed.map((m) => {
-      const line = svg("svg", { width: 28, height: 8, "aria-hidden": "true", ...this.#look(m, "spacetime") },
+      const line = svg("svg", { width: 28, height: 8, "aria-hidden": "true", ...this.#styleOf(m, "spacetime") },
         svg("line", { class: "st-line", x1: 0, x2: 28, y1: 4, y2: 4 }));
       return make("li", {}, line, NAMES[m] ?? m);
     }));
@@ -174,26 +180,26 @@ export class SpaceTime {
 
   #hover(event) {
     const group = event.target.closest("[data-message]");
-    if (group) this.#light(Number(group.dataset.message));
+    if (group) this.#highlight(Number(group.dataset.message));
   }
 
   #key(event) {
     const steps = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
     const last = (this.diagram?.messages.length ?? 0) - 1;
-    if (event.key in steps) this.#light(Math.min(last, Math.max(0, this.lit < 0 ? 0 : this.lit + steps[event.key])));
-    else if (event.key === "Home") this.#light(0);
-    else if (event.key === "End") this.#light(last);
-    else if (event.key === "Escape") this.#light(-1);
+    if (event.key in steps) this.#highlight(Math.min(last, Math.max(0, this.highlighted < 0 ? 0 : this.highlighted + steps[event.key])));
+    else if (event.key === "Home") this.#highlight(0);
+    else if (event.key === "End") this.#highlight(last);
+    else if (event.key === "Escape") this.#highlight(-1);
     else return;
     event.preventDefault();
     event.stopPropagation();
   }
 
-  /** Highlight the causal cone of a message; -1 clears it. */
-  #light(index) {
+  /** Highlight a message with everything that led to it and that it led to. An index of -1 clears the highlight. */
+  #highlight(index) {
     if (!this.picture || !this.diagram) return;
     const message = this.diagram.messages[index];
-    this.lit = message ? index : -1;
+    this.highlighted = message ? index : -1;
     attribute(this.picture, "data-lit", message ? "" : null);
     const lit = message ? cone(this.diagram, index) : null;
     for (const group of this.picture.querySelectorAll("[data-message]")) {
@@ -205,21 +211,21 @@ export class SpaceTime {
       const number = Number(point.dataset.point);
       attribute(point, "data-cone", !message ? null : lit.past.has(number) ? "past" : lit.future.has(number) ? "future" : null);
     }
-    this.#say(lit);
+    this.#describeHighlight(lit);
   }
 
-  #say(lit = null) {
+  #describeHighlight(lit = null) {
     const { messages, points } = this.diagram;
-    const message = messages[this.lit];
+    const message = messages[this.highlighted];
     if (!message) {
       const words = points.length === 0 ? "" : "Point at a message, or use the arrow keys: what led to it and what it led to lights up.";
-      text(this.said, words);
+      text(this.caption, words);
       return;
     }
     const others = messages.filter((other) => other !== message);
     const before = others.filter((other) => isIn(lit.past, other)).length;
     const after = others.filter((other) => isIn(lit.future, other)).length;
-    text(this.said, `${this.lit + 1} of ${messages.length}. ${this.#words(message)}. Led to by ${before} other messages, led to ${after}.`);
+    text(this.caption, `${this.highlighted + 1} of ${messages.length}. ${this.#describe(message)}. Led to by ${before} other messages, led to ${after}.`);
   }
 
   #tabulate() {

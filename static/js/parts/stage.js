@@ -1,4 +1,8 @@
-/** The nodes: their cards, their drawers, the lines between them. The elements come from the server. */
+/**
+ * Updates the stage, which is the picture of all nodes: a card per node, a details panel (drawer) per node, and the
+ * links between them. The server renders the cards and drawers. Below, `f` holds an element's children by their
+ * `data-f` name.
+ */
 
 import { attribute, fields, find, findAll, iconAddress, show, text } from "../dom.js";
 import { ballot, count } from "../format.js";
@@ -11,11 +15,15 @@ const SVG = "http://www.w3.org/2000/svg";
 const LINE_GAP = 3;
 
 export class Stage {
-  /** @param {((a: string, b: string) => void) | null} picked called with a link that is chosen; null: links cannot be chosen */
+  /**
+   * The stage inside the element `root`.
+   * @param {((a: string, b: string) => void) | null} picked called with the two nodes of a link when the visitor
+   *   selects it. If it is null, links cannot be selected.
+   */
   constructor(root, picked = null) {
     this.root = root;
     this.picked = picked;
-    this.still = matchMedia("(prefers-reduced-motion: reduce)");
+    this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.clusters = findAll("[data-cluster]", root).map((element) => ({
       id: element.dataset.cluster, f: { ...fields(find(".cluster-head", element)), news: find("[data-f=news]", element) },
     }));
@@ -90,15 +98,15 @@ export class Stage {
       text(f[name], count(node[name]));
     }
     text(f.lag, count(lagOf(view, node)));
-    const wanted = actionsFor(node);
-    const isUsed = acts.some((form) => !form.hidden && !wanted.includes(form.dataset.act) && form.contains(document.activeElement));
-    for (const form of acts) show(form, wanted.includes(form.dataset.act));
+    const available = actionsFor(node);
+    const losesFocus = acts.some((form) => !form.hidden && !available.includes(form.dataset.act) && form.contains(document.activeElement));
+    for (const form of acts) show(form, available.includes(form.dataset.act));
     // The pressed button is now hidden; keep the focus in the node's panel.
-    if (isUsed) element.focus({ preventScroll: true });
+    if (losesFocus) element.focus({ preventScroll: true });
   }
 
   #links(view) {
-    const rates = this.still.matches ? linkRates(view) : null;
+    const rates = this.reducedMotion.matches ? linkRates(view) : null;
     for (const [key, { group, line, label, a, b }] of this.lines) {
       const off = [a, b].some((id) => view.nodes[id] && view.nodes[id].up !== "up");
       const faults = [faultOf(view, a, b), faultOf(view, b, a)];
@@ -106,9 +114,9 @@ export class Stage {
       attribute(line, "data-off", off ? "" : null);
       attribute(line, "data-cut", words ? "" : null);
       attribute(label, "data-cut", words ? "" : null);
-      const said = words || (rates ? this.#rateText(rates, key, `${b}>${a}`) : "");
-      text(label, said);
-      if (this.picked) attribute(group, "aria-label", `Link n${a} to n${b}${said ? `: ${said}` : ""}`);
+      const labelText = words || (rates ? this.#rateText(rates, key, `${b}>${a}`) : "");
+      text(label, labelText);
+      if (this.picked) attribute(group, "aria-label", `Link n${a} to n${b}${labelText ? `: ${labelText}` : ""}`);
     }
   }
 
@@ -171,7 +179,7 @@ export class Stage {
     });
   }
 
-  /** Where the line from `a` to `b` leaves the one card and meets the other. */
+  /** The two end points of the line between the cards of nodes `a` and `b`. */
   segment(a, b) {
     const from = this.boxes.get(String(a));
     const to = this.boxes.get(String(b));

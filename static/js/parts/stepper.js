@@ -1,11 +1,17 @@
-/** The steps of a plan in progress, from the partitioner's events, which arrive more often than the page polls. */
+/**
+ * Shows which step the partitioner has reached while it computes a redistribution plan. This uses its trace events,
+ * summed up in `view.hg`, because they arrive more often than the page polls.
+ *
+ * The partitioner merges accounts into ever coarser levels, places the coarsest level, and then refines the placement.
+ */
 
 import { attribute, find, findAll, show, text } from "../dom.js";
 import { count } from "../format.js";
 
+/** The index in the page's list of steps for each kind of partitioner event. */
 const STEP_OF = { snapshot: 1, level: 1, moves: 2, quality: 3 };
 
-/** What the partitioner does now, in words. @param {object} hg of the displayed state */
+/** Describe what the partitioner is doing now. */
 export function said(hg) {
   const which = hg.trial ? "Trial on a part of the traffic" : "Plan for all of the traffic";
   switch (hg.is) {
@@ -16,7 +22,7 @@ export function said(hg) {
   }
 }
 
-/** Index of the step. Moves below the coarsest level count as refinement. */
+/** The index of the current step. Moves on any level finer than the coarsest count as refinement. */
 export function stepOf(hg, coarsest) {
   const step = STEP_OF[hg.is] ?? 0;
   return step === 2 && hg.level < coarsest ? 3 : step;

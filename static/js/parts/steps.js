@@ -1,4 +1,7 @@
-/** One transaction's waterfall and slow-motion view, in sync with each other and the time bar. */
+/**
+ * Shows one transaction's steps as a waterfall chart and in slow motion (the microscope). It keeps both in sync with
+ * each other and with the page's time bar.
+ */
 
 import { find, show, text } from "../dom.js";
 import { waterfall } from "../waterfall.js";
@@ -7,7 +10,7 @@ import { Waterfall } from "./waterfall.js";
 
 export class Steps {
   /**
-   * @param {HTMLElement} root of partials/steps.html
+   * @param {HTMLElement} root the element that templates/partials/steps.html renders
    * @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves}} shell
    */
   constructor(root, { store, narrate, moves }) {
@@ -21,7 +24,7 @@ export class Steps {
     this.picture.onstep = (at) => this.microscope.stand(at);
     this.moment = find("[data-steps-moment]", root);
     this.moment.addEventListener("click", () => moves.goto(this.began, null));
-    // While the view is held the waterfall's cursor follows the time bar.
+    // While the view is paused or replaying, the waterfall's cursor follows the time bar.
     this.clock = null;
     store.subscribe(() => {
       show(this.moment, store.source !== null && store.source.start <= this.began && this.began !== Infinity);
@@ -43,7 +46,7 @@ export class Steps {
     return this.chart;
   }
 
-  /** Show a note instead of the steps; "" shows the steps. */
+  /** Show a note instead of the steps. An empty note shows the steps again. */
   say(words) {
     const note = find("[data-steps-note]", this.root);
     text(note, words);

@@ -1,10 +1,13 @@
-/** A scenario beside the nodes: its panel when live, its captions in a recording. */
+/**
+ * Shows a scenario (a "story" in the markup) next to the nodes on the Cluster page. On the running bank, this keeps the
+ * server-rendered panel up to date and in view. In a recording, it shows each step's caption and controls playback.
+ */
 
 import { find, findAll, show, text } from "../dom.js";
 import { age } from "../format.js";
 import { onward, playableUntil, stepAt, stepsOf } from "../recordedstory.js";
 
-/** Maximum number of marks to fetch. */
+/** The maximum number of `mark` events to fetch. They hold the captions and results of the steps. */
 const MARKS_MAX = 500;
 const GAP_PX = 12;
 
@@ -13,14 +16,14 @@ export function runningStory(view) {
   return (view.experiments ?? []).find(({ what }) => what === "scenario")?.path ?? "";
 }
 
-/** Scroll the panel's top out from under the frame, unless the visitor has scrolled past it. */
+/** Scroll the panel's top out from under the sticky header, unless the visitor has scrolled past the panel. */
 function keepInView(panel) {
   const frame = find(".shell-top").getBoundingClientRect().bottom;
   const { top, bottom } = panel.getBoundingClientRect();
   if (top < frame && bottom > frame) scrollBy(0, top - frame - GAP_PX);
 }
 
-/** After a link to the panel, keep its heading visible as the frame grows, until the visitor scrolls. */
+/** If the URL points to the panel, keep its heading visible while the header grows, until the visitor interacts. */
 function followAnchor(root) {
   if (location.hash !== `#${root.id}`) return;
   const frame = new ResizeObserver(() => {
@@ -38,14 +41,14 @@ function followSteps(root) {
   let before = "";
   root.addEventListener("htmx:afterSwap", () => {
     const panel = find("#scenario-panel", root);
-    const said = panel?.dataset.say ?? "";
-    if (!said || said === before) return;
-    before = said;
+    const stepText = panel?.dataset.say ?? "";
+    if (!stepText || stepText === before) return;
+    before = stepText;
     keepInView(panel);
   });
 }
 
-/** A scenario that another visitor began shows here, too, unless this page has a queued one. */
+/** Load the panel of a scenario that another visitor has started, unless this page shows a queued scenario. */
 function followLive(root, store) {
   let shown = "";
   store.subscribe((view) => {
@@ -63,21 +66,21 @@ class RecordedStory {
     this.store = store;
     this.moves = moves;
     this.steps = [];
-    /** Index of the step that is played alone; -1 while all are played. */
+    /** The index of the step after which playback stops, or -1 if all steps are played. */
     this.alone = -1;
-    /** The last wait that was skipped: index of the step after it, and its length. */
+    /** The last wait that was skipped: the index of the step after it, and its length in microseconds. */
     this.skipped = { before: -1, us: 0 };
-    /** The step on view, and since when. */
+    /** The step being shown, and when it first appeared. */
     this.shown = { index: -1, since: 0 };
     this.moving = false;
     for (const button of findAll("[data-story-do]", root)) {
-      button.addEventListener("click", () => this.#take(button.dataset.storyDo === "next" ? 1 : -1));
+      button.addEventListener("click", () => this.#playAdjacent(button.dataset.storyDo === "next" ? 1 : -1));
     }
-    this.#ask();
+    this.#loadSteps();
     store.subscribe(() => this.#update());
   }
 
-  async #ask() {
+  async #loadSteps() {
     const answer = await fetch(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`);
     if (!answer.ok) return;
     this.steps = stepsOf((await answer.json()).events);
@@ -85,7 +88,7 @@ class RecordedStory {
   }
 
   /** Play the next step, or the one before. */
-  async #take(direction) {
+  async #playAdjacent(direction) {
     const index = Math.max(0, stepAt(this.steps, this.store.timeline.clock) + direction);
     this.skipped = { before: -1, us: 0 };
     if (index < this.steps.length) await this.#playFrom(index, true);
@@ -100,7 +103,7 @@ class RecordedStory {
   }
 
   /** Hold playback at the end of a step long enough to read it. */
-  #holdFor(timeline) {
+  #allowReadingTime(timeline) {
     const index = stepAt(this.steps, timeline.clock);
     const now = performance.now();
     if (index !== this.shown.index || !timeline.playing) this.shown = { index, since: now };
@@ -108,20 +111,20 @@ class RecordedStory {
   }
 
   #note(timeline, index) {
-    if (timeline.playing && timeline.clock >= timeline.until) return "The film stands still for a moment, so that this can be read.";
+    if (timeline.playing && timeline.clock >= timeline.until) return "Playback pauses for a moment, so that you can read this.";
     if (index < 0 || index !== this.skipped.before) return "";
     return `The wait of ${age(this.skipped.us / 1e6)} before this step was skipped.`;
   }
 
-  /** Stop at the end of a step that is played alone; skip the wait between steps. */
-  #goOn(timeline) {
+  /** Stop playback at the end of a step that is played alone. Otherwise, skip the wait until the next step. */
+  #stopOrSkip(timeline) {
     if (!timeline.playing) this.alone = -1;
-    const then = timeline.playing ? onward(this.steps, timeline.clock, this.alone) : null;
-    if (then?.stop) {
-      this.moves.seek(then.stop);
-    } else if (then) {
-      this.skipped = { before: then.next, us: this.steps[then.next].ts - timeline.clock };
-      this.#playFrom(then.next, false);
+    const action = timeline.playing ? onward(this.steps, timeline.clock, this.alone) : null;
+    if (action?.stop) {
+      this.moves.seek(action.stop);
+    } else if (action) {
+      this.skipped = { before: action.next, us: this.steps[action.next].ts - timeline.clock };
+      this.#playFrom(action.next, false);
     }
   }
 
@@ -129,8 +132,8 @@ class RecordedStory {
     const { timeline } = this.store;
     show(this.root, this.steps.length > 0);
     if (!timeline || this.moving || this.steps.length === 0) return;
-    this.#goOn(timeline);
-    this.#holdFor(timeline);
+    this.#stopOrSkip(timeline);
+    this.#allowReadingTime(timeline);
     const index = stepAt(this.steps, timeline.clock);
     const step = this.steps[index];
     text(find("[data-story-caption]", this.root), step?.caption ?? `First: ${this.steps[0].caption}`);

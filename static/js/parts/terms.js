@@ -1,4 +1,4 @@
-/** Terms of the glossary in the texts of pages: their definition appears on hover and on focus. */
+/** Marks glossary terms in a page's text, and shows a term's definition on hover and on focus. */
 
 import { find, findAll, make } from "../dom.js";
 import { termFinder } from "../glossary.js";
@@ -6,17 +6,17 @@ import { termFinder } from "../glossary.js";
 const GAP_PX = 6;
 const SKIPPED = "a, button, input, select, textarea, code, pre, option, .term, [data-no-terms]";
 let glossary = null;
-let pieces = null;
+let splitAtTerms = null;
 let tip = null;
 
-/** Where terms are looked for. */
-const SAYS = ".page-head p, .panel-head p, .scenarios > p, .cluster-slot .label, .legend > span, main dt, main th";
+/** The elements that are searched for terms. */
+const SEARCHED = ".page-head p, .panel-head p, .scenarios > p, .cluster-slot .label, .legend > span, main dt, main th";
 
 /** Fetch the glossary, mark its terms, and handle hover and focus everywhere. */
 export async function startTerms() {
   const answer = await fetch(new URL("../glossary.json", import.meta.url));
   glossary = await answer.json();
-  pieces = termFinder(glossary);
+  splitAtTerms = termFinder(glossary);
   tip = make("div", { id: "term-tip", role: "tooltip", class: "term-tip", hidden: "" });
   document.body.append(tip);
   for (const [begin, end] of [["pointerover", "pointerout"], ["focusin", "focusout"]]) {
@@ -26,20 +26,21 @@ export async function startTerms() {
   document.addEventListener("keydown", (event) => event.key === "Escape" && hide());
   document.addEventListener("scroll", hide, { capture: true, passive: true });
   const main = find("main");
-  findAll(SAYS).forEach((root) => markTerms(root, main));
+  findAll(SEARCHED).forEach((root) => markTerms(root, main));
 }
 
 /**
- * Mark the glossary terms in `root`. Each term's first occurrence in `within` is focusable.
+ * Mark the glossary terms in `root`. Only a term's first occurrence in `within` becomes a tab stop. The terms that
+ * already have one are listed in `within.dataset.focusing`.
  * @param {Element} root
  */
 export function markTerms(root, within = root) {
-  if (!pieces) return;
+  if (!splitAtTerms) return;
   const texts = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
-  const found = [];
-  while (texts.nextNode()) if (!texts.currentNode.parentElement.closest(SKIPPED)) found.push(texts.currentNode);
-  for (const node of found) {
-    const parts = pieces(node.data);
+  const textNodes = [];
+  while (texts.nextNode()) if (!texts.currentNode.parentElement.closest(SKIPPED)) textNodes.push(texts.currentNode);
+  for (const node of textNodes) {
+    const parts = splitAtTerms(node.data);
     if (parts.length === 1 && !parts[0].term) continue;
     node.replaceWith(...parts.map(({ text, term }) => (term ? termOf(text, term, within) : text)));
   }
@@ -58,8 +59,8 @@ function termOf(text, term, within) {
 function show(term) {
   if (!term) return;
   // Most terms are in the glossary; some carry their own definition.
-  const means = term.dataset.tip ?? glossary.terms[term.dataset.term];
-  tip.replaceChildren(make("strong", {}, term.dataset.term), ` ${means}`);
+  const definition = term.dataset.tip ?? glossary.terms[term.dataset.term];
+  tip.replaceChildren(make("strong", {}, term.dataset.term), ` ${definition}`);
   // An open dialog would cover a tooltip outside it.
   (term.closest("dialog") ?? document.body).append(tip);
   tip.hidden = false;

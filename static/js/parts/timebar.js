@@ -1,4 +1,7 @@
-/** The time bar: marks, a slider over the run, pause and play, steps, speed. Used for live pages and recordings. */
+/**
+ * The time bar of live pages and recordings. It has a position slider, playback controls, and marks that point to
+ * notable events such as faults and elections (../marks.js). `moves` is the playback controller (../moves.js).
+ */
 
 import { attribute, findAll, iconAddress, make, show, text } from "../dom.js";
 import { count, moment, pace, timeOfDay } from "../format.js";
@@ -7,10 +10,11 @@ import { speedOf } from "../player.js";
 
 /** How much of a live run the bar shows, at most, in microseconds. */
 export const RANGE_US = 600_000_000;
-/** Margin before a moment older than that range, as a share of the bar. */
-const LEAD = 0.1;
-/** Marks per class that fit on the bar, and their redraw interval while it slides. */
-const PLACES = 120;
+/** If the playback position is older than that range, the bar is extended to it plus this share of the range. */
+const MARGIN_SHARE = 0.1;
+/** How many marks of one class fit on the bar. */
+const MARK_POSITIONS = 120;
+/** How often the marks are redrawn while the bar's range advances. */
 const MARKS_EVERY_MS = 1_000;
 /** Marks stand still for this time after the pointer moved over them, so that they can be clicked. */
 const STILL_MS = 2_000;
@@ -25,7 +29,7 @@ export class TimeBar {
     this.narrate = narrate;
     this.moves = moves;
     this.marks = moves.marks;
-    this.marked = -1;
+    this.drawnVersion = -1;
     this.pointedAt = -Infinity;
     this.parts = Object.fromEntries(findAll("[data-time]", root).map((element) => [element.dataset.time, element]));
     this.drawnAt = -MARKS_EVERY_MS;
@@ -69,7 +73,7 @@ export class TimeBar {
     const to = head.ts;
     const start = source ? source.start : (timeline?.start ?? to);
     const clock = timeline ? timeline.clock : to;
-    return [Math.max(start, Math.min(to - RANGE_US, clock - RANGE_US * LEAD)), to];
+    return [Math.max(start, Math.min(to - RANGE_US, clock - RANGE_US * MARGIN_SHARE)), to];
   }
 
   update() {
@@ -78,7 +82,7 @@ export class TimeBar {
     const { timeline } = store;
     const [from, to] = this.range();
     const clock = timeline ? timeline.clock : to;
-    const slid = from !== this.from || to !== this.to;
+    const rangeChanged = from !== this.from || to !== this.to;
     this.from = from;
     this.to = to;
     attribute(parts.bar, "max", Math.max(1, to - from));
@@ -92,9 +96,9 @@ export class TimeBar {
     attribute(parts.link, "href", this.moves.link());
     const now = performance.now();
     if (now - this.pointedAt < STILL_MS) return;
-    if (this.marks.version !== this.marked || (slid && now - this.drawnAt >= MARKS_EVERY_MS)) {
+    if (this.marks.version !== this.drawnVersion || (rangeChanged && now - this.drawnAt >= MARKS_EVERY_MS)) {
       this.drawnAt = now;
-      this.marked = this.marks.version;
+      this.drawnVersion = this.marks.version;
       this.#drawMarks();
     }
   }
@@ -102,9 +106,9 @@ export class TimeBar {
   #drawMarks() {
     const { from, to, store } = this;
     const width = Math.max(1, to - from);
-    const shown = this.marks.between(from, to, PLACES).map(([cls, event, stands]) => {
+    const shown = this.marks.between(from, to, MARK_POSITIONS).map(([cls, event, eventCount]) => {
       const when = moment(event.ts, store.view.src, store.timeline?.start ?? 0);
-      const words = `${when} ${this.narrate(event) ?? MARK_WORDS[cls]}${stands > 1 ? ` and ${count(stands - 1)} more` : ""}`;
+      const words = `${when} ${this.narrate(event) ?? MARK_WORDS[cls]}${eventCount > 1 ? ` and ${count(eventCount - 1)} more` : ""}`;
       const mark = make("i", { class: `time-mark mark-of-${cls}`, title: words, "data-t": event.ts, "data-q": event.q });
       mark.style.left = `${((100 * (event.ts - from)) / width).toFixed(2)}%`;
       return mark;

@@ -10,9 +10,9 @@ const STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
 export class TimeChart {
   /**
    * @param {HTMLElement} root focusable, `role=img`
-   * @param {{label: string, title: string, format: (value: number) => string, lines: [string, string, number][]}} spec title:
-   *   for the image, with the unit; lines: label, name of its colour, column of the rows; column 0 is the time in
-   *   seconds
+   * @param {{label: string, title: string, format: (value: number) => string, lines: [string, string, number][]}} spec
+   *   `title` is used in the exported image and includes the unit. Each entry of `lines` is [label, CSS colour property,
+   *   column in the data rows]. Column 0 is the time in seconds.
    */
   constructor(root, spec) {
     this.root = root;
@@ -21,7 +21,7 @@ export class TimeChart {
     this.at = null;
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
     root.addEventListener("keydown", (event) => this.#key(event));
-    root.addEventListener("blur", () => this.#point(null));
+    root.addEventListener("blur", () => this.#moveCursor(null));
     this.draw();
   }
 
@@ -31,7 +31,7 @@ export class TimeChart {
     this.rows = rows;
     if (before) this.plot.setData(this.#data());
     else this.draw();
-    this.#say();
+    this.#describe();
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -60,7 +60,7 @@ export class TimeChart {
         })),
       ],
     }, this.#data(), this.root);
-    this.#say();
+    this.#describe();
   }
 
   /** Download the chart as an image; `note` describes what was measured. */
@@ -79,7 +79,7 @@ export class TimeChart {
     });
   }
 
-  /** The legend has the last values while no cursor is on the plot. */
+  /** While the cursor is off the plot, show the newest values in the legend. */
   #showLast(plot) {
     if (this.rows.length && plot.cursor.left < 0) plot.setLegend({ idx: this.rows.length - 1 });
   }
@@ -92,24 +92,24 @@ export class TimeChart {
   #key(event) {
     const last = this.rows.length - 1;
     if (last < 0 || event.ctrlKey || event.altKey || event.metaKey) return;
-    if (event.key === "Home") this.#point(0);
-    else if (event.key === "End") this.#point(last);
-    else if (event.key in STEPS) this.#point(Math.min(last, Math.max(0, (this.at ?? last) + STEPS[event.key])));
+    if (event.key === "Home") this.#moveCursor(0);
+    else if (event.key === "End") this.#moveCursor(last);
+    else if (event.key in STEPS) this.#moveCursor(Math.min(last, Math.max(0, (this.at ?? last) + STEPS[event.key])));
     else return;
     event.preventDefault();
   }
 
-  #point(at) {
+  #moveCursor(at) {
     this.at = at;
     const left = at === null ? -10 : this.plot.valToPos(this.rows[at][0], "x");
     this.plot.setCursor({ left, top: at === null ? -10 : PLOT_HEIGHT / 4 });
-    this.#say();
+    this.#describe();
   }
 
-  #say() {
+  #describe() {
     const { label, lines, format } = this.spec;
     const row = this.at === null ? this.rows.at(-1) : this.rows[this.at];
-    const when = this.at === null ? "at last" : `at ${row[0]} s`;
+    const when = this.at === null ? "latest values" : `at ${row[0]} s`;
     const words = lines.map(([name, , column]) => `${name} ${row && row[column] !== null ? format(row[column]) : "–"}`);
     attribute(this.root, "aria-label", `${label}, ${when}: ${words.join(", ")}. Arrow keys move along it.`);
   }

@@ -12,20 +12,20 @@ export function toast(words, tone = "info") {
   find("#toasts").append(make("div", { class: `toast toast-${tone}`, "data-toast": "" }, make("p", {}, words), button));
 }
 
-const isTrouble = (element) => /toast-(bad|error)/.test(element.className);
+const isError = (element) => /toast-(bad|error)/.test(element.className);
 
 /** Manages all toasts, including server-rendered ones. */
 export function startToasts() {
   const box = find("#toasts");
-  const settle = () => {
+  const prune = () => {
     const toasts = [...box.children];
     for (const old of toasts.slice(0, Math.max(0, toasts.length - TOASTS_MAX))) old.remove();
     for (const element of box.children) {
       if (element.dataset.timed) continue;
       element.dataset.timed = "yes";
-      if (!isTrouble(element)) setTimeout(() => element.remove(), STAY_MS);
+      if (!isError(element)) setTimeout(() => element.remove(), STAY_MS);
     }
   };
-  new MutationObserver(settle).observe(box, { childList: true });
-  settle();
+  new MutationObserver(prune).observe(box, { childList: true });
+  prune();
 }

@@ -1,4 +1,4 @@
-/** Previews which clusters a transfer touches and which path it takes. */
+/** The preview under the transfer form: which clusters the transfer involves, and whether it needs two-phase commit. */
 
 import { find, text } from "../dom.js";
 import { activeFaults, clusterOf, leaderOf } from "../select.js";
@@ -43,16 +43,16 @@ export function preview(view, sender, receiver) {
     const known = from ?? to;
     return `Account ${from ? sender : receiver} is in cluster ${known.id}.`;
   }
-  if (from === to) return `Both in cluster ${from.id}: ${decider(view, from)}`;
-  return `Clusters ${from.id} and ${to.id} must both agree: ${side(view, from)} asks, ${side(view, to)} takes part (two-phase commit).`;
+  if (from === to) return `Both in cluster ${from.id}: ${describeLocalDecision(view, from)}`;
+  return `Clusters ${from.id} and ${to.id} must both agree: ${leaderLabel(view, from)} asks, ${leaderLabel(view, to)} takes part (two-phase commit).`;
 }
 
-function side(view, cluster) {
+function leaderLabel(view, cluster) {
   const leader = leaderOf(view, cluster.id);
   return leader ? `n${leader}` : `cluster ${cluster.id} (no leader now)`;
 }
 
-function decider(view, cluster) {
+function describeLocalDecision(view, cluster) {
   const leader = leaderOf(view, cluster.id);
   return leader ? `it decides alone, led by n${leader}.` : "it has no leader now; the transfer waits for one.";
 }

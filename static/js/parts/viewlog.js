@@ -1,4 +1,7 @@
-/** NEW-VIEWs in the cluster's log (PrintView), read when the list is opened; a live bank only. */
+/**
+ * Lists the NEW-VIEW entries in a cluster's log, as the PrintView command does. They are fetched from the running bank
+ * when the list is opened, so a recording has no such list.
+ */
 
 import { find, make, text } from "../dom.js";
 import { ballot, count } from "../format.js";
@@ -9,35 +12,35 @@ export class ViewLog {
   constructor(root, cluster) {
     this.root = root;
     this.cluster = cluster;
-    this.asked = "";
-    this.wanted = "";
-    root.addEventListener("toggle", () => this.#ask());
+    this.fetchedBallot = "";
+    this.newestBallot = "";
+    root.addEventListener("toggle", () => this.#refresh());
   }
 
-  /** `ballot`: the newest one known; the log is fetched again when it changes. */
+  /** Pass the cluster's newest ballot. The list is fetched again when it changes. */
   update(ballot) {
-    this.wanted = String(ballot);
-    this.#ask();
+    this.newestBallot = String(ballot);
+    this.#refresh();
   }
 
-  async #ask() {
-    if (!this.root.open || this.asked === this.wanted) return;
-    this.asked = this.wanted;
+  async #refresh() {
+    if (!this.root.open || this.fetchedBallot === this.newestBallot) return;
+    this.fetchedBallot = this.newestBallot;
     const note = find("[data-viewlog=note]", this.root);
     try {
       const { results } = await read("views/");
       const views = results.find(({ cluster }) => cluster === this.cluster)?.views ?? [];
       find("[data-viewlog=rows]", this.root).replaceChildren(...[...views].reverse().map(row));
-      text(note, views.length === 0 ? "None: the cluster is led by the leader it began with." : "");
+      text(note, views.length === 0 ? "None: the cluster still has its first leader." : "");
     } catch (error) {
-      text(note, `The log could not be asked: ${error.message}`);
+      text(note, `The log could not be read: ${error.message}`);
     }
   }
 }
 
 function row(view) {
-  const again = view.slots.map((slot) => (slot.bytes ? `${count(slot.slot)} of ${ballot(slot.ballot)}` : `${count(slot.slot)} no-op`));
+  const reproposed = view.slots.map((slot) => (slot.bytes ? `${count(slot.slot)} of ${ballot(slot.ballot)}` : `${count(slot.slot)} no-op`));
   return make("tr", {}, make("th", { scope: "row", class: "num" }, ballot(view.ballot)), make("td", {}, `n${view.leader}`),
     make("td", { class: "num" }, count(view.slot)), make("td", { class: "num" }, count(view.watermark)),
-    make("td", {}, again.join(", ") || "–"));
+    make("td", {}, reproposed.join(", ") || "–"));
 }

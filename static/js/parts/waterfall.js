@@ -1,4 +1,8 @@
-/** Draws the waterfall of one transaction, the table of its steps beside it, and a cursor over both. */
+/**
+ * Draws one transaction as a waterfall chart, with a table of its steps and a cursor that moves through both.
+ * ../waterfall.js computes the chart. It has a lane (a row) for the client and each node, bars for phases, and marks
+ * for single events.
+ */
 
 import { attribute, find, make, show, svg, text } from "../dom.js";
 import { millis } from "../format.js";
@@ -16,12 +20,13 @@ const TICK_PX = 90;
 const TICKS_MAX = 8;
 export const GLYPHS = { submit: "?", lock: "P", vote: "V", decide: "D", apply: "■", reply: "!" };
 /** Legend texts for the glyphs. */
-const SIGNS = {
+const GLYPH_LEGEND = {
   submit: "asked", lock: "prepared: the account is locked, and the change can be taken back", vote: "votes yes",
   decide: "decided", apply: "applied to the balances", reply: "answered",
 };
 
-const LATE = "It was asked at the same time as the cluster that has refused, and its log had the question already: this vote changes nothing";
+const LATE_VOTE_NOTE = "Another cluster has already refused. Both were asked at the same time, "
+  + "and this one had already logged the request, so its vote changes nothing";
 
 /** Scroll only the table, so that `line` is visible. */
 function keepInView(table, line) {
@@ -38,13 +43,13 @@ export class Waterfall {
     this.narrate = narrate;
     this.chart = null;
     this.index = -1;
-    /** Called with the moment (ms) that a reader has gone to. */
+    /** Called with a step's time, in milliseconds, when the cursor moves to that step. */
     this.onstep = () => {};
     this.frame = find("[data-waterfall-frame]", root);
     this.hint = find("[data-waterfall-step]", root).textContent;
     this.frame.addEventListener("keydown", (event) => this.#key(event));
-    find("[data-waterfall-back]", root).addEventListener("click", () => this.#go(this.index - 1));
-    find("[data-waterfall-on]", root).addEventListener("click", () => this.#go(this.index + 1));
+    find("[data-waterfall-back]", root).addEventListener("click", () => this.#goToStep(this.index - 1));
+    find("[data-waterfall-on]", root).addEventListener("click", () => this.#goToStep(this.index + 1));
     new ResizeObserver(() => this.#draw()).observe(this.frame);
   }
 
@@ -105,11 +110,11 @@ export class Waterfall {
       const y = this.#y(index);
       const starts = index > 0 && lane.cluster !== this.chart.lanes[index - 1].cluster;
       const name = lane.cluster ? `n${lane.node}` : "client";
-      const about = { coordinator: lane.first ? "leader" : "coordinates", participant: "takes part", replica: "replica", client: "" };
+      const roleLabels = { coordinator: lane.first ? "leader" : "coordinates", participant: "takes part", replica: "replica", client: "" };
       const group = svg("g", lane.cluster ? { "data-hue": lane.cluster } : {});
       if (lane.cluster) group.append(svg("rect", { class: "wf-stripe", x: 0, y: y - ROW_PX / 2 + 1, width: 4, height: ROW_PX - 2 }));
       group.append(svg("text", { class: "wf-name", x: 10, y: y + 4 }, name));
-      group.append(svg("text", { class: "wf-role", x: wide ? ROLE_WIDE_PX : ROLE_PX, y: y + 4 }, lane.cluster ? about[lane.role] : ""));
+      group.append(svg("text", { class: "wf-role", x: wide ? ROLE_WIDE_PX : ROLE_PX, y: y + 4 }, lane.cluster ? roleLabels[lane.role] : ""));
       const line = svg("line", { class: starts ? "wf-lane wf-first" : "wf-lane", x1: 0, x2: width, y1: y - ROW_PX / 2, y2: y - ROW_PX / 2 });
       return [line, group];
     });
@@ -161,7 +166,7 @@ export class Waterfall {
         make("td", { class: "num" }, millis(row.at)),
         make("td", {}, `n${row.node}`),
         make("td", {}, this.#sentence(row)));
-      line.addEventListener("click", () => this.#go(index));
+      line.addEventListener("click", () => this.#goToStep(index));
       return line;
     }));
     show(find("[data-waterfall-table]", this.root), this.chart.rows.length > 0);
@@ -169,7 +174,7 @@ export class Waterfall {
 
   #sentence({ event, late }) {
     const sentence = this.narrate(event) ?? event.k;
-    return late ? `${sentence}. ${LATE}` : sentence;
+    return late ? `${sentence}. ${LATE_VOTE_NOTE}` : sentence;
   }
 
   #legend() {
@@ -177,8 +182,8 @@ export class Waterfall {
     find("[data-waterfall-legend]", this.root).replaceChildren(...Object.keys(PHASES).filter((phase) => used.includes(phase)).map((phase) =>
       make("li", {}, make("span", { class: `wf-swatch wf-${phase}`, "aria-hidden": "true" }), PHASES[phase])));
     const { marks } = this.chart;
-    const signs = Object.keys(SIGNS).filter((name) => marks.some(({ mark, no }) => mark === name && !no));
-    const words = signs.map((name) => `${GLYPHS[name]} ${SIGNS[name]}`);
+    const signs = Object.keys(GLYPH_LEGEND).filter((name) => marks.some(({ mark, no }) => mark === name && !no));
+    const words = signs.map((name) => `${GLYPHS[name]} ${GLYPH_LEGEND[name]}`);
     if (marks.some(({ no }) => no)) words.push("× no, or aborted");
     text(find("[data-waterfall-signs]", this.root), `${words.join(" · ")}. Each node measures times by its own clock.`);
   }
@@ -187,33 +192,33 @@ export class Waterfall {
 
   #key(event) {
     const moves = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
-    if (event.key in moves) this.#go(this.index + moves[event.key]);
-    else if (event.key === "Home") this.#go(0);
-    else if (event.key === "End") this.#go(this.chart.rows.length - 1);
+    if (event.key in moves) this.#goToStep(this.index + moves[event.key]);
+    else if (event.key === "Home") this.#goToStep(0);
+    else if (event.key === "End") this.#goToStep(this.chart.rows.length - 1);
     else return;
     event.preventDefault();
     event.stopPropagation();
   }
 
-  /** Go to the last step that is not later than a time (UTC microseconds): the cursor follows a time bar. */
+  /** Move the cursor to the last step at or before `time` (UTC microseconds). This lets it follow the time bar. */
   follow(time) {
-    if (this.chart) this.#go(Math.max(0, this.chart.rows.findLastIndex(({ event }) => event.ts <= time)));
+    if (this.chart) this.#goToStep(Math.max(0, this.chart.rows.findLastIndex(({ event }) => event.ts <= time)));
   }
 
-  /** While `quiet`, screen readers do not announce steps. */
+  /** Stop screen readers from announcing each step if `quiet` is true, and let them resume if it is false. */
   hush(quiet) {
     attribute(find("[data-waterfall-step]", this.root), "aria-live", quiet ? "off" : "polite");
   }
 
-  /** Move the cursor to a slow-motion moment; `row` is the last step before it, or -1. */
+  /** Move the cursor to the time `at` of the slow-motion playback. `row` is the last step before that time, or -1. */
   stand(at, row) {
-    this.#place(Math.min(this.chart.span, Math.max(0, at)));
+    this.#placeCursor(Math.min(this.chart.span, Math.max(0, at)));
     if (row === this.index) return;
     this.index = row;
-    this.#say();
+    this.#describeStep();
   }
 
-  #go(index) {
+  #goToStep(index) {
     if (!this.chart?.rows.length) return;
     this.index = Math.min(this.chart.rows.length - 1, Math.max(0, index));
     this.#point();
@@ -224,18 +229,18 @@ export class Waterfall {
     const row = this.chart.rows[this.index];
     attribute(this.cursor, "visibility", row ? null : "hidden");
     if (!row) return;
-    this.#place(row.at);
-    this.#say();
+    this.#placeCursor(row.at);
+    this.#describeStep();
   }
 
-  #place(at) {
+  #placeCursor(at) {
     const x = this.#x(at);
     attribute(this.cursor, "visibility", null);
     attribute(this.cursor, "x1", x);
     attribute(this.cursor, "x2", x);
   }
 
-  #say() {
+  #describeStep() {
     const row = this.chart.rows[this.index];
     const words = row
       ? `Step ${this.index + 1} of ${this.chart.rows.length}, ${millis(row.at)} ms: ${this.#sentence(row)}`

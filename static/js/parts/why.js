@@ -1,4 +1,7 @@
-/** The dialog that opens a chain of causes: for every `[data-why]`, "node 3", "slot 1 41", "tx <id>" or "lock 3". */
+/**
+ * The "Why?" dialog, which shows a chain of causes computed by ../why.js. Clicking an element with `data-why` opens it.
+ * The attribute's value is the question: "node <id>", "slot <cluster> <number>" or "tx <id>".
+ */
 
 import { find, make } from "../dom.js";
 import { timeOfDay } from "../format.js";
@@ -6,13 +9,19 @@ import { read } from "../rest.js";
 import { lockWords, whyNode, whySlot, whyTransaction } from "../why.js";
 import { markTerms } from "./terms.js";
 
-/** Events searched for the steps of a transaction. */
+/** How many recent events are searched for the steps of a transaction. */
 const LOOK_BACK = 20_000;
-/** States in which a node does not respond; a failed node still reports its locks. */
-const SILENT = new Set(["down", "paused"]);
+/**
+ * The states in which a node cannot be asked for its locks. A "failed" node only acts as if disconnected, so it can.
+ */
+const UNRESPONSIVE = new Set(["down", "paused"]);
 
 export class Why {
-  /** @param {import("../store.js").Store} store @param {Function} narrate @param {string} page URL that shows a moment */
+  /**
+   * @param {import("../store.js").Store} store
+   * @param {Function} narrate
+   * @param {string} page the URL of the page that shows a recording at a given time
+   */
   constructor(store, narrate, page) {
     this.store = store;
     this.narrate = narrate;
@@ -27,32 +36,32 @@ export class Why {
     });
   }
 
-  /** @param {string} what see above */
+  /** @param {string} what the question, in the format of `data-why` */
   open(what) {
     const [kind, ...rest] = what.split(" ");
     this.chain = this.#chain(kind, rest);
     if (!this.chain) return;
-    this.#tell();
-    // A new element for each question: an answer that comes too late is not shown.
+    this.#render();
+    // Each question gets a new element, so that a late response to an earlier question is not shown.
     const locks = make("div");
     find("[data-why-locks]", this.dialog).replaceChildren(locks);
-    const asked = kind === "node" && !SILENT.has(this.store.view.nodes[rest[0]]?.up);
-    if (asked && this.store.live && !this.store.held) this.#locks(Number(rest[0]), locks);
+    const canListLocks = kind === "node" && !UNRESPONSIVE.has(this.store.view.nodes[rest[0]]?.up);
+    if (canListLocks && this.store.live && !this.store.held) this.#locks(Number(rest[0]), locks);
     if (this.dialog.open) this.dialog.close();
     this.dialog.showModal();
   }
 
   /** Redraw the same chain at a new detail level, without reading the state again. */
   retell() {
-    if (this.dialog.open) this.#tell();
+    if (this.dialog.open) this.#render();
   }
 
-  #tell() {
+  #render() {
     const { title, links } = this.chain;
     find("[data-why-title]", this.dialog).textContent = title;
     const list = find("[data-why-links]", this.dialog);
     list.replaceChildren(...links.map((link) => this.#link(link)));
-    if (!links.length) list.append(make("li", { class: "muted" }, "What is remembered here does not reach back to it."));
+    if (!links.length) list.append(make("li", { class: "muted" }, "This page no longer has the events that would explain it."));
     delete list.dataset.focusing;
     markTerms(list);
   }
@@ -66,9 +75,9 @@ export class Why {
   }
 
   #link(link) {
-    const said = link.event ? this.narrate(link.event) : link.words;
+    const sentence = link.event ? this.narrate(link.event) : link.words;
     const ts = link.event?.ts ?? link.ts;
-    return make("li", {}, make("p", {}, said), this.#moment(ts, link.event?.q));
+    return make("li", {}, make("p", {}, sentence), this.#moment(ts, link.event?.q));
   }
 
   #moment(ts, q) {
@@ -84,7 +93,7 @@ export class Why {
       root.append(make("h3", {}, "Locks it holds"), make("ul", {}, ...locks.map(({ words, tx }) => make("li", {}, words, " ",
         ...(tx ? [make("button", { class: "button button-s", type: "button", "data-why": `tx ${tx}` }, "Why?")] : [])))));
     } catch (error) {
-      root.append(make("p", { class: "muted small" }, `Its locks cannot be asked for: ${error.message}`));
+      root.append(make("p", { class: "muted small" }, `Its locks could not be fetched: ${error.message}`));
     }
   }
 }
