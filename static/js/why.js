@@ -130,7 +130,7 @@ function commandOf(view, effect) {
 export function whySlot(view, cluster, number) {
   const slot = view.paxos?.[cluster]?.slots.find(({ s }) => s === number);
   const title = `Why is slot ${count(number)} of cluster ${cluster} as it is?`;
-  if (!slot) return { title, links: [words(view.ts, "This page no longer has the events that would explain it")] };
+  if (!slot) return { title, links: [words(view.ts, "The history on this page does not reach back that far")] };
   const members = view.clusters[cluster].nodes;
   const at = (name) => members.filter((node) => slot.at[node]?.[name]);
   const names = (nodes) => nodes.map((node) => `n${node}`).join(", ");
@@ -173,7 +173,7 @@ export function whyTransaction(view, id, recent) {
     links.push({ event });
   }
   if (!links.length && entry) links.push({ event: { ...entry, k: "tx.reply", tx: id } });
-  if (!links.length) links.push(words(view.ts, "This page no longer has the events that would explain it"));
+  if (!links.length) links.push(words(view.ts, "The history on this page does not reach back that far"));
   else links.splice(1, 0, ...whyEnded(view, entry, steps));
   const how = entry?.outcome === "aborted" ? "abort" : entry?.outcome === "committed" ? "commit" : "go on";
   return { title: entry?.outcome ? `Why did the transaction ${how}?` : "Where is the transaction?", links };

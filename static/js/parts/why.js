@@ -61,7 +61,7 @@ export class Why {
     find("[data-why-title]", this.dialog).textContent = title;
     const list = find("[data-why-links]", this.dialog);
     list.replaceChildren(...links.map((link) => this.#link(link)));
-    if (!links.length) list.append(make("li", { class: "muted" }, "This page no longer has the events that would explain it."));
+    if (!links.length) list.append(make("li", { class: "muted" }, "The history on this page does not reach back that far."));
     delete list.dataset.focusing;
     markTerms(list);
   }
