@@ -1,1 +1,5 @@
-"""The lab: simulated runs and real banks under faults, and the verdicts on these runs."""
+"""The lab: the Django app that tests the bank under faults.
+
+It runs simulations, verifications of a real bank, scripted scenarios and the course's report, and stores each
+run with its verdict (``ok`` or ``violation``).
+"""

@@ -1,4 +1,8 @@
-"""REST: runs of the lab and their verdicts."""
+"""REST views for the lab's runs.
+
+A *verdict* is one run (a simulation, verification, scenario or report) together with its result. A *private*
+bank is a temporary one started for the run. The *live* bank is the one that the site shows.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ from consensus.scenarios.steps import unnamed
 
 
 def summary(row: Verdict) -> dict[str, Any]:
-    """A run without its result."""
+    """The JSON form of a run for lists, which leaves out the result."""
     row = lab().current(row)
     return {
         **row.to_json(),
@@ -38,7 +42,7 @@ def summary(row: Verdict) -> dict[str, Any]:
 
 
 def detail(row: Verdict) -> dict[str, Any]:
-    """A run with its result."""
+    """The JSON form of a run, including its result."""
     return {**summary(row), "result": lab().current(row).result}
 
 
@@ -55,7 +59,7 @@ class VerdictList(BankView):
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """Runs on a private bank, after the runs in the queue. `GET verdicts/ID/` shows its progress."""
+        """Queues a run. It does not touch the live bank. `GET verdicts/ID/` shows its progress."""
         read_query(request)
         row = await requests.start(read_body(request, schemas.VerdictRequest), actor_of(request))
         return answer(summary(row))
@@ -80,13 +84,16 @@ class VerdictDetail(BankView):
 class ScenarioList(BankView):
     @documented("List scenarios", schemas.Scenarios)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """The shipped scenarios in their order, then lessons, each with the verdict on its last run."""
+        """The built-in scenarios in their recommended order, then uploaded ones (lessons).
+
+        Each comes with its last run.
+        """
         read_query(request)
         last: dict[str, Verdict] = {}
         for row in await records.newest(KEPT_MAX):
             if row.kind == SCENARIO:
                 last.setdefault(row.parameters["scenario"], row)
-        own = {one.name: one.scenario for one in await asyncio.to_thread(lessons) if one.scenario}
+        uploaded = {one.name: one.scenario for one in await asyncio.to_thread(lessons) if one.scenario}
         results = [
             {
                 "name": name,
@@ -97,7 +104,7 @@ class ScenarioList(BankView):
                 "misfit": misfit(scenario, topology()) or None,
                 "last": summary(last[name]) if name in last else None,
             }
-            for name, scenario in {**scenarios(), **own}.items()
+            for name, scenario in {**scenarios(), **uploaded}.items()
         ]
         return answer({"results": results})
 
@@ -125,7 +132,7 @@ class VerdictNext(BankView):
         errors=(404, 409),
     )
     async def post(self, request: HttpRequest, verdict: int) -> HttpResponse:
-        """For a scenario that was started with `by_step`. `progress.waits` names the pending step."""
+        """Only for a scenario that was started with `by_step`. The pending step is in `progress.waits`."""
         read_query(request)
         step = read_body(request, schemas.StepRequest).step
         row = await records.find(verdict)

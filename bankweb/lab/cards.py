@@ -1,4 +1,4 @@
-"""The shipped scenarios for lists on pages."""
+"""Short descriptions of the built-in scenarios, for the pages that list them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from consensus.scenarios.scenario import scenarios
 
 
 class Card(NamedTuple):
-    """A scenario in a list. ``about`` is a sentence."""
+    """A scenario's entry in a list. ``about`` describes it in one sentence."""
 
     name: str
     title: str

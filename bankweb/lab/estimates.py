@@ -17,17 +17,18 @@ from consensus.benchmark.options import chosen
 
 START_S: Final = 10.0
 """Time to start a private bank and to check its history at the end."""
+# Rough durations of a scenario, a whole report, and one seed of a simulation.
 SCENARIO_S: Final = 30.0
-CASES_S: Final = 150.0
+REPORT_S: Final = 150.0
 SEED_S: Final = 2.0
 
 
 class Ahead(NamedTuple):
-    """A run ahead of the queued one.
+    """A run that the queued run has to wait for.
 
     Attributes:
-        left: the remaining time, in words; "" if that is unknown.
-        stop: the URL that cancels it on POST; "" if it can only be stopped on its own page.
+        left: the remaining time as text, or "" if it is unknown.
+        stop: the URL to POST to in order to cancel it, or "" if only its own page can stop it.
     """
 
     title: str
@@ -41,7 +42,7 @@ def ahead(row: Verdict) -> list[Ahead]:
     service = lab()
     waiting = [other for other in service.waiting if other.pk < row.pk]
     first = [service.running] if service.running is not None and service.running.pk != row.pk else []
-    found = [
+    entries = [
         Ahead(
             other.name,
             reverse("verdict", args=[other.pk]),
@@ -50,13 +51,16 @@ def ahead(row: Verdict) -> list[Ahead]:
         )
         for other in [*first, *waiting]
     ]
-    if found or not on_show(row):
-        return found
-    return [_holder(one) for one in experiments().holders]
+    if entries or not on_show(row):
+        return entries
+    return [_experiment_entry(one) for one in experiments().holders]
 
 
-def _holder(holder: Experiment) -> Ahead:
-    """An experiment on the live bank. Only a benchmark with a given duration has an estimate."""
+def _experiment_entry(holder: Experiment) -> Ahead:
+    """The entry for an experiment, such as a benchmark, that has exclusive use of the live bank.
+
+    The remaining time can only be estimated for a benchmark with a fixed duration.
+    """
     benchmark = benchmarks().running
     if benchmark is None or holder != benchmarks().experiment(benchmark):
         return Ahead(holder.title, holder.path, "")
@@ -91,4 +95,4 @@ def _estimated_duration_s(kind: str, parameters: dict[str, Any]) -> float:
         return START_S + float(parameters["duration"])
     if kind == SIMULATION:
         return SEED_S * (1 + int(parameters["last"]) - int(parameters["seed"]))
-    return CASES_S if kind == REPORT else SCENARIO_S
+    return REPORT_S if kind == REPORT else SCENARIO_S

@@ -1,4 +1,7 @@
-"""Stores the data needed to replay failed simulations, so that the step page can open them by a short URL."""
+"""Stores what is needed to replay failed simulations.
+
+The page that steps through a run by hand (``/lab/step/``) can then open one by a short URL.
+"""
 
 from __future__ import annotations
 

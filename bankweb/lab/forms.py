@@ -1,4 +1,4 @@
-"""The forms that start a simulation or a verification."""
+"""The forms that start a simulation, or a verification (a real bank under load and injected faults)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ EXAMPLE: Final = """[
 """Times are in microseconds: the leader of node 1's cluster crashes after 0.2 s, for half a second."""
 
 
-def _number(label: str, name: str, hint: str = "") -> forms.IntegerField:
+def _number_field(label: str, name: str, hint: str = "") -> forms.IntegerField:
     default, least, most = NUMBERS[name]
     field = forms.IntegerField(min_value=least, max_value=most, required=False, label=label)
     field.widget.attrs["placeholder"] = hint or str(default)
@@ -32,9 +32,9 @@ class SimulationForm(forms.Form):
         required=False,
         label="What goes wrong",
     )
-    seed = _number("Seed", "seed")
-    last = _number("To seed", "last", "the same")
-    steps = _number("Steps under faults", "steps")
+    seed = _number_field("Seed", "seed")
+    last = _number_field("To seed", "last", "the same")
+    steps = _number_field("Steps under faults", "steps")
     schedule = forms.CharField(
         required=False,
         initial=EXAMPLE,
@@ -43,7 +43,11 @@ class SimulationForm(forms.Form):
     )
 
     def clean_schedule(self) -> Any:
-        """Parse the schedule. The unchanged example counts only if the button below it was pressed."""
+        """Parse the schedule of faults.
+
+        The field is prefilled with an example. If that is unchanged, it is used only when the form was sent
+        with the button below the field, which is named ``scheduled``.
+        """
         text = self.cleaned_data["schedule"].strip()
         untouched = text.split() == EXAMPLE.split()
         if not text or (untouched and "scheduled" not in self.data):
@@ -51,18 +55,18 @@ class SimulationForm(forms.Form):
         try:
             return json.loads(text)
         except json.JSONDecodeError as error:
-            raise forms.ValidationError(f"is no JSON: {error}") from error
+            raise forms.ValidationError(f"is not valid JSON: {error}") from error
 
     def body(self) -> dict[str, Any]:
         """The body of the same request over REST."""
-        given = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
-        return {"kind": SIMULATION, **given}
+        fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
+        return {"kind": SIMULATION, **fields}
 
 
 class VerifyForm(forms.Form):
-    duration = _number("Seconds", "duration")
-    clients = _number("Clients", "clients")
-    seed = _number("Seed", "seed")
+    duration = _number_field("Seconds", "duration")
+    clients = _number_field("Clients", "clients")
+    seed = _number_field("Seed", "seed")
     faults = forms.MultipleChoiceField(
         choices=[(kind, kind) for kind in ALL_KINDS],
         initial=list(KINDS),
@@ -76,5 +80,5 @@ class VerifyForm(forms.Form):
 
     def body(self) -> dict[str, Any]:
         """The body of the same request over REST."""
-        given = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
-        return {"kind": VERIFY, **given}
+        fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
+        return {"kind": VERIFY, **fields}

@@ -1,7 +1,7 @@
 """Lessons: the users' own scenarios, stored as files in ``lessons/`` of the data folder.
 
-Files are uploaded on the lab's page or copied by hand. A lesson has the name of its file without ``.yaml``.
-Files are read on each use, so changes take effect at once.
+Files are uploaded on the lab's page or copied by hand. A lesson's name is its file name without ``.yaml``.
+Files are read on each use, so changes take effect immediately.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ NAME_MAX: Final = 60
 
 
 class Lesson(NamedTuple):
-    """A lesson. If its file has errors, ``scenario`` is None and ``wrong`` has a line for each."""
+    """A lesson. If its file has errors, ``scenario`` is None and ``wrong`` lists them, one per line."""
 
     name: str
     scenario: Scenario | None
@@ -80,20 +80,20 @@ def save(file_name: str, data: bytes) -> str:
     try:
         parse(data, file_name)
     except ScenarioError as error:
-        raise invalid("lesson", f"is no scenario. {error}") from error
+        raise invalid("lesson", f"is not a valid scenario. {error}") from error
     path = path_of(name)
     if not path.exists() and len(lessons()) >= LESSONS_MAX:
         raise Problem("overloaded", f"there are {LESSONS_MAX} lessons; delete one first")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.NamedTemporaryFile(dir=path.parent, suffix=".new", delete=False) as file:
-            fresh = Path(file.name)
+            temporary = Path(file.name)
             try:
                 file.write(data)
                 file.flush()
-                fresh.replace(path)
+                temporary.replace(path)
             finally:
-                fresh.unlink(missing_ok=True)
+                temporary.unlink(missing_ok=True)
     except OSError as error:
         raise Problem("unavailable", f"the lesson could not be stored: {error.strerror}") from error
     return name

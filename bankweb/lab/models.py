@@ -1,4 +1,4 @@
-"""The table of the lab's runs."""
+"""The Django model for the lab's runs."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ REPORT: Final = "report"
 
 
 class Verdict(Run):
-    """A run of ``manage.py simulate``, ``verify``, ``scenario`` or ``report``, and its document."""
+    """One run of ``manage.py simulate``, ``verify``, ``scenario`` or ``report``, with its JSON result."""
 
     kind = models.CharField(max_length=10)
-    """Name of the command; ``simulation`` for ``simulate``."""
+    """The name of the command, except that ``simulate`` is stored as ``simulation``."""
     recording = models.CharField(max_length=80, default="")
-    """Id of the run's recording; empty without one."""
+    """The id of the run's recording, or empty if it has none."""
     verdict = models.CharField(max_length=10, default="")
-    """``ok`` or ``violation``; empty until there is a result. Lists show it without reading the result."""
+    """``ok`` or ``violation``, or empty until there is a result.
+
+    It is a separate column so that lists can show it without loading the whole result.
+    """

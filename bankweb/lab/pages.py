@@ -36,20 +36,26 @@ from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULED
 from consensus.simulation.stepping.rules import RULES
 
-LISTED: Final = 100
+RUNS_LISTED_MAX: Final = 100
 FAILURES_MAX: Final = 20
-"""Failing seeds that are shown with their faults; REST has all of them."""
-COUNTED: Final = ("committed", "aborted", "cross", "migrated", "elections", "crashes", "messages_lost")
+"""How many failing seeds a page shows with their faults. The REST API returns all of them."""
+COUNTER_NAMES: Final = ("committed", "aborted", "cross", "migrated", "elections", "crashes", "messages_lost")
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def lab(request: HttpRequest) -> HttpResponse:
-    """``/lab/``: both forms and the list of runs. Template ``lab.html``; POST starts a simulation.
+    """``/lab/``: the lab's start page (``lab.html``). POST starts a simulation.
 
-    Context: ``simulation``, ``verify``: the two forms; ``scheduled``: kinds of faults; ``troubles``,
-    ``stories``, ``rules``, ``lessons``: lists to choose from; ``rows``: from :func:`bankweb.lab.api.summary`,
-    newest first; ``unfinished``. A form with errors comes back with 422. ``HX-Request``:
-    ``partials/verdict_rows.html``.
+    A form with errors is shown again with status 422. An htmx request gets only
+    ``partials/verdict_rows.html``. The context has:
+
+    * ``simulation`` and ``verify``: the two forms.
+    * ``scheduled``: the kinds of fault that a schedule may contain.
+    * ``troubles``: the simulator's fault profiles.
+    * ``stories`` and ``lessons``: the built-in and the uploaded scenarios.
+    * ``rules``: the safety rules that a visitor can switch off.
+    * ``rows``: the runs, newest first (:func:`bankweb.lab.api.summary`).
+    * ``unfinished``: whether any of them is queued or running.
     """
     return await _lab(request, SimulationForm, "simulation")
 
@@ -61,15 +67,15 @@ async def verify(request: HttpRequest) -> HttpResponse:
 
 
 async def _lab(request: HttpRequest, kind: type[SimulationForm | VerifyForm], name: str) -> HttpResponse:
-    given: dict[str, forms.Form] = {"simulation": SimulationForm(), "verify": VerifyForm()}
+    page_forms: dict[str, forms.Form] = {"simulation": SimulationForm(), "verify": VerifyForm()}
     if request.method == "POST":
-        form = given[name] = kind(request.POST)
+        form = page_forms[name] = kind(request.POST)
         if form.is_valid():
             try:
                 return redirect("verdict", await _start_run(request, form.body()))
             except Problem as problem:
                 form.add_error(problem.field if problem.field in form.fields else None, problem.detail)
-    rows = list(map(api.summary, await records.newest(LISTED)))
+    rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
     context = {
         "rows": rows,
         "unfinished": any(row["status"] not in OVER for row in rows),
@@ -78,7 +84,7 @@ async def _lab(request: HttpRequest, kind: type[SimulationForm | VerifyForm], na
         "stories": cards(),
         "rules": RULES,
         "lessons": await asyncio.to_thread(lessons),
-        **given,
+        **page_forms,
     }
     if request.headers.get("HX-Request"):
         return render(request, "partials/verdict_rows.html", context)
@@ -92,14 +98,21 @@ async def _start_run(request: HttpRequest, body: dict[str, Any]) -> int:
 
 @require_safe
 async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/``: a run and its result. Template ``verdict.html``.
+    """``/lab/<id>/``: a run and its result (``verdict.html``).
 
-    Context: ``row`` as :func:`bankweb.lab.api.detail`; ``over``; ``ahead``; ``percent`` or None;
-    ``faults``: drawn by :mod:`bankweb.lab.timeline`; ``hits``: the number of faults injected by ``verify``;
-    ``counts``: event counts of the simulated runs; ``failures`` and ``failures_left``; ``shell``; ``body``:
-    the POST body that repeats the run; ``cases``: a report's :func:`reports.cases`; ``recorded``: whether its
-    recording exists; ``panel``: a scenario's panel, from :func:`bankweb.lab.scenario_panel.scenario_panel`.
-    ``HX-Request``: ``partials/verdict_state.html``.
+    An htmx request gets only ``partials/verdict_state.html``. The context includes:
+
+    * ``row``: the run (:func:`bankweb.lab.api.detail`); ``over`` is true once it has finished.
+    * ``ahead``: the runs that it waits for.
+    * ``percent``: its progress, or None.
+    * ``faults``: the rendered timeline of faults (:mod:`bankweb.lab.timeline`).
+    * ``hits``: how many faults a verification has injected.
+    * ``counts``: the event counts of a simulation.
+    * ``failures``: the failing seeds that are shown; ``failures_left`` counts the rest.
+    * ``shell`` and ``body``: the command line and the POST body that repeat the run.
+    * ``cases``: the cases of a report (:func:`reports.cases`).
+    * ``recorded``: whether the run's recording still exists.
+    * ``panel``: the panel of a scenario (:func:`bankweb.lab.scenario_panel.scenario_panel`).
     """
     try:
         stored = await records.find(verdict)
@@ -116,7 +129,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
         "failures": await asyncio.to_thread(_failures, row),
         "failures_left": max(0, len((row["result"] or {}).get("failures", ())) - FAILURES_MAX),
         "hits": sum(fault["phase"] == "begin" for fault in row["progress"].get("faults", ())),
-        "verified": _verified(row),
+        "verified": _fault_summary(row),
         "panel": scenario_panel(stored, visitor(request)) if row["kind"] == SCENARIO else None,
         "recorded": bool(row["recording"]) and recordings.find(row["recording"]) is not None,
         "shell": shell_line(stored),
@@ -149,32 +162,32 @@ def _percent(row: dict[str, Any]) -> int | None:
 def _faults(row: dict[str, Any]) -> SafeString | None:
     if row["kind"] == VERIFY:
         faults = row["progress"].get("faults")
-        return _picture(timeline.of_verify(faults, row["progress"]["seconds"])) if faults else None
+        return _render_timeline(timeline.of_verify(faults, row["progress"]["seconds"])) if faults else None
     schedule = row["parameters"].get("schedule")
-    return _picture(timeline.of_schedule(schedule)) if schedule else None
+    return _render_timeline(timeline.of_schedule(schedule)) if schedule else None
 
 
-def _picture(picture: dict[str, Any]) -> SafeString:
+def _render_timeline(picture: dict[str, Any]) -> SafeString:
     """Render a timeline. Callers use a thread, since hundreds of faults are slow to render."""
     return render_to_string("partials/fault_timeline.html", {"picture": picture})
 
 
 def _counts(row: dict[str, Any]) -> list[tuple[str, int, int]]:
-    """Events in simulated runs: name, total number, and the number of runs with any."""
+    """For each kind of event in a simulation: its name, its total, and how many seeds had at least one."""
     if row["kind"] != SIMULATION or row["result"] is None:
         return []
     seen = [{**run["coverage"], **run["seen"]} for run in row["result"]["runs"]]
-    table = [(name, [int(one[name]) for one in seen]) for name in COUNTED]
+    table = [(name, [int(one[name]) for one in seen]) for name in COUNTER_NAMES]
     table.append(("faults", [sum(one["faults"].values()) for one in seen]))
-    return [(name.replace("_", " "), sum(found), sum(map(bool, found))) for name, found in table]
+    return [(name.replace("_", " "), sum(counts), sum(map(bool, counts))) for name, counts in table]
 
 
-def _verified(row: dict[str, Any]) -> list[tuple[str, int, float | None]]:
+def _fault_summary(row: dict[str, Any]) -> list[tuple[str, int, float | None]]:
     """Each kind of fault with its count and the longest cluster outage during it, in ms."""
     if row["kind"] != VERIFY or row["result"] is None:
         return []
-    times, silence = row["result"]["faults_injected"], row["result"]["unavailable_ms"]
-    return [(kind, times.get(kind, 0), silence.get(kind)) for kind in sorted({*times, *silence})]
+    injected, outage_ms = row["result"]["faults_injected"], row["result"]["unavailable_ms"]
+    return [(kind, injected.get(kind, 0), outage_ms.get(kind)) for kind in sorted({*injected, *outage_ms})]
 
 
 def _failures(row: dict[str, Any]) -> list[dict[str, Any]]:
@@ -183,7 +196,9 @@ def _failures(row: dict[str, Any]) -> list[dict[str, Any]]:
     return [
         {
             **failure,
-            "picture": _picture(timeline.of_schedule(failure["schedule"])) if failure["schedule"] else None,
+            "picture": _render_timeline(timeline.of_schedule(failure["schedule"]))
+            if failure["schedule"]
+            else None,
             "kept": json.dumps({"seed": failure["seed"], "steps": failure["steps"], **_schedule_of(failure)}),
         }
         for failure in row["result"]["failures"][:FAILURES_MAX]
@@ -191,7 +206,7 @@ def _failures(row: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _schedule_of(failure: dict[str, Any]) -> dict[str, Any]:
-    """The remaining fields of a file for ``simulate --schedule``."""
+    """The fields that a file for ``simulate --schedule`` needs besides ``seed`` and ``steps``."""
     return {name: failure[name] for name in ("scenario", "invariant", "schedule")}
 
 

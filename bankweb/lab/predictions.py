@@ -1,4 +1,7 @@
-"""Keeps visitors' answers to the questions of scenarios, per browser and in memory only."""
+"""Stores visitors' answers to the questions that a scenario asks before a step.
+
+The answers are stored per browser session and only in memory.
+"""
 
 from __future__ import annotations
 
@@ -15,33 +18,33 @@ CHARS_MAX: Final = 40
 
 
 class Guesses:
-    """Answers by run, visitor and index of the step."""
+    """The visitors' answers, by run, visitor and step index."""
 
     def __init__(self) -> None:
         self._runs: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
 
     def keep(self, run: int, visitor: str, step: int, value: str) -> None:
         """Store an answer. Empty ones are ignored, and the answers of the oldest runs are dropped."""
-        given = self._runs.setdefault(run, {})
+        answers = self._runs.setdefault(run, {})
         value = value.strip()
-        if value and visitor and (len(given) < GUESSES_MAX or (visitor, step) in given):
-            given[visitor, step] = value[:CHARS_MAX]
+        if value and visitor and (len(answers) < GUESSES_MAX or (visitor, step) in answers):
+            answers[visitor, step] = value[:CHARS_MAX]
         while len(self._runs) > RUNS_MAX:
             self._runs.popitem(last=False)
 
     def of(self, run: int, visitor: str) -> dict[int, str]:
         """The answers of one visitor by step."""
-        given = self._runs.get(run, {})
-        return {step: value for (who, step), value in given.items() if who == visitor}
+        answers = self._runs.get(run, {})
+        return {step: value for (session, step), value in answers.items() if session == visitor}
 
 
 def visitor(request: HttpRequest) -> str:
-    """The browser's session, which identifies a visitor; empty for a program."""
+    """The session key that identifies a visitor, or "" for an API client without a session."""
     session: Any = getattr(request, "session", None)
     return getattr(session, "session_key", None) or ""
 
 
 @cache
 def guesses() -> Guesses:
-    """The answers in this process."""
+    """The process-wide store of answers."""
     return Guesses()

@@ -1,4 +1,4 @@
-"""Computes the progress of a scenario from the output lines of its command."""
+"""Builds the ``progress`` field of a scenario's run from the lines that ``manage.py scenario`` prints."""
 
 from __future__ import annotations
 
@@ -6,36 +6,35 @@ from typing import Any
 
 
 def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
-    """Apply an output line to ``progress`` and return the new one.
+    """Return ``progress`` updated with one output line.
 
-    ``steps``, ``answers``
-        the finished steps and the answers to questions: :class:`consensus.scenarios.runner.Done` and
-        ``Answer`` as documents.
-    ``prepares``
-        a sentence about the work before the first step.
-    ``begins``
-        caption of the running step; ``doing``: a sentence about its progress.
-    ``waits``
-        the step that waits for a click: ``Wait`` as a document, with ``clicked`` once the click was sent.
-    ``first``, ``of``
-        index of the step that the last click started, and the number of steps.
-    ``looked``
-        the state of the nodes before the next step: ``Look`` as a document.
+    The result may have these keys. The classes named here are in :mod:`consensus.scenarios.runner` and are
+    stored as JSON.
+
+    * ``steps``: the finished steps (``Done``).
+    * ``answers``: the true answers to the questions so far (``Answer``).
+    * ``prepares``: a sentence about the preparations before the first step.
+    * ``begins``: the caption of the running step.
+    * ``doing``: a sentence about that step's progress.
+    * ``waits``: the step that waits for a click (``Wait``). ``clicked`` is added once the click is sent.
+    * ``first``: the index of the step that the last click started.
+    * ``of``: the total number of steps.
+    * ``looked``: the state of the nodes before the next step (``Look``).
     """
-    kept = {"steps": progress.get("steps", [])}
-    kept |= {
+    carried_over = {"steps": progress.get("steps", [])}
+    carried_over |= {
         name: progress[name] for name in ("answers", "looked", "first", "of", "waits") if name in progress
     }
     match line:
         case {"begins": caption}:
-            first = {"first": kept.pop("waits")["step"]} if "waits" in kept else {}
-            return kept | first | {"begins": caption}
+            first = {"first": carried_over.pop("waits")["step"]} if "waits" in carried_over else {}
+            return carried_over | first | {"begins": caption}
         case {"doing": text}:
             return progress | {"doing": text}
         case {"step": step}:
-            return kept | {"steps": [*kept["steps"], step]}
+            return carried_over | {"steps": [*carried_over["steps"], step]}
         case {"waits": wait}:
-            return kept | {"waits": wait, "of": wait["of"]}
+            return carried_over | {"waits": wait, "of": wait["of"]}
         case {"answer": answer}:
-            return kept | {"answers": [*progress.get("answers", ()), answer]}
-    return kept | {name: line[name] for name in ("prepares", "looked") if name in line}
+            return carried_over | {"answers": [*progress.get("answers", ()), answer]}
+    return carried_over | {name: line[name] for name in ("prepares", "looked") if name in line}

@@ -1,4 +1,4 @@
-"""REST: the filled-in report form as HTML and JSON files."""
+"""REST views that download a finished course report (see :mod:`bankweb.lab.reports`) as HTML or JSON."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def _document(request: HttpRequest, verdict: int) -> dict[str, Any]:
     return dict(row.result)
 
 
-def _file(content: str, kind: str, verdict: int, suffix: str) -> HttpResponse:
+def _attachment(content: str, kind: str, verdict: int, suffix: str) -> HttpResponse:
     response = HttpResponse(content, f"{kind}; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="report-{verdict}.{suffix}"'
     return response
@@ -40,9 +40,9 @@ def _file(content: str, kind: str, verdict: int, suffix: str) -> HttpResponse:
 class ReportHtml(BankView):
     @documented("A report as one HTML file", {(200, "text/html"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
-        """The filled form of a verdict of kind `report`."""
+        """The completed report form. The verdict must be of kind `report`."""
         document = await _document(request, verdict)
-        return _file(await asyncio.to_thread(htmlfile.text, document), "text/html", verdict, "html")
+        return _attachment(await asyncio.to_thread(htmlfile.text, document), "text/html", verdict, "html")
 
 
 class ReportJson(BankView):
@@ -51,4 +51,4 @@ class ReportJson(BankView):
         """The document of `report --json`, as a file."""
         document = await _document(request, verdict)
         content = await asyncio.to_thread(json.dumps, document, ensure_ascii=False, indent=1)
-        return _file(content, "application/json", verdict, "json")
+        return _attachment(content, "application/json", verdict, "json")

@@ -1,4 +1,7 @@
-"""The page of the course's report form: it takes a file of test sets and runs the form on it."""
+"""The page that fills in the university course's report form by running the form's test cases.
+
+A visitor may upload a file of test sets to run instead of the built-in ones.
+"""
 
 from __future__ import annotations
 
@@ -52,11 +55,15 @@ class ReportForm(forms.Form):
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def report(request: HttpRequest) -> HttpResponse:
-    """``/report/``: the course's form. Template ``report.html``; POST runs it and goes to its verdict.
+    """``/report/``: the course's report form (``report.html``).
 
-    Context: ``form``: a :class:`ReportForm`; ``row``: the newest report as :func:`bankweb.lab.api.detail`, or
-    None; ``seconds``: how long the last complete report took, or None; ``cases``: the cases of the form.
-    A form with errors comes back with 422.
+    POST queues a report and redirects to its run. A form with errors is shown again with status 422. The
+    context has:
+
+    * ``form``: a :class:`ReportForm`.
+    * ``row``: the newest report (:func:`bankweb.lab.api.detail`), or None.
+    * ``seconds``: how long the last complete report took, or None.
+    * ``cases``: the test cases that the report form lists.
     """
     form = ReportForm()
     if request.method == "POST":

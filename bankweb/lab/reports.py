@@ -1,4 +1,8 @@
-"""The course's report form as a run of the lab: its file, its command, and the state of its cases."""
+"""Supports lab runs of ``manage.py report``, which fills in the university course's report form.
+
+The form is a fixed list of test cases. This module stores an uploaded file of test sets, builds the command
+line, and lists the state of each case for the run's page.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ from consensus.course.report.cases import CASES
 
 ACCOUNTS: Final = 9_000
 ACCOUNTS_MIN: Final = 25
-"""The minimum number of accounts; the largest bank of a form has five clusters."""
+"""The minimum number of accounts. The report's largest bank has five clusters, which all need accounts."""
 FILES_KEPT: Final = 50
 NAME_CHARS: Final = 100
 _UPLOAD: Final = re.compile(r"[0-9a-f]{16}")
@@ -31,25 +35,25 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
     Raises:
         Problem: a field is wrong, or the file is malformed; the detail names line and column (400).
     """
-    found = {"accounts": given["accounts"]} if "accounts" in given else {}
+    parameters = {"accounts": given["accounts"]} if "accounts" in given else {}
     content, name, upload = given.get("content"), given.get("name"), given.get("upload")
     if content is not None:
         try:
             data = content.encode()
         except UnicodeEncodeError:
             raise invalid("content", "is not text that UTF-8 can hold") from None
-        return found | await keep(data, name or "")
+        return parameters | await keep(data, name or "")
     if upload is not None:
         if not _UPLOAD.fullmatch(upload) or not _path(upload).is_file():
             raise invalid("upload", "this file is no longer stored; send its content again")
-        return found | {"name": (name or "")[:NAME_CHARS] or "content", "upload": upload}
+        return parameters | {"name": (name or "")[:NAME_CHARS] or "content", "upload": upload}
     if name is not None:
         raise invalid("name", "goes with content")
-    return found
+    return parameters
 
 
 async def keep(data: bytes, name: str) -> dict[str, Any]:
-    """Check a file of test sets and store it for its run; returns the parameters that name it.
+    """Check a file of test sets and store it for its run; returns the parameters that refer to it.
 
     Raises:
         Problem: it is malformed; the detail names line and column (400).
@@ -64,8 +68,8 @@ async def keep(data: bytes, name: str) -> dict[str, Any]:
 def _write(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)
-    kept = sorted(path.parent.iterdir(), key=lambda each: each.stat().st_mtime, reverse=True)
-    for old in kept[FILES_KEPT:]:
+    newest_first = sorted(path.parent.iterdir(), key=lambda file: file.stat().st_mtime, reverse=True)
+    for old in newest_first[FILES_KEPT:]:
         old.unlink(missing_ok=True)
 
 
@@ -75,8 +79,8 @@ def _path(upload: str) -> Path:
 
 def options(parameters: dict[str, Any]) -> list[str]:
     """The options of ``manage.py report``."""
-    found = ["--file", str(_path(parameters["upload"]))] if "upload" in parameters else []
-    return found + (["--accounts", str(parameters["accounts"])] if "accounts" in parameters else [])
+    file_option = ["--file", str(_path(parameters["upload"]))] if "upload" in parameters else []
+    return file_option + (["--accounts", str(parameters["accounts"])] if "accounts" in parameters else [])
 
 
 def shell_line(parameters: dict[str, Any]) -> str:
@@ -90,7 +94,11 @@ def shell_line(parameters: dict[str, Any]) -> str:
 
 
 class CaseState(NamedTuple):
-    """A case as the page lists it: ``state`` is ``ok``, ``not ok``, ``running`` or ``waits``."""
+    """One test case as the run's page lists it.
+
+    ``asks`` is what the case requires. ``state`` is ``ok``, ``not ok``, ``running`` or ``waits``. ``wrong``
+    lists what failed.
+    """
 
     number: int
     title: str
@@ -102,19 +110,19 @@ class CaseState(NamedTuple):
 
 def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseState]:
     """The cases of a running or finished report."""
-    over = {case["case"]: case for case in (result or {}).get("cases") or progress.get("over", ())}
+    finished = {case["case"]: case for case in (result or {}).get("cases") or progress.get("over", ())}
     running = {case["case"]: case for case in progress.get("running", ())}
-    found = []
+    states = []
     for case in CASES:
-        ended = over.get(case.number)
+        ended = finished.get(case.number)
         title, asks = case.title, case.asks
         if ended is not None:
             title = ended.get("title", title)
             state, seconds = "ok" if ended["ok"] else "not ok", ended["seconds"]
-            found.append(CaseState(case.number, title, asks, state, seconds, ended.get("wrong", [])))
+            states.append(CaseState(case.number, title, asks, state, seconds, ended.get("wrong", [])))
         elif case.number in running and result is None:
             since = max(0.0, time.time() - running[case.number]["since"])
-            found.append(CaseState(case.number, title, asks, "running", since, []))
+            states.append(CaseState(case.number, title, asks, "running", since, []))
         elif result is None:
-            found.append(CaseState(case.number, title, asks, "waits", None, []))
-    return found
+            states.append(CaseState(case.number, title, asks, "waits", None, []))
+    return states

@@ -1,4 +1,4 @@
-"""Checks REST and form requests, and queues their runs."""
+"""Validates requests for lab runs, from REST or from forms, and queues the runs."""
 
 from __future__ import annotations
 
@@ -27,42 +27,44 @@ MEMBERS: Final = {
     VERIFY: ("duration", "clients", "seed", "faults"),
     REPORT: ("content", "name", "upload", "accounts"),
 }
-"""The fields of a :class:`VerdictRequest` by kind."""
+"""The fields of a :class:`VerdictRequest` that are allowed for each kind of run."""
 SEEDS_MAX: Final = 2_000
 
 
-async def start(wanted: VerdictRequest, actor: str) -> Verdict:
+async def start(request: VerdictRequest, actor: str) -> Verdict:
     """Check a request beyond its field types, and queue its run.
 
     Raises:
         Problem: fields conflict or one is invalid (400), or the queue is full (503).
     """
-    given = {name: value for name, value in members(wanted).items() if value is not None}
-    kind = given.pop("kind")
-    for name in given:
+    fields = {name: value for name, value in members(request).items() if value is not None}
+    kind = fields.pop("kind")
+    for name in fields:
         if name not in MEMBERS[kind]:
             raise invalid(name, f"does not go with kind {kind}")
     if kind == REPORT:
-        return await queue(kind, await reports.parameters_of(given), actor)
-    return await queue(kind, _simulation(given) if kind == SIMULATION else _verify(given), actor)
+        return await queue(kind, await reports.parameters_of(fields), actor)
+    return await queue(kind, _simulation(fields) if kind == SIMULATION else _verify(fields), actor)
 
 
-def _simulation(given: dict[str, Any]) -> dict[str, Any]:
+def _simulation(fields: dict[str, Any]) -> dict[str, Any]:
     """The parameters of a simulation, with defaults for missing ones."""
-    found: dict[str, Any] = {name: given.get(name, NUMBERS[name][0]) for name in ("seed", "last", "steps")}
-    if found["last"] is None:
-        found["last"] = found["seed"]
-    if not found["seed"] <= found["last"] < found["seed"] + SEEDS_MAX:
+    parameters: dict[str, Any] = {
+        name: fields.get(name, NUMBERS[name][0]) for name in ("seed", "last", "steps")
+    }
+    if parameters["last"] is None:
+        parameters["last"] = parameters["seed"]
+    if not parameters["seed"] <= parameters["last"] < parameters["seed"] + SEEDS_MAX:
         raise invalid("last", f"must be 0..{SEEDS_MAX - 1} above the first seed")
-    scenario = given.get("scenario")
+    scenario = fields.get("scenario")
     if scenario is not None and scenario not in SCENARIOS:
         raise invalid("scenario", f"must be one of {', '.join(SCENARIOS)}, not {brief(scenario)}")
-    found["scenario"] = scenario or ""
-    if "schedule" in given:
-        if found["seed"] != found["last"]:
-            raise invalid("schedule", "goes with one seed")
-        found["schedule"] = _schedule(given["schedule"])
-    return found
+    parameters["scenario"] = scenario or ""
+    if "schedule" in fields:
+        if parameters["seed"] != parameters["last"]:
+            raise invalid("schedule", "can only be used with a single seed")
+        parameters["schedule"] = _schedule(fields["schedule"])
+    return parameters
 
 
 def _schedule(value: Any) -> list[dict[str, Any]]:
@@ -77,24 +79,24 @@ def _schedule(value: Any) -> list[dict[str, Any]]:
     return plain
 
 
-def _verify(given: dict[str, Any]) -> dict[str, Any]:
+def _verify(fields: dict[str, Any]) -> dict[str, Any]:
     """The parameters of a verification, with defaults for missing ones."""
-    found = {name: given.get(name, NUMBERS[name][0]) for name in ("duration", "clients", "seed")}
-    faults = given.get("faults", FAULTS)
+    parameters = {name: fields.get(name, NUMBERS[name][0]) for name in ("duration", "clients", "seed")}
+    faults = fields.get("faults", FAULTS)
     if any(fault not in ALL_KINDS for fault in faults):
         raise invalid("faults", f"must be a list of {', '.join(ALL_KINDS)}, not {brief(faults)}")
-    found["faults"] = [fault for fault in ALL_KINDS if fault in faults]
-    return found
+    parameters["faults"] = [fault for fault in ALL_KINDS if fault in faults]
+    return parameters
 
 
-async def start_scenario(wanted: ScenarioRequest, actor: str) -> Verdict:
+async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
     """Queue a scenario.
 
     Raises:
         Problem: there is no such scenario (400), it does not fit the live bank (409), or the queue is full
             (503).
     """
-    name, bank = wanted.name, wanted.bank
+    name, bank = request.name, request.bank
     scenario = await asyncio.to_thread(lessons.find, name)
     if scenario is None:
         raise invalid("name", f"must be one of {', '.join(scenarios())}, or a lesson, not {brief(name)}")
@@ -102,7 +104,7 @@ async def start_scenario(wanted: ScenarioRequest, actor: str) -> Verdict:
         reason = misfit(scenario, topology())
         if reason:
             raise Problem("conflict", f"not on the live bank: {reason}")
-    parameters = {"scenario": name, "bank": bank} | ({"by_step": True} if wanted.by_step else {})
+    parameters = {"scenario": name, "bank": bank} | ({"by_step": True} if request.by_step else {})
     row = Verdict(actor=actor, kind=SCENARIO, name=scenario.title, parameters=parameters)
     return await lab().queue(row)
 
@@ -118,9 +120,10 @@ async def queue(kind: str, parameters: dict[str, Any], actor: str) -> Verdict:
 
 
 def name_of(kind: str, parameters: dict[str, Any]) -> str:
+    """The name under which a run is listed."""
     if kind == REPORT:
-        about = f" for {parameters['name']}" if "name" in parameters else ""
-        return f"the course's report form{about}"[:100]
+        suffix = f" for {parameters['name']}" if "name" in parameters else ""
+        return f"the course's report form{suffix}"[:100]
     if kind == VERIFY:
         return f"{parameters['duration']} s of {', '.join(parameters['faults'])}"[:100]
     first, last = parameters["seed"], parameters["last"]

@@ -1,4 +1,8 @@
-"""The panel of a scenario's run: finished steps, the next step, and the visitor's answers."""
+"""Builds the panel that shows a scenario's run: finished steps, the next step, and the visitor's answers.
+
+A scenario may run step by step. It then waits for a click before each step, and may ask the visitor to
+predict the step's result.
+"""
 
 from __future__ import annotations
 
@@ -21,43 +25,42 @@ from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import FIRST
 
 LEAD_US: Final = 300_000
-"""A recording starts this long before the first step."""
+"""Playback of the recording starts this long before the first step."""
 ICONS: Final = {"cut off": "failed"} | {
     word: word for word in ("leader", "follower", "candidate", "learner", "failed", "paused", "killed")
 }
 
 
 def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
-    """Context of ``partials/scenario_panel.html``.
+    """The context of ``partials/scenario_panel.html``.
 
-    ``steps``
-        finished steps, each with the ``answers`` to its questions: ``guess`` of the visitor, and ``right``.
-    ``latest``
-        the steps that the last click ran.
-    ``of``
-        number of steps; None before it is known.
-    ``waits``
-        the step that waits for a click; None while one runs. ``guess``: the visitor's answer to its question.
-        ``now``: a sentence about the running step.
-    ``looked``
-        the nodes by cluster, and balances by account.
-    ``score``
-        the number of correct answers and of answers given; None if none were given.
-    ``play``, ``next``, ``proof``
-        once the run is over: the URL of its recording, the next scenario, and the checks at the end.
-    ``seen``
-        a checksum of all of this but ``guess``. ``say``: text for screen readers.
+    It includes:
+
+    * ``steps``: the finished steps. Each has the ``answers`` to its questions, with the visitor's ``guess``
+      and whether it was ``right``.
+    * ``latest``: the steps that the last click ran.
+    * ``of``: the total number of steps, or None until it is known.
+    * ``waits``: the step that waits for a click, or None while a step runs.
+    * ``guess``: the visitor's answer to the question of that step.
+    * ``now``: a sentence about the running step.
+    * ``on_show``: whether the scenario runs on the live bank rather than a temporary one.
+    * ``looked``: the state of the nodes by cluster, and the balances by account.
+    * ``score``: the visitor's numbers of correct and of all answers, or None if there are none.
+    * ``play``, ``next`` and ``proof``: the URL of the recording, the next scenario and the final checks. They
+      are present only once the run has finished.
+    * ``seen``: a checksum of the above, except ``guess``. Polls send it back to detect changes.
+    * ``say``: text for screen readers.
     """
     row = lab().current(row)
     document = row.result or row.progress
-    given = guesses().of(row.pk, visitor)
+    visitor_answers = guesses().of(row.pk, visitor)
     over = row.status in OVER
-    answers = [_marked(answer, given) for answer in document.get("answers", ())]
+    answers = [_graded(answer, visitor_answers) for answer in document.get("answers", ())]
     steps = [
         {
             **step,
             "answers": [answer for answer in answers if answer["after"] == index],
-            "moment": _moment(row, step["over_us"]) if over else "",
+            "moment": _playback_url(row, step["over_us"]) if over else "",
         }
         for index, step in enumerate(document.get("steps", ()))
     ]
@@ -83,16 +86,16 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     }
     if over:
         context |= {
-            "next": _next(row),
-            "play": _moment(row, _begin_us(steps)),
+            "next": _next_scenario(row),
+            "play": _playback_url(row, _begin_us(steps)),
             "proof": document.get("proof", []),
         }
     seen = zlib.crc32(json.dumps(context).encode())
-    guess = given.get(waits["step"], "") if waits else ""
-    return {**context, "seen": seen, "guess": guess, "say": _say(context["latest"], waits, over)}
+    guess = visitor_answers.get(waits["step"], "") if waits else ""
+    return {**context, "seen": seen, "guess": guess, "say": _announcement(context["latest"], waits, over)}
 
 
-def _say(latest: list[dict[str, Any]], waits: dict[str, Any] | None, over: bool) -> str:
+def _announcement(latest: list[dict[str, Any]], waits: dict[str, Any] | None, over: bool) -> str:
     """Text for screen readers after each click: results of the last steps, and the next step."""
     if not waits and not over:
         return ""
@@ -108,14 +111,14 @@ def _begin_us(steps: list[dict[str, Any]]) -> int:
     return int(steps[0]["over_us"] - 1e3 * steps[0].get("took_ms", 0) - LEAD_US) if steps else 0
 
 
-def _moment(row: Verdict, at_us: int) -> str:
+def _playback_url(row: Verdict, at_us: int) -> str:
     """The URL that plays the recording from ``at_us``; empty without a recording."""
     if not row.recording or not at_us or recordings.find(row.recording) is None:
         return ""
     return f"{reverse('cluster')}?{urlencode({'recording': row.recording, 't': at_us, 'play': 1})}#story"
 
 
-def _next(row: Verdict) -> dict[str, str]:
+def _next_scenario(row: Verdict) -> dict[str, str]:
     """The next scenario, and the bank it runs on."""
     known = scenarios()
     before = known.get(row.parameters["scenario"])
@@ -124,8 +127,9 @@ def _next(row: Verdict) -> dict[str, str]:
     return {"name": name, "title": known[name].title, "about": known[name].about, "bank": bank}
 
 
-def _marked(answer: dict[str, Any], given: dict[int, str]) -> dict[str, Any]:
-    guess = given.get(answer["step"], "") if answer["truth"] else ""
+def _graded(answer: dict[str, Any], visitor_answers: dict[int, str]) -> dict[str, Any]:
+    """A question's true answer, together with the visitor's guess and whether it was right."""
+    guess = visitor_answers.get(answer["step"], "") if answer["truth"] else ""
     labels = {choice["value"]: choice["label"] for choice in answer["choices"]}
     return {**answer, "guess": labels.get(guess, guess), "right": guess == answer["truth"]}
 
@@ -149,7 +153,7 @@ def _clicked(row: Verdict) -> bool:
 
 
 def _with_node_list(looked: dict[str, Any] | None) -> dict[str, Any] | None:
-    """The nodes as lists, since a template cannot look up a key by a variable."""
+    """Convert the nodes' states and balances to lists, because a template cannot index by a variable."""
     if looked is None:
         return None
     return {

@@ -1,4 +1,7 @@
-"""REST bodies of the lab: runs with their verdicts, and scenarios."""
+"""Request and response bodies of the lab's REST API.
+
+A *verdict* is one run (a simulation, verification, scenario or report) together with its result.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ class Verdict(Body):
     id: int
     kind: Literal["simulation", "verify", "report", "scenario"]
     name: str
-    status: Annotated[Status, about("Status of the run, independent of its findings.")]
+    status: Annotated[Status, about("Status of the run. It does not show whether a violation was found.")]
     verdict: Annotated[Literal["ok", "violation"] | None, about("Null until the run is over.")]
     error: str | None
     actor: str
@@ -42,9 +45,11 @@ class Verdict(Body):
     progress: Annotated[
         Document,
         about(
-            "verify: seconds, operations, faults. simulation: done, of, failed (seeds), committed. scenario: "
-            "steps, answers, looked (the nodes), begins (caption of the running step), or with by_step waits "
-            "(the next step and its question). report: done, of, over (the cases), running."
+            "The keys depend on the kind of run. For verify: `seconds`, `operations` and `faults`. "
+            "For simulation: `done` and `of` (seeds finished and in total), `failed` (the failing seeds) "
+            "and `committed`. For scenario: `steps`, `answers`, `looked` (the state of the nodes), `begins` "
+            "(the caption of the running step) and, with `by_step`, `waits` (the next step and its "
+            "question). For report: `done`, `of`, `over` (the finished cases) and `running`."
         ),
     ]
     recording: Annotated[str | None, about("Id of the recording, if one seed or a scenario was run.")]
@@ -57,7 +62,7 @@ class VerdictDetail(Verdict):
 VerdictPage = page_of(Verdict)
 
 
-def _number(name: str) -> Meta:
+def _limits(name: str) -> Meta:
     default, least, most = NUMBERS[name]
     return Meta(ge=least, le=most, extra_json_schema=None if default is None else {"default": default})
 
@@ -66,11 +71,11 @@ class VerdictRequest(RequestBody):
     """A request for a run. Fields for other kinds of run must be null or missing."""
 
     kind: Annotated[Literal["simulation", "verify", "report"], example("simulation")]
-    seed: Annotated[int, _number("seed"), about("simulation, verify: the first seed.")] | None = None
+    seed: Annotated[int, _limits("seed"), about("simulation, verify: the first seed.")] | None = None
     last: (
-        Annotated[int, _number("last"), about("simulation: the last seed; by default the first.")] | None
+        Annotated[int, _limits("last"), about("simulation: the last seed; by default the first.")] | None
     ) = None
-    steps: Annotated[int, _number("steps"), about("simulation: steps under faults.")] | None = None
+    steps: Annotated[int, _limits("steps"), about("simulation: steps under faults.")] | None = None
     scenario: (
         Annotated[str, words(SCENARIOS), about("simulation: one kind of fault; by default mixed ones.")]
         | None
@@ -79,12 +84,12 @@ class VerdictRequest(RequestBody):
         Annotated[
             list[Document],
             Meta(max_length=SCHEDULE_MAX),
-            about("simulation of one seed: faults instead of random ones."),
+            about("simulation of one seed: the faults to inject instead of random ones."),
         ]
         | None
     ) = None
-    duration: Annotated[int, _number("duration"), about("verify: seconds under faults.")] | None = None
-    clients: Annotated[int, _number("clients"), about("verify: operations in flight.")] | None = None
+    duration: Annotated[int, _limits("duration"), about("verify: seconds under faults.")] | None = None
+    clients: Annotated[int, _limits("clients"), about("verify: operations in flight.")] | None = None
     faults: (
         Annotated[
             list[Annotated[str, words(ALL_KINDS)]],
@@ -96,7 +101,7 @@ class VerdictRequest(RequestBody):
     content: Annotated[str, about("report: a file of test sets; by default the shipped ones.")] | None = None
     name: Annotated[str, about("report: the name of that file.")] | None = None
     upload: Annotated[str, about("report: the file of an earlier run, from its `parameters`.")] | None = None
-    accounts: Annotated[int, _number("accounts"), about("report: accounts of each bank.")] | None = None
+    accounts: Annotated[int, _limits("accounts"), about("report: accounts of each bank.")] | None = None
 
 
 class Scenario(Body):
@@ -105,7 +110,7 @@ class Scenario(Body):
     about: str
     next: Annotated[str, about("Name of the recommended next scenario.")]
     steps: Annotated[list[str], about("Caption of each step.")]
-    misfit: Annotated[str | None, about("Why it cannot run on the live bank; null: it can.")]
+    misfit: Annotated[str | None, about("Why it cannot run on the live bank, or null if it can.")]
     last: Annotated[Verdict | None, about("Its last run on this site.")]
 
 
@@ -122,4 +127,6 @@ class ScenarioRequest(RequestBody):
 
 
 class StepRequest(RequestBody):
-    step: Annotated[int, Meta(ge=0, le=STEPS_MAX - 1), about("`progress.waits.step`."), example(0)]
+    step: Annotated[
+        int, Meta(ge=0, le=STEPS_MAX - 1), about("The step to run, from `progress.waits.step`."), example(0)
+    ]

@@ -1,4 +1,9 @@
-"""Runs simulations, verifications, scenarios and reports: one process at a time, the others are queued."""
+"""The lab's queue. It runs simulations, verifications, scenarios and reports, one at a time.
+
+Each run is a ``manage.py`` subprocess that prints its progress as JSON lines, and is stored as a
+:class:`Verdict` row. A scenario runs either on the live bank, which is the one that the site shows, or on a
+private bank that is started just for it.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +32,13 @@ from consensus.scenarios.scenario import scenarios
 from consensus.trace.events import TraceError
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
+# The values of a scenario's ``bank`` parameter: the live bank, or a temporary one.
 SHOWN: Final = "shown"
 PRIVATE: Final = "private"
 PAUSE_S: Final = "1.5"
 """Seconds between the steps of a scenario on the live bank, so that people can follow."""
 PATIENCE_S: Final = 300
-"""After this long without a click, a scenario runs its remaining steps, to free the queue."""
+"""If a step-by-step scenario gets no click for this long, it runs its remaining steps to free the queue."""
 RECORDING_PREFIX: Final = "scenario-"
 RECORDINGS_MAX: Final = 20
 """Recordings of scenarios to keep; the oldest are deleted."""
@@ -65,15 +71,15 @@ class Lab(Processes[Verdict]):
             )
             pause = ["--pause", PAUSE_S] if on_show(row) or by_step(row) else []
             steps = ["--steps", str(PATIENCE_S)] if by_step(row) else []
-            return ["scenario", _scenario(row), *where, *pause, *steps, "--json", "--progress"]
+            return ["scenario", _scenario_argument(row), *where, *pause, *steps, "--json", "--progress"]
         if row.kind == REPORT:
             return ["report", *reports.options(row.parameters), "--json", "--progress"]
         options = ["simulate", *_simulate_options(row.parameters), "--json", "--progress"]
         if "schedule" in row.parameters:
-            path = _file(row, "schedule.json")
+            path = _run_file(row, "schedule.json")
             path.write_text(json.dumps(row.parameters["schedule"]), encoding="utf-8")
             options += ["--schedule", str(path)]
-        if _single(row):
+        if _is_single_seed(row):
             options += ["--trace", str(_recording_path(row))]
         return options
 
@@ -90,7 +96,10 @@ class Lab(Processes[Verdict]):
         return by_step(row)
 
     def go_on(self, row: Verdict, step: int, rest: bool = False) -> bool:
-        """Run a scenario's ``step``, and with ``rest`` all later steps. False if it is not pending."""
+        """Let a waiting scenario run ``step`` and, if ``rest`` is true, all later steps.
+
+        Returns False if the scenario is not waiting at that step.
+        """
         current = self.current(row)
         waits = current.progress.get("waits", {})
         if current is not self.running or waits.get("step") != step or waits.get("clicked"):
@@ -137,13 +146,16 @@ class Lab(Processes[Verdict]):
         return {"recording": row.recording, "verdict": row.verdict}
 
     async def failure_of(self, row: Verdict, result: dict[str, Any], status: int) -> str:
-        """Store the verdict and the recording. A run that finds a violation has not failed."""
+        """Store the verdict and the recording, and return an error message or "".
+
+        A run that finds a violation does not count as failed.
+        """
         row.verdict = verdict_of(row.kind, result)
         if row.kind == REPORT and "name" in row.parameters:
             result["file"] = row.parameters["name"]
         if row.kind == SCENARIO and not on_show(row):
             await asyncio.to_thread(recordings.trim_saved, RECORDING_PREFIX, RECORDINGS_MAX)
-        elif not _single(row):
+        elif not _is_single_seed(row):
             return ""
         path = _recording_path(row)
         try:
@@ -161,7 +173,7 @@ def by_step(row: Verdict) -> bool:
     return row.kind == SCENARIO and bool(row.parameters.get("by_step"))
 
 
-def _scenario(row: Verdict) -> str:
+def _scenario_argument(row: Verdict) -> str:
     """The argument of the command: a scenario's name, or the path of a lesson."""
     name = str(row.parameters["scenario"])
     return name if name in scenarios() else str(lessons.path_of(name))
@@ -173,11 +185,11 @@ def on_show(row: Verdict) -> bool:
 
 
 def _recording_path(row: Verdict) -> Path:
-    return _file(row, "ndjson.gz")
+    return _run_file(row, "ndjson.gz")
 
 
 def _import_recording(path: Path, name: str) -> Path:
-    """Keep a recording under ``name``; with "" it is named after its contents."""
+    """Add a recording to the site's recordings as ``name``. If that is empty, it gets a default name."""
     with path.open("rb") as file:
         saved = recordings.upload(file)
     if name:
@@ -185,7 +197,7 @@ def _import_recording(path: Path, name: str) -> Path:
     return saved
 
 
-def _single(row: Verdict) -> bool:
+def _is_single_seed(row: Verdict) -> bool:
     return row.kind == SIMULATION and row.parameters["seed"] == row.parameters["last"]
 
 
@@ -211,14 +223,14 @@ def shell_line(row: Verdict) -> str:
     if row.kind == SCENARIO:
         site = ' --site "$SITE" --token "$TOKEN"' if on_show(row) else ""
         steps = " --steps" if by_step(row) and not site else ""
-        return f"{project.command('scenario')} {_scenario(row)}{site}{steps}"
+        return f"{project.command('scenario')} {_scenario_argument(row)}{site}{steps}"
     if row.kind == REPORT:
         return reports.shell_line(row.parameters)
     line = " ".join([project.command("simulate"), *_simulate_options(row.parameters)])
     return f"{line} --schedule schedule.json" if "schedule" in row.parameters else line
 
 
-def _file(row: Verdict, suffix: str) -> Path:
+def _run_file(row: Verdict, suffix: str) -> Path:
     folder = Path(settings.BANK_DATA) / "lab"
     folder.mkdir(parents=True, exist_ok=True)
     return folder / f"{row.pk}.{suffix}"

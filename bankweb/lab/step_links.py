@@ -1,4 +1,4 @@
-"""URLs of the step page."""
+"""Builds URLs of ``/lab/step/``, the page on which a visitor steps through a simulated cluster by hand."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ from django.urls import reverse
 
 
 def link(board: dict[str, str], moves: list[str], **more: str) -> str:
-    """The URL of the page after ``moves``. ``more``: further parameters."""
+    """The URL that shows the state after ``moves``.
+
+    ``board`` holds the query parameters that define the initial setup, and ``more`` any others.
+    """
     query = {**board, **({"moves": ",".join(moves)} if moves else {}), **more}
     return f"{reverse('step')}?{urlencode(query, safe=',')}" if query else reverse("step")

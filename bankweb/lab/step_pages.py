@@ -1,4 +1,9 @@
-"""Pages where a visitor steps a cluster by hand, and breaks it with one rule of Paxos switched off."""
+"""The page on which a visitor steps through a simulated cluster by hand, optionally with a rule of Paxos off.
+
+It works like a board game. The *board* is the initial setup. A *move* is one action, such as delivering a
+message, and a *turn* is a move that was played, with its effects. The URL holds the board and all moves, so
+the server has no state per visitor.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,7 @@ from consensus.simulation.stepping.words import move_in_words
 from consensus.trace.events import TraceError
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
-ACTS: Final = {
+MOVE_LABELS: Final = {
     "stand": "Stand for election",
     "announce": "Announce what is chosen",
     "restart": "Crash and restart",
@@ -41,31 +46,37 @@ ACTS: Final = {
     "turn": "Process what has arrived",
 }
 MESSAGES_SHOWN: Final = 5
-"""In a simulated run, the number of messages per node that are always visible."""
-SEARCHED: Final = ("1", "2")
-"""Possible values of ``search``: the number of slots that a search proposes."""
-NOT_KEPT: Final = "This run is not stored any more. Simulate its seed again."
+"""When a failed simulation is replayed, this many messages per node are listed. The rest are collapsed."""
+SEARCH_VALUES: Final = ("1", "2")
+"""The allowed values of the ``search`` parameter (see :func:`_board`)."""
+RUN_GONE_MESSAGE: Final = "This run is not stored any more. Simulate its seed again."
 
 
 @require_safe
 async def step(request: HttpRequest) -> HttpResponse:
-    """``/lab/step/?rule=&commit=&search=&run=&moves=&kept=&next=``: a cluster after ``moves``.
+    """``/lab/step/?rule=&commit=&search=&run=&moves=&kept=&next=``: show the cluster after ``moves``.
 
-    Each possible next move is a link. ``rule`` is switched off; with ``kept`` it stays on, to show what it
-    prevents. ``next`` is a move to recommend. :func:`_board` explains the other parameters.
+    Each possible next move is a link. The safety rule ``rule`` is switched off, unless ``kept=1`` keeps it on
+    to show what it prevents. ``next`` is a move to recommend. :func:`_board` explains the other parameters.
 
-    Template ``step.html``; context: ``rules``; ``name`` and ``rule``; ``view``: the state after the moves;
-    ``nodes``: each with its actions and messages; ``turns``: each with a link to the state after it;
-    ``used``: the number of turns; ``leaders``: nodes that accept a payment; ``commit``: whether there are two
-    clusters; ``searched``: whether the start state is that of the exhaustive search; ``next``: the
-    recommended move, or the one that a run makes next; ``others``: moves of a run's clients and faults;
-    ``news``: effects of the last move; links.
+    The context of ``step.html`` includes:
+
+    * ``rules``: all rules; ``name`` and ``rule`` identify the selected one.
+    * ``view``: the state after the moves.
+    * ``nodes``: each node with its possible moves and its incoming messages.
+    * ``turns``: the moves played, each with a link to the state after it; ``used`` is their number.
+    * ``leaders``: the nodes to which the visitor can send a payment.
+    * ``commit``: whether there are two clusters, for two-phase commit.
+    * ``searched``: whether the initial state is that of the exhaustive search.
+    * ``next``: the recommended move, or the move that a replayed simulation made next.
+    * ``others``: the possible moves of a replayed simulation's clients and faults.
+    * ``news``: the effects of the last move.
     """
     board, moves = _board(request.GET), _moves(request.GET)
     name = board.get("rule", "")
     run = await asyncio.to_thread(failed_runs.find, board["run"]) if "run" in board else None
     if "run" in board and run is None:
-        failed = {"rules": RULES, "problem": NOT_KEPT, "start": reverse("step")}
+        failed = {"rules": RULES, "problem": RUN_GONE_MESSAGE, "start": reverse("step")}
         return render(request, "step.html", failed, status=404)
     if request.GET.get("amount"):
         moves.append("pay {node} {payer}-{payee} {amount}".format_map(_payment(request)))
@@ -95,8 +106,8 @@ async def step(request: HttpRequest) -> HttpResponse:
         else [node.id for node in view.nodes if node.leads],
         "commit": commit,
         "searched": "search" in board,
-        "next": _act(board, moves, view.run.next if view.run else request.GET.get("next", "")),
-        "others": [_act(board, moves, move) for move in view.run.others] if view.run else [],
+        "next": _move_link(board, moves, view.run.next if view.run else request.GET.get("next", "")),
+        "others": [_move_link(board, moves, move) for move in view.run.others] if view.run else [],
         "board": board,
         "moves": ",".join(moves),
         "full": len(moves) >= MOVES_MAX,
@@ -112,19 +123,19 @@ async def step(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def record(request: HttpRequest) -> HttpResponse:
-    """``/lab/step/record/``: keep the moves (fields ``rule``, ``moves``) as a recording, and open it."""
+    """``/lab/step/record/``: save the moves (fields ``rule``, ``moves``) as a recording, and open it."""
     board, moves = _board(request.POST), _moves(request.POST)
     name = board.get("rule", "")
     try:
         run = await asyncio.to_thread(failed_runs.find, board["run"]) if "run" in board else None
         if "run" in board and run is None:
-            raise Problem("not_found", NOT_KEPT)
+            raise Problem("not_found", RUN_GONE_MESSAGE)
         view = await asyncio.to_thread(_player(run).play, _request(board, moves, run, filmed=True))
         title = f"Without the rule “{RULES[name].title}”" if name else "All rules on, step by step"
         if run is not None:
             title = f"Seed {run.seed}, step by step"
         path = await asyncio.to_thread(
-            _keep, b"".join(line + b"\n" for line in map(bytes, view.trace)), title
+            _save_recording, b"".join(line + b"\n" for line in map(bytes, view.trace)), title
         )
     except (Problem, TraceError, recordings.FullError, OSError) as error:
         messages.error(request, f"Not recorded: {error}")
@@ -134,7 +145,7 @@ async def record(request: HttpRequest) -> HttpResponse:
     return redirect("recording", name)
 
 
-def _keep(trace: bytes, title: str) -> Path:
+def _save_recording(trace: bytes, title: str) -> Path:
     path = recordings.upload(BytesIO(trace))
     labels.rename(path, title)
     return path
@@ -161,54 +172,56 @@ def _request(
 
 
 def _board(fields: QueryDict) -> dict[str, str]:
-    """The setup that the moves apply to: a failed ``run``, or a small bank.
+    """The initial setup, as query parameters.
 
-    ``rule``, if given, is the safety rule to switch off. With ``commit`` the bank has two clusters. With
-    ``search`` it starts as in the exhaustive search, with that many proposed slots.
+    It is either ``run``, a failed simulation to replay, or a small bank. For the bank, ``rule`` is the safety
+    rule to switch off, and ``commit`` gives it two clusters. With ``search``, it starts in the initial state
+    of the exhaustive search, with that many slots proposed.
     """
     if run := fields.get("run", ""):
         return {"run": run}
     board = {"rule": fields["rule"]} if fields.get("rule", "") in RULES else {}
     if not board and fields.get("commit") == "1":
         board = {"commit": "1"}
-    return board | ({"search": fields["search"]} if fields.get("search") in SEARCHED else {})
+    return board | ({"search": fields["search"]} if fields.get("search") in SEARCH_VALUES else {})
 
 
 def _link(board: dict[str, str], moves: list[str], kept: bool = False) -> str:
     return link(board, moves, **({"kept": "1"} if kept else {}))
 
 
-def _act(board: dict[str, str], moves: list[str], move: str) -> dict[str, str]:
+def _move_link(board: dict[str, str], moves: list[str], move: str) -> dict[str, str]:
     """The name, label and link of an offered move; empty if ``move`` is empty."""
     return {"name": move, "words": move_in_words(move), "link": _link(board, [*moves, move])} if move else {}
 
 
 def _node(view: View, node: NodeView, board: dict[str, str], moves: list[str]) -> dict[str, Any]:
-    """A node with its actions, and the messages that may arrive at it; new ones first."""
-    arrives = "" if view.run else "deliver "  # in a run, messages have the names of their moves
-    found: list[dict[str, Any]] = [
+    """The template context for one node: its possible moves and the messages addressed to it."""
+    # In a replayed simulation, a message's name is already the name of the move that delivers it.
+    prefix = "" if view.run else "deliver "
+    incoming: list[dict[str, Any]] = [
         {
             "message": message,
             "name": message.name.removeprefix("deliver "),
-            "deliver": _link(board, [*moves, f"{arrives}{message.name}"]),
-            "crash": _link(board, [*moves, f"{arrives}{message.name} crash"]),
+            "deliver": _link(board, [*moves, f"{prefix}{message.name}"]),
+            "crash": _link(board, [*moves, f"{prefix}{message.name} crash"]),
         }
         for message in view.messages
         if message.target == node.id
     ]
-    waiting = [entry for entry in found if not entry["message"].arrived]
-    shown = MESSAGES_SHOWN if view.run else len(waiting)
+    waiting = [entry for entry in incoming if not entry["message"].arrived]
+    visible_count = MESSAGES_SHOWN if view.run else len(waiting)
     return {
         "node": node,
         "acts": [
             {
                 "name": move,
-                "words": ACTS.get(move.partition(" ")[0]) or move_in_words(move),
+                "words": MOVE_LABELS.get(move.partition(" ")[0]) or move_in_words(move),
                 "link": _link(board, [*moves, move]),
             }
             for move in node.moves
         ],
-        "waiting": waiting[:shown],
-        "further": waiting[shown:],
-        "arrived": [entry for entry in found if entry["message"].arrived],
+        "waiting": waiting[:visible_count],
+        "further": waiting[visible_count:],
+        "arrived": [entry for entry in incoming if entry["message"].arrived],
     }

@@ -1,4 +1,7 @@
-"""Plays the moves of ``/lab/step/`` in a separate process, which switches off rules of the core."""
+"""Computes the state that ``/lab/step/`` shows, by playing a visitor's moves on a simulated cluster.
+
+This runs in a separate process, because it switches off safety rules in the consensus core.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from consensus.simulation.stepping.view import View
 
 TIMEOUT_S: Final = 10.0
 RUN_TIMEOUT_S: Final = 120.0
-"""For simulated runs, which have up to 200,000 steps before the violation."""
+"""The timeout for replaying a failed simulation, which may have up to 200,000 steps before its violation."""
 COMMAND: Final = (sys.executable, "-m", "consensus.simulation.stepping.process")
 
 
@@ -29,22 +32,26 @@ class Player:
         self._process: subprocess.Popen[bytes] | None = None
 
     def play(self, request: Request) -> View:
-        """Play ``request``; blocks.
+        """Play the moves of ``request`` and return the resulting state. This call blocks.
 
         Raises:
             Problem: the process exited or timed out.
         """
         line = msgspec.json.encode(request) + b"\n"
         with self._lock:
-            answer = self._ask(line) or self._ask(line)  # an idle process may exit just as we write to it
+            # Try twice, because an idle process may exit just as we write to it.
+            answer = self._exchange(line) or self._exchange(line)
         if not answer:
             raise Problem(
                 "unavailable", "These moves could not be played. Take the last one back, or start again."
             )
         return msgspec.json.decode(answer, type=View)
 
-    def _ask(self, line: bytes) -> bytes:
-        """Send a line to the process, starting it if needed. Empty if it exits without replying."""
+    def _exchange(self, line: bytes) -> bytes:
+        """Send a line to the process, starting it if needed.
+
+        Returns the reply, or b"" if the process exits.
+        """
         process = self._process
         if process is None:
             process = self._process = subprocess.Popen(
@@ -72,4 +79,4 @@ class Player:
 
 player: Final = Player()
 run_player: Final = Player(RUN_TIMEOUT_S)
-"""Plays simulated runs, and keeps the last one ready."""
+"""The player for failed simulations. Its process caches the last one that it replayed."""

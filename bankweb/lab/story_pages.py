@@ -1,4 +1,8 @@
-"""Pages for scenarios (start one, run its steps, answer its questions) and for lessons."""
+"""Pages that start a scenario, run its steps and take answers to its questions, and pages for lessons.
+
+A scenario is a scripted demonstration on a real bank. A lesson is a scenario that a user has uploaded. The
+bank is either ``private`` (started for this run) or ``shown`` (the live bank that the site displays).
+"""
 
 from __future__ import annotations
 
@@ -32,12 +36,12 @@ from consensus.scenarios.steps import unnamed
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def scenario(request: HttpRequest, name: str) -> HttpResponse:
-    """``/lab/scenarios/<name>/``: a scenario and its start buttons. Template ``scenario.html``.
+    """``/lab/scenarios/<name>/``: a scenario and its start buttons (``scenario.html``).
 
-    POST starts it step by step on ``bank`` (``private`` or ``shown``) and redirects to its run.
+    POST starts it step by step on the bank in the field ``bank``, and redirects to the run.
 
-    Context: ``name``, ``scenario``; ``steps``: the step captions; ``questions``: the number of questions;
-    ``misfit``: why it cannot run on the live bank; ``own``: whether it is a lesson.
+    In the context, ``steps`` are the captions and ``questions`` is the number of questions. ``misfit`` is the
+    reason why the scenario cannot run on the live bank, if any. ``own`` is true for a lesson.
     """
     if request.method == "POST":
         try:
@@ -47,18 +51,18 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
             messages.error(request, problem.detail)
             return redirect("lab")
     try:
-        found = await asyncio.to_thread(lessons.find, name)
+        definition = await asyncio.to_thread(lessons.find, name)
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("lab")
-    if found is None:
+    if definition is None:
         raise Http404(f"there is no scenario {name}")
     context = {
         "name": name,
-        "scenario": found,
-        "steps": [unnamed(step.caption) for step in found.steps],
-        "questions": sum(step.ask is not None for step in found.steps),
-        "misfit": misfit(found, topology()),
+        "scenario": definition,
+        "steps": [unnamed(step.caption) for step in definition.steps],
+        "questions": sum(step.ask is not None for step in definition.steps),
+        "misfit": misfit(definition, topology()),
         "own": name not in scenarios(),
     }
     return render(request, "scenario.html", context)
@@ -75,10 +79,10 @@ def page_of(row: Verdict) -> HttpResponseRedirect:
 async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``.
 
-    Context: ``panel``, from :func:`bankweb.lab.scenario_panel.scenario_panel`. The response is 204 as long as
-    ``seen`` is the newest state.
+    Context: ``panel``, from :func:`bankweb.lab.scenario_panel.scenario_panel`. ``seen`` is the checksum of
+    the panel that the browser has. The response is 204 if the panel has not changed.
     """
-    row = await _scenario(verdict)
+    row = await _scenario_run(verdict)
     context = scenario_panel(row, visitor(request))
     if request.GET.get("seen") == str(context["seen"]):
         return HttpResponse(status=204)
@@ -87,12 +91,13 @@ async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
 
 @require_POST
 async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/next/``: run ``step``. ``answer`` belongs to its question; ``do=rest`` runs all steps.
+    """``/lab/<id>/next/``: run the step in the field ``step``.
 
-    A second request for a step has no effect. With ``HX-Request`` the response is that of :func:`panel`.
+    The field ``answer`` is the visitor's answer to the step's question. ``do=rest`` runs all remaining steps.
+    A second request for the same step has no effect. An htmx request gets the updated panel.
     """
-    row = await _scenario(verdict)
-    step = _keep(request, row)
+    row = await _scenario_run(verdict)
+    step = _store_answer(request, row)
     if step is not None:
         lab().go_on(row, step, rest=request.POST.get("do") == "rest")
     if request.headers.get("HX-Request"):
@@ -105,12 +110,12 @@ async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
 @require_POST
 async def answer(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/answer/``: store the ``answer`` to the question before ``step`` until the step runs."""
-    row = await _scenario(verdict)
-    _keep(request, row)
+    row = await _scenario_run(verdict)
+    _store_answer(request, row)
     return HttpResponse(status=204) if request.headers.get("HX-Request") else page_of(row)
 
 
-def _keep(request: HttpRequest, row: Verdict) -> int | None:
+def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
     """Store the submitted answer and return its step; None when that step does not wait for a click."""
     text = request.POST.get("step", "")
     waits: dict[str, Any] = lab().current(row).progress.get("waits") or {}
@@ -121,13 +126,13 @@ def _keep(request: HttpRequest, row: Verdict) -> int | None:
     return int(waits["step"])
 
 
-async def _scenario(verdict: int) -> Verdict:
+async def _scenario_run(verdict: int) -> Verdict:
     try:
         row = await records.find(verdict)
     except Problem as problem:
         raise Http404(problem.detail) from problem
     if row.kind != SCENARIO:
-        raise Http404(f"verdict {verdict} is no run of a scenario")
+        raise Http404(f"verdict {verdict} is not a run of a scenario")
     return row
 
 

@@ -8,20 +8,25 @@ from typing import Any, Final, NamedTuple
 
 from consensus.protocol.faults import BY_NAME, CLOCK, DISK, FAULTS, LINK, NETWORK, NODE, PROCESS, SITE
 
+# Sizes in SVG units: the whole picture, the height of a row, and the labels on the left.
 WIDTH: Final = 1_000
 ROW: Final = 24
 LEFT: Final = 150
 RIGHT: Final = 12
-"""Space for half of the axis' last number."""
+"""The right margin, which holds half of the last number on the axis."""
 BAR_MIN: Final = 12.0
-"""The width of a shape."""
+"""The minimum width of a bar, which leaves room for its icon."""
 LETTER: Final = 7.5
 """Width of a letter of a bar's label."""
 TICKS_MAX: Final = 10
 
 
 class Family(NamedTuple):
-    """Faults with the same kind of target. ``shape`` is a path around the origin, ``hue`` a colour."""
+    """A group of faults that affect the same kind of target, with its legend entry.
+
+    ``about`` is the legend's text, ``hue`` the number of a colour, and ``shape`` the SVG path of an icon
+    centred on the origin. ``hits`` lists the kinds of target.
+    """
 
     about: str
     hue: int
@@ -56,7 +61,10 @@ class Bar(NamedTuple):
 
 
 def of_schedule(faults: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """Lay out the schedule of a simulation. Some kinds choose their node when they happen."""
+    """Lay out the fault schedule of a simulation.
+
+    A fault that hits the current leader or all nodes is labelled that way, rather than with a node id.
+    """
     bars = []
     for fault in faults:
         start, span = fault["at_us"] / 1e6, fault.get("for_us", 0) / 1e6
@@ -71,15 +79,15 @@ def of_schedule(faults: Iterable[dict[str, Any]]) -> dict[str, Any]:
 
 def of_verify(faults: Iterable[dict[str, Any]], now_s: float) -> dict[str, Any]:
     """Lay out the faults of a run of ``verify``. One without an end lasts until ``now_s``."""
-    open_: dict[str, dict[str, Any]] = {}
+    ongoing: dict[str, dict[str, Any]] = {}
     bars = []
     for fault in faults:
         target = _target(fault)
         if fault["phase"] == "begin":
-            open_[target] = fault
-        elif (begun := open_.pop(target, None)) is not None:
+            ongoing[target] = fault
+        elif (begun := ongoing.pop(target, None)) is not None:
             bars.append(Bar(begun["kind"], target, begun["at_s"], fault["at_s"]))
-    bars += [Bar(begun["kind"], target, begun["at_s"], now_s) for target, begun in open_.items()]
+    bars += [Bar(begun["kind"], target, begun["at_s"], now_s) for target, begun in ongoing.items()]
     return _layout(bars)
 
 
@@ -91,17 +99,17 @@ def _target(fault: dict[str, Any]) -> str:
 
 
 def _layout(bars: list[Bar]) -> dict[str, Any]:
-    """Rows by kind, an axis, and bars in a picture ``width`` wide; ``legend``: the shapes in it."""
+    """Compute the rows, bars, axis and legend that ``partials/fault_timeline.html`` draws."""
     bars = sorted(bars, key=lambda bar: bar.begin)
     end = max((bar.end for bar in bars), default=0.0) or 1.0
     scale = (WIDTH - LEFT - RIGHT) / end
     rows, drawn, y = [], [], 0
     order = [fault.name for family in FAMILIES for fault in FAULTS if fault.hits in family.hits]
     for kind in sorted({bar.kind for bar in bars}, key=order.index):
-        own = [bar for bar in bars if bar.kind == kind]
-        lanes = _lanes(own, BAR_MIN / scale)
+        bars_of_kind = [bar for bar in bars if bar.kind == kind]
+        lanes = _lanes(bars_of_kind, BAR_MIN / scale)
         rows.append({"name": kind.replace("_", " "), "y": y, "text_y": y + 16})
-        drawn += [_bar(bar, y + ROW * lane, scale) for bar, lane in zip(own, lanes, strict=True)]
+        drawn += [_bar(bar, y + ROW * lane, scale) for bar, lane in zip(bars_of_kind, lanes, strict=True)]
         y += ROW * (1 + max(lanes))
     used = {_family(bar.kind) for bar in bars}
     return {
@@ -140,13 +148,16 @@ def _bar(bar: Bar, y: int, scale: float) -> dict[str, Any]:
     }
 
 
-def _lanes(bars: list[Bar], least: float) -> list[int]:
-    """Assign each bar the first lane without overlap. ``least``: a bar's minimum width in seconds."""
+def _lanes(bars: list[Bar], min_width_s: float) -> list[int]:
+    """Spread overlapping bars over lanes (sub-rows), giving each bar the first lane that is free.
+
+    ``min_width_s`` is the width of the narrowest bar, in seconds.
+    """
     free: list[float] = []
     lanes = []
     for bar in bars:
         lane = next((lane for lane, until in enumerate(free) if until <= bar.begin), len(free))
-        free[lane : lane + 1] = [max(bar.end, bar.begin + least)]
+        free[lane : lane + 1] = [max(bar.end, bar.begin + min_width_s)]
         lanes.append(lane)
     return lanes
 

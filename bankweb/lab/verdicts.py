@@ -1,4 +1,4 @@
-"""The verdict on a finished run, from the document that its command printed."""
+"""Decides whether a finished lab run passed, from the JSON result that its command printed."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ VIOLATION: Final = "violation"
 def verdict_of(kind: str, result: dict[str, Any]) -> str:
     """``ok`` or ``violation``."""
     if kind == VERIFY:
-        fine = result["verdict"] == "ok" and result["available"]
+        passed = result["verdict"] == "ok" and result["available"]
     elif kind == SCENARIO:
-        fine = result["ok"]
+        passed = result["ok"]
     elif kind == REPORT:
-        fine = result["passed"] == len(result["cases"])
+        passed = result["passed"] == len(result["cases"])
     else:
-        fine = not result["failures"]
-    return OK if fine else VIOLATION
+        passed = not result["failures"]
+    return OK if passed else VIOLATION

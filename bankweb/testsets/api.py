@@ -1,4 +1,8 @@
-"""REST: runs of files with test sets."""
+"""REST views for running a file of test sets, one set at a time.
+
+A *run* is one uploaded or built-in file with its progress. PrintBalance, PrintReshard and the like are the
+functions that the university course requires. The bank ``shown`` is the live bank that the site displays.
+"""
 
 from __future__ import annotations
 
@@ -39,34 +43,34 @@ class Testsets(BankView):
 
     @documented("Add a test file", schemas.TestsetRun, body=schemas.TestsetFile, errors=(409, 503))
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """Either `file`, the name of a shipped one, or `content`. No set runs yet; `next` starts the first.
+        """Give either `file`, the name of a built-in file, or `content`. No set runs until `next` is called.
 
-        A malformed file is refused with `line` and `column` of the error. A set that does not fit the sizes
-        runs on the smallest bank that it fits, and the `notes` of its report say so.
+        A malformed file is rejected with the `line` and `column` of the error. If a set does not fit the
+        requested bank, it runs on the smallest bank that it fits, and the `notes` of its report mention this.
         """
         read_query(request)
-        run = await _added(read_body(request, schemas.TestsetFile))
+        run = await _add_run(read_body(request, schemas.TestsetFile))
         await action_log.record(actor_of(request), "testset", {"run": run.id, "name": run.name}, "ok")
         return answer(run.summary())
 
 
-async def _added(wanted: schemas.TestsetFile) -> Run:
-    given = {name: value for name, value in members(wanted).items() if name in _SIZES}
-    if wanted.bank == "shown" and given:
+async def _add_run(body: schemas.TestsetFile) -> Run:
+    size_overrides = {name: value for name, value in members(body).items() if name in _SIZES}
+    if body.bank == "shown" and size_overrides:
         raise invalid("bank", "the live bank has its own sizes")
-    if isinstance(wanted.file, str) and wanted.content is UNSET:
-        shipped, data = files.read_shipped(wanted.file)
+    if isinstance(body.file, str) and body.content is UNSET:
+        shipped, data = files.read_shipped(body.file)
         sizes, name = shipped.sizes, shipped.name
-    elif isinstance(wanted.content, str) and wanted.file is UNSET:
+    elif isinstance(body.content, str) and body.file is UNSET:
         try:
-            data = wanted.content.encode()
+            data = body.content.encode()
         except UnicodeEncodeError:
             raise invalid("content", "is not text that UTF-8 can hold") from None
-        sizes, name = Sizes(), wanted.name[:200] or "content"
+        sizes, name = Sizes(), body.name[:200] or "content"
     else:
         raise invalid("file", "give either file or content")
-    sizes = Sizes(**{name: getattr(sizes, name) for name in _SIZES} | given)
-    return await runs().add(name, data, sizes, on_show=wanted.bank == "shown")
+    sizes = Sizes(**{name: getattr(sizes, name) for name in _SIZES} | size_overrides)
+    return await runs().add(name, data, sizes, on_show=body.bank == "shown")
 
 
 class TestsetDetail(BankView):
@@ -74,20 +78,20 @@ class TestsetDetail(BankView):
     async def get(self, request: HttpRequest, run: int) -> HttpResponse:
         """The progress of the run, and the report of each finished set."""
         read_query(request)
-        found = runs().get(run)
-        return raw_answer(await asyncio.to_thread(lambda: msgspec.json.encode(found.document())))
+        test_run = runs().get(run)
+        return raw_answer(await asyncio.to_thread(lambda: msgspec.json.encode(test_run.document())))
 
 
 class TestsetNext(BankView):
     @documented("Run the next set", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
-        """Starts the set and answers at once. Poll the run until its state is `ready` or `failed`."""
+        """Starts the set and returns immediately. Poll the run until its state is `ready` or `failed`."""
         read_query(request)
         no_body(request, read_bytes(request))
-        found = runs().get(run)
-        runs().next(found)
+        test_run = runs().get(run)
+        runs().next(test_run)
         await action_log.record(actor_of(request), "testset-next", {"run": run}, "begun")
-        return answer(found.summary())
+        return answer(test_run.summary())
 
 
 class TestsetSkip(BankView):
@@ -96,37 +100,40 @@ class TestsetSkip(BankView):
         """Advances to the following set without running this one."""
         read_query(request)
         no_body(request, read_bytes(request))
-        found = runs().get(run)
-        number = runs().skip(found)
+        test_run = runs().get(run)
+        number = runs().skip(test_run)
         await action_log.record(actor_of(request), "testset-skip", {"run": run, "set": number}, "ok")
-        return answer(found.summary())
+        return answer(test_run.summary())
 
 
 class TestsetStop(BankView):
     @documented("Stop the running set", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
-        """Also stops PrintReshard. Answers once the bank is stopped; the set is the next one again."""
+        """Also stops a running PrintReshard.
+
+        Returns once the bank is stopped. `next` then repeats the set.
+        """
         read_query(request)
         no_body(request, read_bytes(request))
-        found = runs().get(run)
-        await runs().stop(found)
+        test_run = runs().get(run)
+        await runs().stop(test_run)
         await action_log.record(actor_of(request), "testset-stop", {"run": run}, "ok")
-        return answer(found.summary())
+        return answer(test_run.summary())
 
 
 class TestsetReshard(BankView):
     @documented("PrintReshard", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
-        """Partition the transfers that committed in the last set, and move accounts.
+        """Move accounts between clusters, based on the transfers that committed in the last set.
 
-        Once it has finished, `resharded` lists the moved accounts.
+        Once this has finished, the run's `resharded` lists the moved accounts.
         """
         read_query(request)
         no_body(request, read_bytes(request))
-        found = runs().get(run)
-        runs().reshard(found)
+        test_run = runs().get(run)
+        runs().reshard(test_run)
         await action_log.record(actor_of(request), "testset-reshard", {"run": run}, "begun")
-        return answer(found.summary())
+        return answer(test_run.summary())
 
 
 class TestsetRelease(BankView):
@@ -135,10 +142,10 @@ class TestsetRelease(BankView):
         """A private bank is stopped. The live bank is released, and its faults are healed."""
         read_query(request)
         no_body(request, read_bytes(request))
-        found = runs().get(run)
-        await runs().release(found)
+        test_run = runs().get(run)
+        await runs().release(test_run)
         await action_log.record(actor_of(request), "testset-release", {"run": run}, "ok")
-        return answer(found.summary())
+        return answer(test_run.summary())
 
 
 class TestsetPrint(BankView):

@@ -1,4 +1,8 @@
-"""The files shipped in ``testcases/``, and the sizes of banks."""
+"""The built-in files of test sets in ``testcases/``, and the sizes of the banks that test sets run on.
+
+A private bank is a temporary one started for a run. The live (or *shown*) bank is the one that the site
+displays.
+"""
 
 from __future__ import annotations
 
@@ -57,10 +61,10 @@ class Sizes(msgspec.Struct, frozen=True):
             raise invalid("accounts", str(error)) from error
 
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
-        """The bank for a set, with a remark if its sizes differ from these.
+        """The topology on which to run a set, and a note for its report if that differs from these sizes.
 
         Raises:
-            Problem: there are too few accounts for it (400).
+            Problem: there are too few accounts for that topology (400).
         """
         size, remark = bank_for(test_set, BankSize(self.clusters, self.nodes))
         return msgspec.structs.replace(self, clusters=size.clusters, nodes=size.nodes).topology(), remark
@@ -80,7 +84,8 @@ class ShippedFile(msgspec.Struct, frozen=True):
     sizes: Sizes
 
 
-_SIZES: Final = {
+# The built-in files that need a bank of other than the default sizes.
+_SIZES_BY_FILE: Final = {
     "four-clusters-120-accounts.csv": Sizes(4, 3, 120),
     "five-clusters-of-five.csv": Sizes(5, 5),
     "one-node.csv": Sizes(1, 1),
@@ -94,12 +99,12 @@ def _folder() -> Path:
 @cache
 def shipped() -> list[ShippedFile]:
     """The files in ``testcases/``; the course's file comes first."""
-    found = []
+    files = []
     for path in sorted(_folder().glob("*.csv"), key=lambda path: (path.name != COURSE_FILE, path.name)):
         sets = parse(path.read_bytes())
-        commands = sum(len(each.commands) for each in sets)
-        found.append(ShippedFile(path.name, len(sets), commands, _SIZES.get(path.name, Sizes())))
-    return found
+        commands = sum(len(test_set.commands) for test_set in sets)
+        files.append(ShippedFile(path.name, len(sets), commands, _SIZES_BY_FILE.get(path.name, Sizes())))
+    return files
 
 
 def read_shipped(name: str) -> tuple[ShippedFile, bytes]:
@@ -108,10 +113,10 @@ def read_shipped(name: str) -> tuple[ShippedFile, bytes]:
     Raises:
         Problem: there is none of that name (400).
     """
-    for each in shipped():
-        if each.name == name:
-            return each, (_folder() / name).read_bytes()
-    raise invalid("file", f"must be one of {', '.join(each.name for each in shipped())}")
+    for file in shipped():
+        if file.name == name:
+            return file, (_folder() / name).read_bytes()
+    raise invalid("file", f"must be one of {', '.join(file.name for file in shipped())}")
 
 
 async def read_sets(data: bytes) -> list[TestSet]:
@@ -123,8 +128,8 @@ async def read_sets(data: bytes) -> list[TestSet]:
     try:
         sets = await parsed(data)
     except FaultError as error:
-        place: dict[str, Any] = {"line": error.line, "column": error.column}
-        raise Problem("invalid", f"content: {error}", "content", extra=place) from error
+        position: dict[str, Any] = {"line": error.line, "column": error.column}
+        raise Problem("invalid", f"content: {error}", "content", extra=position) from error
     if not sets:
         raise invalid("content", "the file holds no set")
     return sets

@@ -31,7 +31,10 @@ class UploadForm(forms.Form):
     )
 
     async def run(self) -> Run | None:
-        """Create the run of a valid form. None: file or sizes are wrong, and the form has an error."""
+        """Create the run from a valid form.
+
+        If the file or the sizes are rejected, this adds an error to the form and returns None.
+        """
         values: dict[str, Any] = dict(self.cleaned_data)
         upload, on_show = values.pop("file"), values.pop("bank") == "shown"
         try:

@@ -1,4 +1,7 @@
-"""Runs test sets on the live bank: resets it before each set, and heals all faults afterwards."""
+"""Runs test sets on the live bank, which is the one that the site shows.
+
+The bank is reset before each set, and all its faults are healed afterwards.
+"""
 
 from __future__ import annotations
 
@@ -23,18 +26,18 @@ ACTOR = "test set"
 
 
 class LiveBank:
-    """A :class:`bankweb.testsets.temporary_bank.Bench`. Make it with :func:`open_shown`."""
+    """The live bank as a :class:`bankweb.testsets.temporary_bank.Bench`. :func:`open_shown` creates it."""
 
-    def __init__(self, backend: Backend, held: contextlib.AsyncExitStack) -> None:
+    def __init__(self, backend: Backend, exit_stack: contextlib.AsyncExitStack) -> None:
         self.backend = backend
-        self._held = held
+        self._exit_stack = exit_stack
 
     async def run(self, test_set: TestSet, on_progress: Callable[[int], None]) -> SetReport:
         return await SetRunner(topology(), settings.BANK_SECRET, on_progress=on_progress).run(test_set)
 
     async def close(self) -> None:
-        """Recover the nodes that are failed at the end of the last set."""
-        await self._held.aclose()
+        """Disconnect, and recover the nodes that the last set left failed."""
+        await self._exit_stack.aclose()
         await actions.heal(ACTOR)
 
 
@@ -44,11 +47,11 @@ async def open_shown(topology: Topology) -> LiveBank:
     Raises:
         OperatorError: something could not be healed.
     """
-    held: Any
+    exit_stack: Any
     try:
         await actions.heal(ACTOR)
     except Problem as problem:
         raise OperatorError(problem.detail) from problem
-    async with contextlib.AsyncExitStack() as held:
-        backend = await held.enter_async_context(local_backend(topology, settings.BANK_SECRET))
-        return LiveBank(backend, held.pop_all())
+    async with contextlib.AsyncExitStack() as exit_stack:
+        backend = await exit_stack.enter_async_context(local_backend(topology, settings.BANK_SECRET))
+        return LiveBank(backend, exit_stack.pop_all())

@@ -1,4 +1,8 @@
-"""The pages for test sets and the course's Print functions. They work without JavaScript."""
+"""The pages that run a file of test sets and show the output of the course's Print functions.
+
+They work without JavaScript. Each POST view returns the updated run to an htmx request, and otherwise
+redirects to the run's page.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +32,13 @@ from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.parser import TestSet
 
 ROWS_MAX: Final = 60
-"""Commands shown of a long set; after these, only the first ones that did not commit are shown."""
-FAULTY_MAX: Final = 300
+"""How many commands of a set are always listed."""
+UNCOMMITTED_ROWS_MAX: Final = 300
+"""Beyond ``ROWS_MAX``, only commands that did not succeed are listed, up to this many."""
 BALANCES_MAX: Final = 60
 SETS_MAX: Final = 50
 EXPLAINED_MAX: Final = 5_000
-"""Sets with more commands are shown without reasons."""
+"""A set with more commands than this is shown without explanations of its outcomes and balances."""
 
 
 @shows_refusal
@@ -85,49 +90,49 @@ async def _create_run(request: HttpRequest) -> tuple[Run | None, UploadForm]:
 async def testset(request: HttpRequest, run: int) -> HttpResponse:
     """``/testsets/<run>/``: one run. Template ``testset.html``.
 
-    Context: :func:`_context`. ``HX-Request``: ``partials/testset_run.html`` with the same.
+    :func:`_context` builds the context. An htmx request gets only ``partials/testset_run.html``.
     """
-    return await _page(request, _found(run))
+    return await _page(request, _run_or_404(run))
 
 
 @require_POST
 async def next_set(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/next/``: begin the next set; answers as :func:`testset`.
+    """``/testsets/<run>/next/``: start the next set.
 
-    Fields, all optional: the visitor's prediction, see :func:`bankweb.testsets.predictions.guess_of`.
+    The optional fields hold the visitor's prediction (:func:`bankweb.testsets.predictions.guess_of`).
     """
 
-    def begin(found: Run) -> None:
-        upcoming = found.upcoming
-        runs().next(found)
+    def begin(test_run: Run) -> None:
+        upcoming = test_run.upcoming
+        runs().next(test_run)
         if upcoming is not None:
-            found.guess = guess_of(request.POST, upcoming, found.fitting(upcoming)[0])
+            test_run.guess = guess_of(request.POST, upcoming, test_run.fitting(upcoming)[0])
 
-    return await _change_and_answer(request, _found(run), "testset-next", begin)
+    return await _change_and_answer(request, _run_or_404(run), "testset-next", begin)
 
 
 @require_POST
 async def skip_set(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/skip/``: leave the next set out. No fields; answers as :func:`testset`."""
-    return await _change_and_answer(request, _found(run), "testset-skip", runs().skip)
+    """``/testsets/<run>/skip/``: skip the next set."""
+    return await _change_and_answer(request, _run_or_404(run), "testset-skip", runs().skip)
 
 
 @require_POST
 async def stop(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/stop/``: stop the set or PrintReshard. No fields; answers as :func:`testset`."""
-    return await _change_and_answer(request, _found(run), "testset-stop", runs().stop)
+    """``/testsets/<run>/stop/``: stop the running set or PrintReshard."""
+    return await _change_and_answer(request, _run_or_404(run), "testset-stop", runs().stop)
 
 
 @require_POST
 async def reshard(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/reshard/``: PrintReshard. No fields; answers as :func:`testset`."""
-    return await _change_and_answer(request, _found(run), "testset-reshard", runs().reshard)
+    """``/testsets/<run>/reshard/``: start PrintReshard, which moves accounts between clusters."""
+    return await _change_and_answer(request, _run_or_404(run), "testset-reshard", runs().reshard)
 
 
 @require_POST
 async def release(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/release/``: release its bank. No fields; answers as :func:`testset`."""
-    return await _change_and_answer(request, _found(run), "testset-release", runs().release)
+    """``/testsets/<run>/release/``: release the run's bank."""
+    return await _change_and_answer(request, _run_or_404(run), "testset-release", runs().release)
 
 
 async def _change_and_answer(
@@ -149,10 +154,10 @@ async def _change_and_answer(
 async def print_text(request: HttpRequest, run: int) -> HttpResponse:
     """``/testsets/<run>/print/?function=&argument=``: the output of a Print function.
 
-    Template ``testset.html`` with ``printed`` (``{"title", "text", "failed"}``); ``HX-Request``:
-    ``partials/testset_printed.html`` with that alone.
+    The output is passed to ``testset.html`` as ``printed``, with the keys ``title``, ``text`` and ``failed``.
+    An htmx request gets only ``partials/testset_printed.html``.
     """
-    found = _found(run)
+    test_run = _run_or_404(run)
     form = PrintForm(request.GET)
     printed: dict[str, Any] = {"title": "", "text": "", "failed": True}
     if form.is_valid():
@@ -160,17 +165,17 @@ async def print_text(request: HttpRequest, run: int) -> HttpResponse:
         argument = argument if function in ("printbalance", "printlog") else ""
         printed["title"] = f"{function} {argument}".strip()
         try:
-            printed |= {"text": await runs().print(found, function, argument), "failed": False}
+            printed |= {"text": await runs().print(test_run, function, argument), "failed": False}
         except Problem as problem:
             printed["text"] = problem.detail
     else:
         printed["text"] = "; ".join(f"{name}: {' '.join(errors)}" for name, errors in form.errors.items())
     if request.headers.get("HX-Request"):
         return render(request, "partials/testset_printed.html", {"printed": printed})
-    return await _page(request, found, printed)
+    return await _page(request, test_run, printed)
 
 
-def _found(number: int) -> Run:
+def _run_or_404(number: int) -> Run:
     try:
         return runs().get(number)
     except Problem as problem:
@@ -184,25 +189,29 @@ async def _page(request: HttpRequest, run: Run, printed: dict[str, Any] | None =
 
 
 async def _context(run: Run) -> dict[str, Any]:
-    """The context of the templates.
+    """The template context for a run.
 
-    ``run``; ``upcoming``: the next set or None; ``percent`` of the running set; ``ended``: newest first, each
-    as ``partials/testset_set.html`` shows it; ``earlier``: how many there are before them.
-    ``questions``: the form for predicting the next set, or None.
+    * ``upcoming``: the next set, or None.
+    * ``percent``: the progress of the running set.
+    * ``ended``: the HTML of the last finished sets, newest first.
+    * ``earlier``: how many older sets are left out.
+    * ``questions``: the form for predicting the results of the next set, or None.
     """
     upcoming = run.upcoming
     total = len(upcoming.commands) if upcoming else 0
-    places = range(max(0, len(run.ended) - SETS_MAX), len(run.ended))
-    if fresh := [place for place in places if place not in run.shown]:
+    indexes = range(max(0, len(run.ended) - SETS_MAX), len(run.ended))
+    if unrendered := [index for index in indexes if index not in run.shown]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
-        rendered = await asyncio.to_thread(lambda: [_ended(run.ended[place], run.on_show) for place in fresh])
-        run.shown |= zip(fresh, rendered, strict=True)
+        rendered = await asyncio.to_thread(
+            lambda: [_render_set(run.ended[index], run.on_show) for index in unrendered]
+        )
+        run.shown |= zip(unrendered, rendered, strict=True)
     return {
         "run": run,
         "upcoming": upcoming,
         "percent": 100 * run.over // total if total else 0,
-        "ended": [run.shown[place] for place in reversed(places)],
-        "earlier": places.start,
+        "ended": [run.shown[index] for index in reversed(indexes)],
+        "earlier": indexes.start,
         "questions": None if run.busy or upcoming is None else _questions(run, upcoming),
     }
 
@@ -210,30 +219,32 @@ async def _context(run: Run) -> dict[str, Any]:
 def _questions(run: Run, upcoming: TestSet) -> dict[str, Any] | None:
     try:
         return questions(upcoming, run.fitting(upcoming)[0], run.guess)
-    except Problem:  # there is no bank for it; Next reports that
+    except Problem:  # no bank fits this set; the Next button will report the error
         return None
 
 
-def _ended(ended: Ended, on_show: bool) -> SafeString:
+def _render_set(ended: Ended, on_show: bool) -> SafeString:
     """Render a set that was run or skipped."""
     report, topology = ended.report, ended.topology
-    shown: dict[str, Any] = {"number": ended.test_set.number, "report": report, "on_show": on_show}
+    context: dict[str, Any] = {"number": ended.test_set.number, "report": report, "on_show": on_show}
     if report is not None:
         reasons = Reasons([""] * len(report.commands), {})
         if len(report.commands) <= EXPLAINED_MAX:
             reasons = explain(ended.test_set, report.commands, report.balances, topology)
         rows = list(zip(report.commands, reasons.commands, strict=True))
         first, others = rows[:ROWS_MAX], rows[ROWS_MAX:]
-        first += islice((row for row in others if row[0].outcome not in ("committed", "ok")), FAULTY_MAX)
+        first += islice(
+            (row for row in others if row[0].outcome not in ("committed", "ok")), UNCOMMITTED_ROWS_MAX
+        )
         balances = [
             (account, held, reasons.balances.get(int(account), ""))
             for account, held in islice(report.balances.items(), BALANCES_MAX)
         ]
-        shown |= {
+        context |= {
             "rows": first,
             "left_out": len(rows) - len(first),
             "balances": balances,
             "balances_left_out": len(report.balances) - len(balances),
             "guess": ended.guess and marked(ended.guess, report, topology, reasons),
         }
-    return render_to_string("partials/testset_set.html", {"set": shown})
+    return render_to_string("partials/testset_set.html", {"set": context})

@@ -1,4 +1,7 @@
-"""Parses test sets in a separate process, since a thread would block the event loop."""
+"""Parses files of test sets without blocking the event loop.
+
+A large file is parsed in a separate process, because a thread would hold the GIL for too long.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from consensus.course.testset.parser_process import LENGTH_BYTES, decode, join
 from consensus.supervisor.process_lifetime import ending_with_this
 
 SMALL_BYTES: Final = 32 << 10
-"""Up to this size, parsing takes less time than the start of a process."""
+"""Files up to this size are parsed in a thread, which takes less time than starting a process."""
 TIMEOUT_S: Final = 60.0
 
 
@@ -35,7 +38,7 @@ async def parsed(data: bytes) -> list[TestSet]:
     )
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            return await _received(process, data)
+            return await _read_result(process, data)
     except TimeoutError:
         cause = f"takes more than {TIMEOUT_S:.0f} s to read; divide the file, or leave empty rows out"
         raise FaultError(1, 1, cause) from None
@@ -45,7 +48,7 @@ async def parsed(data: bytes) -> list[TestSet]:
             await process.wait()
 
 
-async def _received(process: asyncio.subprocess.Process, data: bytes) -> list[TestSet]:
+async def _read_result(process: asyncio.subprocess.Process, data: bytes) -> list[TestSet]:
     assert process.stdin is not None
     assert process.stdout is not None
     process.stdin.write(data)

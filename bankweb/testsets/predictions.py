@@ -1,4 +1,7 @@
-"""Lets a visitor predict the results of a set before it runs, and marks the answers afterwards."""
+"""Lets a visitor predict the results of a test set before it runs, and grades the answers afterwards.
+
+The visitor predicts whether each transfer commits, and each account's final balance on each node.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +18,9 @@ from consensus.protocol.types import AccountId, NodeId
 
 COMMANDS_MAX: Final = 30
 ACCOUNTS_MAX: Final = 24
-"""Larger sets have no form: it would have hundreds of cells."""
+"""A set with more commands or accounts gets no form, because it would have hundreds of cells."""
 ANSWER_MAX: Final = 9
-"""Maximum number of characters of a balance; the form takes no more."""
+"""The maximum length of a typed balance. The form's fields have the same limit."""
 COMMITS: Final = {"yes": True, "no": False}
 
 
@@ -25,8 +28,8 @@ class Guess(msgspec.Struct, frozen=True):
     """A filled-in form.
 
     Attributes:
-        commits: whether a transfer commits, by its place in the set.
-        balances: as typed, by account and node.
+        commits: whether each transfer is predicted to commit, by its index in the set.
+        balances: the predicted balances as the visitor typed them, by account and node.
     """
 
     commits: dict[int, bool]
@@ -36,9 +39,9 @@ class Guess(msgspec.Struct, frozen=True):
 def guess_of(fields: Mapping[str, Any], test_set: TestSet, topology: Topology) -> Guess | None:
     """Read a submitted form; None if nothing was filled in."""
     commits = {
-        place: COMMITS[answer]
-        for place, command in enumerate(test_set.commands[:COMMANDS_MAX])
-        if command.kind == "transfer" and (answer := fields.get(f"commits-{place}")) in COMMITS
+        index: COMMITS[answer]
+        for index, command in enumerate(test_set.commands[:COMMANDS_MAX])
+        if command.kind == "transfer" and (answer := fields.get(f"commits-{index}")) in COMMITS
     }
     balances = {
         (account, node): answer[:ANSWER_MAX]
@@ -51,10 +54,11 @@ def guess_of(fields: Mapping[str, Any], test_set: TestSet, topology: Topology) -
 
 
 def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None) -> dict[str, Any] | None:
-    """The content of the form, with the answers of ``guess`` filled in; None for a set that is too large.
+    """The template context of the form, prefilled from ``guess``. Returns None if the set is too large.
 
-    Keys: ``commands`` (``text``, ``place`` of a transfer, its ``answer``), ``tables`` (``cluster``,
-    ``accounts``, ``rows`` of ``node``, ``live`` and ``cells`` with ``account`` and ``answer``), ``balance``.
+    ``commands`` lists the set's commands; only a transfer has a ``index`` (its index) and an ``answer``.
+    ``tables`` has one table per cluster, with a row per node and a cell per account. ``balance`` is the
+    initial balance of every account.
     """
     tables = _tables(test_set, topology)
     count = sum(len(accounts) for _, accounts in tables)
@@ -66,10 +70,10 @@ def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None)
         "commands": [
             {
                 "text": command.text,
-                "place": place if command.kind == "transfer" else None,
-                "answer": guess.commits.get(place),
+                "place": index if command.kind == "transfer" else None,
+                "answer": guess.commits.get(index),
             }
-            for place, command in enumerate(test_set.commands)
+            for index, command in enumerate(test_set.commands)
         ],
         "tables": [
             {
@@ -93,19 +97,20 @@ def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None)
 
 
 def marked(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons) -> dict[str, Any]:
-    """Each answer beside the result, and a sentence for each wrong one.
+    """Grade a prediction, and return the template context that shows each answer next to the result.
 
-    Keys: ``right`` and ``total`` answers; ``commands`` (``text``, ``said``, ``right``); ``tables`` as in
-    :func:`questions`, but each cell has ``said``, ``right`` and ``was``; ``reasons``.
+    ``right`` and ``total`` count the answers. ``commands`` and ``tables`` are laid out as in
+    :func:`questions`. In them, ``predicted`` is the visitor's answer, ``right`` whether it was correct, and
+    ``actual`` the actual balance. ``reasons`` has sentences that explain the wrong answers.
     """
     commands, sentences = [], []
-    for place, said in guess.commits.items():
-        row = report.commands[place]
-        right = said is ("committed" in (row.outcome, row.resolved))
-        commands.append({"text": row.command, "said": said, "right": right})
+    for index, predicted in guess.commits.items():
+        row = report.commands[index]
+        right = predicted is ("committed" in (row.outcome, row.resolved))
+        commands.append({"text": row.command, "said": predicted, "right": right})
         if not right:
-            why = reasons.commands[place] or "each cluster had a majority, and the sender had the money"
-            sentences.append(f"{row.command} {'did not commit' if said else 'committed'}: {why}")
+            why = reasons.commands[index] or "each cluster had a majority, and the sender had the money"
+            sentences.append(f"{row.command} {'did not commit' if predicted else 'committed'}: {why}")
     tables, wrong = [], []
     cells: list[dict[str, Any]] = []
     for cluster, accounts in _by_cluster({account for account, _ in guess.balances}, topology):
@@ -117,7 +122,7 @@ def marked(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons
             cells += row_cells
         tables.append({"cluster": cluster.id, "accounts": accounts, "rows": rows})
     sentences += [f"{account}: {reasons.balances[account]}" for account in sorted(set(wrong))]
-    answers = [each["right"] for each in (*commands, *cells) if each["right"] is not None]
+    answers = [entry["right"] for entry in (*commands, *cells) if entry["right"] is not None]
     return {
         "right": sum(answers),
         "total": len(answers),
@@ -128,22 +133,24 @@ def marked(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons
 
 
 def _cell(guess: Guess, report: SetReport, account: AccountId, node: NodeId) -> dict[str, Any]:
-    """One cell; ``right`` is None without an answer, or without a balance from the node."""
-    said = guess.balances.get((account, node), "")
-    was = report.balances.get(str(account), {}).get(str(node))
-    right = None if not said or was is None else said == str(was)
-    return {"account": account, "said": said, "was": was, "right": right}
+    """Grade one balance. ``right`` is None if the visitor gave no answer or the node reported no balance."""
+    predicted = guess.balances.get((account, node), "")
+    actual = report.balances.get(str(account), {}).get(str(node))
+    right = None if not predicted or actual is None else predicted == str(actual)
+    return {"account": account, "said": predicted, "was": actual, "right": right}
 
 
 def _tables(test_set: TestSet, topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
-    return _by_cluster({account for each in test_set.commands for account in each.accounts}, topology)
+    return _by_cluster({account for command in test_set.commands for account in command.accounts}, topology)
 
 
 def _by_cluster(accounts: set[AccountId], topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
-    """The accounts that exist, in order, with the cluster they begin in."""
-    found = []
+    """Group accounts by the cluster that owns them initially. Accounts that do not exist are left out."""
+    groups = []
     for cluster in topology.clusters:
-        own = sorted(each for each in accounts if cluster.first_account <= each <= cluster.last_account)
-        if own:
-            found.append((cluster, own))
-    return found
+        in_cluster = sorted(
+            account for account in accounts if cluster.first_account <= account <= cluster.last_account
+        )
+        if in_cluster:
+            groups.append((cluster, in_cluster))
+    return groups

@@ -21,7 +21,7 @@ from consensus.protocol.topology import Topology
 
 
 class Ended(NamedTuple):
-    """A set that was run on the bank ``topology``, or skipped: then it has no report."""
+    """A set that was run on a bank with this ``topology``, or was skipped. A skipped set has no report."""
 
     test_set: TestSet
     report: SetReport | None
@@ -30,7 +30,7 @@ class Ended(NamedTuple):
     """The visitor's prediction."""
 
     def kept(self) -> KeptEnd:
-        """Its record in the data folder."""
+        """The record that stores this result on disk (:mod:`bankweb.testsets.stored_runs`)."""
         return KeptEnd(Sizes.of(self.topology), self.report, self.guess)
 
 
@@ -38,18 +38,20 @@ class Run:
     """A run of one file.
 
     Attributes:
-        state: ``ready``, ``starting`` (its bank), ``running`` (a set), ``resharding`` (PrintReshard),
-            ``stopping`` (one of these, on request) or ``failed`` (the last attempt; another may succeed).
+        state: ``ready``, ``starting`` (the bank is starting), ``running`` (a set is running), ``resharding``
+            (PrintReshard is moving accounts), ``stopping`` (the user has asked to stop one of these) or
+            ``failed`` (the last attempt failed, and may be repeated).
         resharded: the output of PrintReshard after the last set; empty if it did not run.
         topology: the topology of its bank. The sizes may differ from the chosen ones, so that they fit the
             set.
         commands: the number of commands in the file.
         at: index of the next set.
         over: the number of finished commands in the running set.
-        on_show: whether it uses the live bank instead of a private one.
+        on_show: whether the run uses the live bank, which the site shows, instead of a temporary one.
         ended: the sets that were run or skipped, in order.
         guess: the visitor's prediction for the next set.
         shown: cached HTML of finished sets, by index in ``ended``.
+        bench: the bank that the run is using, or None if it has none at the moment.
     """
 
     def __init__(
@@ -68,7 +70,7 @@ class Run:
         self.sizes = sizes
         self.topology = topology
         self.sets = sets
-        self.commands = sum(len(each.commands) for each in sets)
+        self.commands = sum(len(test_set.commands) for test_set in sets)
         self.created = datetime.datetime.now(datetime.UTC)
         self.state = "ready"
         self.error = ""
@@ -87,7 +89,7 @@ class Run:
 
     @property
     def experiment(self) -> Experiment:
-        """The entry in the queue of experiments, for a run on the live bank."""
+        """The claim that gives this run exclusive use of the live bank."""
         return Experiment(TESTSET, f"Test set {self.name}", reverse("testset", args=[self.id]))
 
     @property
@@ -97,13 +99,13 @@ class Run:
     @property
     def last(self) -> SetReport | None:
         """The report of the last set that ran."""
-        return next((each.report for each in reversed(self.ended) if each.report is not None), None)
+        return next((result.report for result in reversed(self.ended) if result.report is not None), None)
 
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
-        """The bank for one of its sets, and a remark if its sizes differ from the chosen ones.
+        """The topology for a set, and a note for its report if that differs from the chosen sizes.
 
         Raises:
-            Problem: there are too few accounts for it (400).
+            Problem: there are too few accounts for that topology (400).
         """
         return (self.topology, "") if self.on_show else self.sizes.fitting(test_set)
 
@@ -130,12 +132,12 @@ class Run:
     def document(self) -> dict[str, Any]:
         """The run with the report of each set, for REST."""
         ended = list(self.ended)  # copied, since this function runs in a thread and the list may grow
-        sets = [each.report.to_json() for each in ended if each.report is not None]
-        skipped = [each.test_set.number for each in ended if each.report is None]
+        sets = [result.report.to_json() for result in ended if result.report is not None]
+        skipped = [result.test_set.number for result in ended if result.report is None]
         return {**self.summary(), "sets": sets, "skipped": skipped}
 
     def kept(self) -> KeptRun:
-        """The record of the run in the data folder; its sets have separate records."""
+        """The record that stores this run on disk. Its sets are stored in separate records."""
         return KeptRun(self.id, self.name, self.created, self.sizes, self.on_show)
 
     @classmethod
@@ -144,8 +146,8 @@ class Run:
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created
         run.ended = [
-            Ended(test_set, each.report, each.sizes.topology(), each.guess)
-            for test_set, each in zip(sets, ended, strict=False)
+            Ended(test_set, result.report, result.sizes.topology(), result.guess)
+            for test_set, result in zip(sets, ended, strict=False)
         ]
         run.at = len(run.ended)
         return run

@@ -1,6 +1,9 @@
-"""Manages the runs of test sets. One run at a time has a bank.
+"""Manages the runs of test sets. A run is one file of sets, which a user runs one set at a time.
 
-They are stored in the data folder and restored after a restart (:mod:`bankweb.testsets.stored_runs`).
+A set runs on a private bank, which is started for the run, or on the live (*shown*) bank that the site
+displays. A ``Bench`` is the interface to either. Only one run at a time has a bank.
+
+Runs are stored in the data folder and restored after a restart (:mod:`bankweb.testsets.stored_runs`).
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from bankweb.orchestration.bank import topology as shown_topology
+from bankweb.orchestration.bank import topology as live_topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.rest.problems import Problem
 from bankweb.testsets import stored_runs
@@ -33,23 +36,23 @@ KEPT_MAX: Final = 20
 """Maximum number of stored runs. The oldest one that is not in use is deleted first."""
 KEPT_COMMANDS_MAX: Final = 300_000
 """Maximum number of commands across all runs; with their reports that is about 200 MB."""
-READ_TOGETHER: Final = 2
-"""Files that are parsed at the same time; further ones wait."""
+PARALLEL_PARSES_MAX: Final = 2
+"""How many files may be parsed at the same time. Others wait."""
 IDLE_S: Final = 900.0
 """A private bank is stopped after this time without use; the next set starts another."""
-SHOWN_IDLE_S: Final = 120.0
-"""The live bank is released earlier, since other experiments wait for it."""
+LIVE_BANK_IDLE_S: Final = 120.0
+"""The idle timeout for the live bank. It is shorter, because other experiments may be waiting for it."""
 PRINT_WIDTH: Final = 100_000
-"""Columns of printed text: lines are not wrapped here."""
+"""The console width for the Print functions. It is so large that no line is wrapped."""
 FUNCTIONS: Final = ("printbalance", "printdb", "printview", "printlog", "performance")
 
-_FAULTS: Final = (
+_EXPECTED_ERRORS: Final = (
     StartError, FolderError, PortBusyError, OperatorError, ClientError, TimeoutError, OSError,
 )  # fmt: skip
 
 bank_factory: Callable[[Topology], Awaitable[Bench]] = open_bank
 shown_factory: Callable[[Topology], Awaitable[Bench]] = open_shown
-"""Tests replace it with a fake."""
+"""The functions that open a private bank and the live bank. Tests replace them with fakes."""
 
 
 class Runs:
@@ -57,29 +60,32 @@ class Runs:
 
     def __init__(self) -> None:
         self._runs: dict[int, Run] = {}
-        self._number = 0
-        self._idle: asyncio.TimerHandle | None = None
+        self._last_number = 0
+        self._idle_timer: asyncio.TimerHandle | None = None
         self._closing: set[asyncio.Task[None]] = set()
-        self._reading = asyncio.Semaphore(READ_TOGETHER)
-        self._disk: asyncio.Task[None] | None = None
+        self._parsing = asyncio.Semaphore(PARALLEL_PARSES_MAX)
+        self._last_write: asyncio.Task[None] | None = None
 
     def restore(self) -> None:
         """Restore the runs that an earlier process stored."""
-        for found, sets, ended in stored_runs.read_all():
+        for stored, sets, ended in stored_runs.read_all():
             try:
-                topology = shown_topology() if found.on_show else found.sizes.topology()
-                self._runs[found.number] = Run.of(found, sets, ended, topology)
+                topology = live_topology() if stored.on_show else stored.sizes.topology()
+                self._runs[stored.number] = Run.of(stored, sets, ended, topology)
             except Problem as problem:
-                _log.warning("run %d cannot be restored: %s", found.number, problem.detail)
-            self._number = found.number
+                _log.warning("run %d cannot be restored: %s", stored.number, problem.detail)
+            self._last_number = stored.number
 
-    def _on_disk(self, work: Callable[[], None]) -> None:
-        """Write to the data folder in a thread, in order. A run continues if it cannot be stored."""
-        before = self._disk
+    def _write_in_background(self, work: Callable[[], None]) -> None:
+        """Run ``work`` in a thread, after all earlier writes.
 
-        async def turn() -> None:
-            if before is not None:
-                await before
+        If it fails, the error is logged and the run continues in memory.
+        """
+        previous = self._last_write
+
+        async def write_after_previous() -> None:
+            if previous is not None:
+                await previous
             try:
                 await asyncio.to_thread(work)
             except OSError as error:
@@ -87,7 +93,7 @@ class Runs:
                     "a run of test sets cannot be stored and ends with this process of the site: %s", error
                 )
 
-        self._disk = asyncio.create_task(turn(), name="testsets-kept")
+        self._last_write = asyncio.create_task(write_after_previous(), name="testsets-kept")
 
     def newest_first(self) -> list[Run]:
         return list(reversed(self._runs.values()))
@@ -103,20 +109,22 @@ class Runs:
         return self._runs[number]
 
     async def add(self, name: str, data: bytes, sizes: Sizes, *, on_show: bool = False) -> Run:
-        """Create the run of a file. With ``on_show`` it uses the live bank, and not ``sizes``.
+        """Create the run of a file. With ``on_show`` it uses the live bank, and ``sizes`` is ignored.
 
         Raises:
             Problem: the file is malformed, with line and column, or the sizes are invalid (400).
         """
         if on_show:
             sizes = shown_sizes()
-        topology = shown_topology() if on_show else sizes.topology()
-        async with self._reading:
+        topology = live_topology() if on_show else sizes.topology()
+        async with self._parsing:
             sets = await read_sets(data)
-        self._make_room(sum(len(each.commands) for each in sets))
-        self._number += 1
-        run = self._runs[self._number] = Run(self._number, name, sizes, topology, sets, on_show=on_show)
-        self._on_disk(partial(stored_runs.begin, run.kept(), sets))
+        self._make_room(sum(len(test_set.commands) for test_set in sets))
+        self._last_number += 1
+        run = self._runs[self._last_number] = Run(
+            self._last_number, name, sizes, topology, sets, on_show=on_show
+        )
+        self._write_in_background(partial(stored_runs.begin, run.kept(), sets))
         return run
 
     def _make_room(self, commands: int) -> None:
@@ -125,20 +133,20 @@ class Runs:
         Raises:
             Problem: the other runs are all in use (409).
         """
-        held = sum(run.commands for run in self._runs.values())
-        while self._runs and (len(self._runs) >= KEPT_MAX or held + commands > KEPT_COMMANDS_MAX):
+        stored_commands = sum(run.commands for run in self._runs.values())
+        while self._runs and (len(self._runs) >= KEPT_MAX or stored_commands + commands > KEPT_COMMANDS_MAX):
             oldest = next((run for run in self._runs.values() if run.bench is None and not run.busy), None)
             if oldest is None:
                 raise Problem("conflict", "all stored runs are in use")
-            held -= oldest.commands
+            stored_commands -= oldest.commands
             del self._runs[oldest.id]
-            self._on_disk(partial(stored_runs.forget, oldest.id))
+            self._write_in_background(partial(stored_runs.forget, oldest.id))
 
     def next(self, run: Run) -> None:
         """Run the next set in the background, after starting a bank if the run has none.
 
         Raises:
-            Problem: a set is under way, here or in another run, or there is none left (409).
+            Problem: a set is running in this or another run, or no set is left (409).
         """
         self._require_free(run)
         busy = next((other for other in self._runs.values() if other.busy), None)
@@ -148,36 +156,36 @@ class Runs:
             experiments().take(run.experiment)
         run.state, run.error, run.over = "running" if run.bench else "starting", "", 0
         run.resharded = ""
-        run.task = asyncio.create_task(self._carry_out(run), name=f"testset-{run.id}")
+        run.task = asyncio.create_task(self._run_next_set(run), name=f"testset-{run.id}")
 
     def skip(self, run: Run) -> int:
         """Skip the next set; returns its number.
 
         Raises:
-            Problem: a set is under way, or there is none left (409).
+            Problem: a set is running, or no set is left (409).
         """
         test_set = self._require_free(run)
         run.ended.append(Ended(test_set, None, run.topology))
         run.at, run.guess = run.at + 1, None
         run.over = 0
-        self._on_disk(partial(stored_runs.end, run.id, run.ended[-1].kept()))
+        self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
         return test_set.number
 
     async def stop(self, run: Run) -> None:
-        """Stop the running set or PrintReshard, and release the bank. The set stays the next one.
+        """Stop the running set or PrintReshard, and release the bank. The stopped set can be run again.
 
         Raises:
-            Problem: nothing is under way, or it is being stopped already (409).
+            Problem: nothing is running, or the run is already stopping (409).
         """
         if not run.busy or run.state == "stopping" or run.task is None:
             raise Problem("conflict", "nothing of this run is under way")
         run.state = "stopping"
-        run.task = asyncio.create_task(self._break_off(run, run.task), name=f"testset-stop-{run.id}")
+        run.task = asyncio.create_task(self._cancel(run, run.task), name=f"testset-stop-{run.id}")
         await asyncio.shield(run.task)  # shielded: the stop continues if the client disconnects
 
-    async def _break_off(self, run: Run, under_way: asyncio.Task[None]) -> None:
-        under_way.cancel()
-        await asyncio.gather(under_way, return_exceptions=True)
+    async def _cancel(self, run: Run, task: asyncio.Task[None]) -> None:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
         await self._stop_bank(run)
         run.state, run.over = "ready", 0
 
@@ -185,7 +193,7 @@ class Runs:
         """Stop the run's private bank, or release the live bank.
 
         Raises:
-            Problem: a set is under way (409).
+            Problem: a set is running (409).
         """
         if run.busy:
             raise Problem("conflict", "a set of this run is under way")
@@ -200,16 +208,16 @@ class Runs:
         bench = self._require_bank(run)
         if function not in FUNCTIONS:
             raise Problem("invalid", f"function: must be one of {', '.join(FUNCTIONS)}", "function")
-        done, text = await self._execute(run, bench, f"{function} {argument}".strip())
-        if not done:
+        succeeded, text = await self._execute(run, bench, f"{function} {argument}".strip())
+        if not succeeded:
             raise Problem("invalid", f"argument: {text.removeprefix('error: ')}", "argument")
         return text
 
     def reshard(self, run: Run) -> None:
-        """Begin PrintReshard: partition the transfers of the last set, move accounts and list them.
+        """Start PrintReshard, which moves accounts between clusters based on the last set's transfers.
 
         Raises:
-            Problem: no set was run, its bank is gone, or something is under way (409).
+            Problem: no set was run, its bank is gone, or the run is busy (409).
         """
         bench = self._require_bank(run)
         run.state, run.error, run.resharded = "resharding", "", ""
@@ -217,13 +225,13 @@ class Runs:
 
     async def _reshard(self, run: Run, bench: Bench) -> None:
         try:
-            done, text = await self._execute(run, bench, "printreshard")
+            succeeded, text = await self._execute(run, bench, "printreshard")
         except Exception:
             _log.exception("PrintReshard of run %d", run.id)
             run.state, run.error = "failed", "the site failed; its log has the reason"
         else:
-            run.state, run.error = ("ready", "") if done else ("failed", text.rpartition("error: ")[2])
-            run.resharded = text if done else ""
+            run.state, run.error = ("ready", "") if succeeded else ("failed", text.rpartition("error: ")[2])
+            run.resharded = text if succeeded else ""
 
     def _require_bank(self, run: Run) -> Bench:
         if run.busy:
@@ -242,32 +250,30 @@ class Runs:
         out = io.StringIO()
         shell = Shell(bench.backend, Console(file=out, width=PRINT_WIDTH, highlight=False))
         shell.last = run.last
-        done = await shell.execute(line)
-        return done, "\n".join(row.rstrip() for row in out.getvalue().splitlines())
+        succeeded = await shell.execute(line)
+        return succeeded, "\n".join(row.rstrip() for row in out.getvalue().splitlines())
 
     async def close(self) -> None:
         """Stop any running work and the bank."""
-        if self._idle is not None:
-            self._idle.cancel()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
         tasks = [run.task for run in self._runs.values() if run.task is not None]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, *self._closing, return_exceptions=True)
         for run in self._runs.values():
             await self._stop_bank(run)
-        if self._disk is not None:
-            await self._disk
+        if self._last_write is not None:
+            await self._last_write
 
     def _require_free(self, run: Run) -> TestSet:
         if run.busy:
             raise Problem("conflict", "a set of this run is under way")
         if run.upcoming is None:
-            raise Problem(
-                "conflict", "that was the last set of the file; start the file again to run it anew"
-            )
+            raise Problem("conflict", "that was the last set of the file; start the file again to repeat it")
         return run.upcoming
 
-    async def _carry_out(self, run: Run) -> None:
+    async def _run_next_set(self, run: Run) -> None:
         test_set = run.upcoming
         assert test_set is not None
         try:
@@ -279,7 +285,7 @@ class Runs:
             report = await bench.run(test_set, on_progress)
             if remark:
                 report.notes.insert(0, remark)
-        except (*_FAULTS, Problem) as error:
+        except (*_EXPECTED_ERRORS, Problem) as error:
             run.state, run.error = "failed", str(error) or type(error).__name__
             await self._stop_bank(run)
         except Exception:
@@ -291,11 +297,14 @@ class Runs:
             run.at, run.guess = run.at + 1, None
             run.over = 0
             run.state = "ready"
-            self._on_disk(partial(stored_runs.end, run.id, run.ended[-1].kept()))
+            self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
             self._touch(run)
 
     async def _fitting_bank(self, run: Run, test_set: TestSet) -> tuple[Bench, str]:
-        """The bank of a run for its next set, and a remark if its sizes differ from the chosen ones."""
+        """Return the bank for a set, starting a new one if the run's current bank does not fit.
+
+        The second result is a note for the report if the bank's sizes differ from the chosen ones.
+        """
         topology, remark = run.fitting(test_set)
         if run.bench is not None and topology == run.topology:
             return run.bench, remark
@@ -309,10 +318,10 @@ class Runs:
 
     def _touch(self, run: Run) -> None:
         """Restart the idle timer of this run's bank."""
-        if self._idle is not None:
-            self._idle.cancel()
-        self._idle = asyncio.get_running_loop().call_later(
-            SHOWN_IDLE_S if run.on_show else IDLE_S, self._on_idle_timeout, run
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        self._idle_timer = asyncio.get_running_loop().call_later(
+            LIVE_BANK_IDLE_S if run.on_show else IDLE_S, self._on_idle_timeout, run
         )
 
     def _on_idle_timeout(self, run: Run) -> None:

@@ -1,4 +1,4 @@
-"""REST bodies of test sets."""
+"""Request and response bodies of the REST API for test sets."""
 
 from __future__ import annotations
 
@@ -26,12 +26,15 @@ class TestsetRun(Body):
     commands_over: Annotated[int, about("Finished commands of the running set.")]
     commands_total: Annotated[int, about("Commands of the next set.")]
     bank: Annotated[bool, about("Whether the run has a bank at the moment.")]
-    on_show: Annotated[bool, about("Whether that is the live bank.")]
+    on_show: Annotated[bool, about("Whether the run uses the live bank instead of a private one.")]
     resharded: Annotated[str | None, about("Output of PrintReshard after the last set.")]
 
 
 class TestsetRunDetail(TestsetRun):
-    sets: Annotated[list[Document], about("Reports: commands, balances, views, performance, notes.")]
+    sets: Annotated[
+        list[Document],
+        about("The report of each set that has run: commands, balances, views, performance, notes."),
+    ]
     skipped: list[int]
 
 
@@ -44,7 +47,7 @@ class TestsetFile(RequestBody):
         UnsetType
     ) = UNSET
     content: Annotated[str, about("CSV text.")] | UnsetType = UNSET
-    name: Annotated[str, about("Name for `content`.")] = ""
+    name: Annotated[str, about("The file name to show for `content`.")] = ""
     clusters: Annotated[int, Meta(ge=1, le=files.CLUSTERS_MAX)] | UnsetType = UNSET
     nodes: Annotated[int, Meta(ge=1, le=files.NODES_MAX)] | UnsetType = UNSET
     accounts: Annotated[int, Meta(ge=1, le=files.ACCOUNTS_MAX)] | UnsetType = UNSET

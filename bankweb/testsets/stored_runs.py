@@ -1,8 +1,8 @@
-"""Stores the runs of test sets in the data folder, a file each, so that they outlive a restart of the site.
+"""Stores each run of test sets in a file in the data folder, so that it survives a restart of the site.
 
-A file is a sequence of length-prefixed records: the run, its sets, and the result of each set that has
-ended. Records are small, so that encoding one does not delay the site. A record that a crash cut short is
-dropped, and its set is the next one again.
+A file is a sequence of length-prefixed records: the run, its sets, and the result of each finished set.
+Records are small, so that encoding one does not delay the site. A record that a crash left incomplete is
+dropped, and its set has to be run again.
 """
 
 from __future__ import annotations
@@ -41,19 +41,19 @@ class KeptRun(msgspec.Struct, frozen=True, tag="run"):
 
 
 class KeptSets(msgspec.Struct, frozen=True, tag="sets"):
-    """Some of the run's sets."""
+    """A chunk of the run's sets. Large files take several of these records."""
 
     frame: Frame
 
 
 class KeptRows(msgspec.Struct, frozen=True, tag="rows"):
-    """Some results of the set that the next :class:`KeptEnd` ends."""
+    """A chunk of one set's command results. The set's :class:`KeptEnd` follows its last chunk."""
 
     commands: list[CommandResult]
 
 
 class KeptEnd(msgspec.Struct, frozen=True, tag="end"):
-    """A set that was run or skipped, on a bank of these sizes."""
+    """The record that completes a set that was run or skipped. ``sizes`` are those of the bank it ran on."""
 
     sizes: Sizes
     report: SetReport | None = None
@@ -61,7 +61,7 @@ class KeptEnd(msgspec.Struct, frozen=True, tag="end"):
 
 
 Record = KeptRun | KeptSets | KeptRows | KeptEnd
-"""Later releases add fields with defaults, and further kinds."""
+"""To keep old files readable, later releases may only add fields with defaults and new kinds of record."""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Record).decode
 
@@ -78,13 +78,13 @@ def begin(run: KeptRun, sets: list[TestSet]) -> None:
     """
     path = _path(run.number)
     path.parent.mkdir(parents=True, exist_ok=True)
-    fresh = path.with_suffix(".new")
-    fresh.unlink(missing_ok=True)  # a crash may have left one
+    temporary = path.with_suffix(".new")
+    temporary.unlink(missing_ok=True)  # a crash may have left one
     try:
-        _append(fresh, [run, *map(KeptSets, frames_of(sets))])
-        os.replace(fresh, path)
+        _append(temporary, [run, *map(KeptSets, frames_of(sets))])
+        os.replace(temporary, path)
     finally:
-        fresh.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def end(number: int, ended: KeptEnd) -> None:
@@ -129,14 +129,14 @@ def forget(number: int) -> None:
 
 
 def read_all() -> list[tuple[KeptRun, list[TestSet], list[KeptEnd]]]:
-    """The runs that can be read, oldest first; the log names the others."""
-    found = []
+    """Read all stored runs, oldest first. Unreadable files are logged and skipped."""
+    runs = []
     for path in _path(0).parent.glob(f"*{SUFFIX}"):
         try:
-            found.append(_read(path))
+            runs.append(_read(path))
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             _log.warning("%s cannot be read: %s", path, error)
-    return sorted(found, key=lambda each: each[0].number)
+    return sorted(runs, key=lambda run: run[0].number)
 
 
 def _read(path: Path) -> tuple[KeptRun, list[TestSet], list[KeptEnd]]:
@@ -146,12 +146,12 @@ def _read(path: Path) -> tuple[KeptRun, list[TestSet], list[KeptEnd]]:
     rows: list[CommandResult] = []
     ended: list[KeptEnd] = []
     data = memoryview(path.read_bytes())
-    at = whole = 0
-    while (start := at + LENGTH_BYTES) < len(data):
-        at = start + int.from_bytes(data[at:start])
-        if at > len(data):
+    offset = complete_up_to = 0
+    while (start := offset + LENGTH_BYTES) < len(data):
+        offset = start + int.from_bytes(data[offset:start])
+        if offset > len(data):
             break
-        record = _decode(data[start:at])
+        record = _decode(data[start:offset])
         if isinstance(record, KeptRows):
             rows += record.commands
             continue
@@ -164,9 +164,9 @@ def _read(path: Path) -> tuple[KeptRun, list[TestSet], list[KeptEnd]]:
                 record.report.commands.extend(rows)
             rows = []
             ended.append(record)
-        whole = at
+        complete_up_to = offset
     if run is None:
         raise ValueError("it does not begin with a run")
-    if whole < len(data):
-        os.truncate(path, whole)
+    if complete_up_to < len(data):
+        os.truncate(path, complete_up_to)
     return run, sets, ended

@@ -1,4 +1,7 @@
-"""Starts a private bank for a run of test sets and deletes it afterwards. The live bank is not used."""
+"""Starts a private bank for a run of test sets, and deletes it afterwards.
+
+A private bank is a temporary one, separate from the live bank that the site shows.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ from consensus.supervisor.ports import free_ports
 
 
 class Bench(Protocol):
-    """The interface of a bank for test sets."""
+    """A bank on which test sets can run: a :class:`PrivateBank` or the site's live bank.
+
+    ``backend`` is the connection through which the Print functions query it.
+    """
 
     backend: Backend
 
@@ -33,10 +39,10 @@ class Bench(Protocol):
 class PrivateBank:
     """A running private bank; :func:`open_bank` starts it."""
 
-    def __init__(self, bank: LocalBank, backend: Backend, held: contextlib.AsyncExitStack) -> None:
+    def __init__(self, bank: LocalBank, backend: Backend, exit_stack: contextlib.AsyncExitStack) -> None:
         self.backend = backend
         self._bank = bank
-        self._held = held
+        self._exit_stack = exit_stack
 
     async def run(self, test_set: TestSet, on_progress: Callable[[int], None]) -> SetReport:
         """Reset the bank and run a set. ``on_progress`` is called with the number of finished commands."""
@@ -44,21 +50,21 @@ class PrivateBank:
 
     async def close(self) -> None:
         """Stop the workers and delete their folder."""
-        await self._held.aclose()
+        await self._exit_stack.aclose()
 
 
 async def open_bank(topology: Topology) -> PrivateBank:
     """Start a bank on free ports, in a temporary folder, with a new secret.
 
     Raises:
-        StartError, PortBusyError, FolderError, OSError: it did not start; the text says why.
+        StartError, PortBusyError, FolderError, OSError: the bank did not start.
     """
     topology = topology_file.with_ports(topology, free_ports(len(topology.nodes)))
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PAXOS_BANK_")}
-    held: Any
-    async with contextlib.AsyncExitStack() as held:
+    exit_stack: Any
+    async with contextlib.AsyncExitStack() as exit_stack:
         folder = tempfile.mkdtemp(prefix="paxos-bank-")
-        held.callback(shutil.rmtree, folder, ignore_errors=True)
-        bank = await held.enter_async_context(LocalBank(topology, folder, environment=environment))
-        backend = await held.enter_async_context(local_backend(topology, bank.secret))
-        return PrivateBank(bank, backend, held.pop_all())
+        exit_stack.callback(shutil.rmtree, folder, ignore_errors=True)
+        bank = await exit_stack.enter_async_context(LocalBank(topology, folder, environment=environment))
+        backend = await exit_stack.enter_async_context(local_backend(topology, bank.secret))
+        return PrivateBank(bank, backend, exit_stack.pop_all())

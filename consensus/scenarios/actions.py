@@ -1,4 +1,8 @@
-"""Carries out the steps of a scenario on a running bank. Each returns its result as text."""
+"""Executes the steps of a scenario on a running bank, for :mod:`consensus.scenarios.runner`.
+
+Each action in :mod:`consensus.scenarios.steps` has a method of the same name with a leading underscore. It
+returns a description of the result, or raises :class:`UnexpectedError`.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +26,15 @@ from consensus.trace.words import in_words
 WAIT_S: Final = 15.0
 POLL_S: Final = 0.02
 IN_FLIGHT: Final = 64
+"""Maximum number of concurrent transfers in a ``trade`` step."""
 GROUP: Final = 6
-LEVEL_S: Final = 2.0
+"""Number of accounts in each group that trades among itself in a ``trade`` step."""
+SYNC_TIMEOUT_S: Final = 2.0
 """Longest wait until the healthy nodes of a cluster have applied the same slots."""
 PROGRESS_S: Final = 0.5
 """Interval between progress reports during a long step."""
-_BREAKS: Final = {"kill": "was killed", "fail": "failed", "cut": "was cut off"}
-_MENDS: Final = {"restart": "started again", "recover": "recovered"}
+_FAULT_VERBS: Final = {"kill": "was killed", "fail": "failed", "cut": "was cut off"}
+_RECOVERY_VERBS: Final = {"restart": "started again", "recover": "recovered"}
 
 
 class UnexpectedError(Exception):
@@ -45,7 +51,7 @@ class Actions:
         cut_off: nodes that no other node reaches.
         partners: accounts that each account has traded with.
         changes: each account's balance changes from this run's transfers.
-        away: nodes that receive no changes because of a fault.
+        away: nodes that are missing changes because of a fault, with its time and cause.
         on_progress: called with a progress message while a long step runs.
     """
 
@@ -64,12 +70,12 @@ class Actions:
         self.changes: dict[AccountId, list[Change]] = defaultdict(list)
         self.away: dict[NodeId, Absence] = {}
         self.on_progress = on_progress
-        self._noted: set[TxId] = set()
+        self._recorded: set[TxId] = set()
         self._bank = stage
         self._client = client
-        self._fleet = fleet
-        self._broke = ""
-        self._broke_at = 0.0
+        self._admin = fleet
+        self._last_fault = ""
+        self._last_fault_at = 0.0
 
     async def do(self, step: spec.Step) -> str:
         """Carry out a step; returns its result in words.
@@ -95,35 +101,40 @@ class Actions:
         if order.background:
             self.named[order.as_] = self.named[""] = asyncio.ensure_future(call)
             return "on its way"
-        result = self.named[order.as_] = self.named[""] = self._note(await call)
-        return _expected(
+        result = self.named[order.as_] = self.named[""] = self._record_changes(await call)
+        return _check_outcome(
             result, [order.expect] if isinstance(order.expect, str) else order.expect, order.reason
         )
 
     async def _legs(self, order: spec.Legs) -> str:
-        result = self.named[""] = self._note(await self._client.submit(order.legs, keep=True))
-        return _expected(result, [COMMITTED], "")
+        result = self.named[""] = self._record_changes(await self._client.submit(order.legs, keep=True))
+        return _check_outcome(result, [COMMITTED], "")
 
     async def _burst(self, order: spec.Burst) -> str:
         payers = [payer for first, last in order.from_ for payer in range(first, last + 1)]
         calls = [self._transfer_with_retries(payer, order.to, order.amount) for payer in payers]
         results = await asyncio.gather(*calls)
-        lost = [result for result in results if result.outcome != COMMITTED]
-        if lost:
-            raise UnexpectedError(f"{len(lost)} of {len(payers)} did not commit: {words_of(lost[0])}")
+        uncommitted = [result for result in results if result.outcome != COMMITTED]
+        if uncommitted:
+            raise UnexpectedError(
+                f"{len(uncommitted)} of {len(payers)} did not commit: {words_of(uncommitted[0])}"
+            )
         slowest = max(result.latency_ms for result in results)
         return f"all {len(payers)} committed, the slowest in {slowest:.0f} ms"
 
     async def _transfer_with_retries(self, payer: AccountId, payee: AccountId, amount: int) -> TxResult:
-        return self._note(await submit_until(self._client, transfer_legs(payer, payee, amount), WAIT_S))
+        return self._record_changes(
+            await submit_until(self._client, transfer_legs(payer, payee, amount), WAIT_S)
+        )
 
-    def _note(self, result: TxResult, legs: Sequence[int] = ()) -> TxResult:
+    def _record_changes(self, result: TxResult, legs: Sequence[int] = ()) -> TxResult:
         """Record the changes of a committed transaction."""
         legs = result.legs or legs
-        if result.outcome == COMMITTED and result.id not in self._noted:
-            self._noted.add(result.id)
+        if result.outcome == COMMITTED and result.id not in self._recorded:
+            self._recorded.add(result.id)
+            # Legs are a flat list of (account, delta) pairs. A plain transfer has two, the payer's first.
             text = (
-                f"{legs[3]} from {legs[0]} to {legs[2]}"
+                f"the transfer of {legs[3]} from account {legs[0]} to account {legs[2]}"
                 if len(legs) == 4
                 else "a transfer of several accounts"
             )
@@ -138,25 +149,25 @@ class Actions:
             result = await self._client.resolve(
                 result.id, cluster=result.clusters[0], payer=payer_of(result.legs), deadline_s=WAIT_S
             )
-        self.named[order.name] = self.named[""] = self._note(result, legs)
-        return _expected(result, order.expect, "")
+        self.named[order.name] = self.named[""] = self._record_changes(result, legs)
+        return _check_outcome(result, order.expect, "")
 
     async def result(self, name: str) -> TxResult:
         """The result of the transfer that the file calls ``name``; ``""`` is the last one."""
         held = self.named[name]
-        return self._note(await held) if isinstance(held, asyncio.Task) else held
+        return self._record_changes(await held) if isinstance(held, asyncio.Task) else held
 
     async def _trade(self, order: spec.Trade) -> str:
         accounts = self._bank.topology.accounts
-        apart = accounts // GROUP
+        stride = accounts // GROUP
         random = Random(order.seed)
         crossed = done = 0
         reported = time.monotonic()
-        room = asyncio.Semaphore(IN_FLIGHT)
+        in_flight = asyncio.Semaphore(IN_FLIGHT)
 
-        async def one(payer: AccountId, payee: AccountId) -> None:
+        async def transfer(payer: AccountId, payee: AccountId) -> None:
             nonlocal crossed, done, reported
-            async with room:
+            async with in_flight:
                 result = await self._transfer_with_retries(payer, payee, 1)
             crossed += len(set(result.clusters)) > 1
             self.partners[payer].add(payee)
@@ -170,19 +181,19 @@ class Actions:
             for _ in range(order.transfers):
                 payer, payee = random.sample(range(GROUP), 2)
                 first = random.randrange(order.groups)
-                place = [(first + member * apart) % accounts + 1 for member in (payer, payee)]
-                group.create_task(one(*place))
+                pair = [(first + member * stride) % accounts + 1 for member in (payer, payee)]
+                group.create_task(transfer(*pair))
         pct = 100 * crossed / order.transfers
         if pct >= order.cross_pct_below:
             raise UnexpectedError(f"{pct:.1f} % of {order.transfers:,} transfers crossed clusters")
         return f"{pct:.1f} % of {order.transfers:,} transfers crossed clusters"
 
     async def _reshard(self, order: spec.Reshard) -> str:
-        found = await self._bank.reshard(self.on_progress)
-        if len(found.moves) < order.moved_at_least:
-            raise UnexpectedError(f"{found.status}: {len(found.moves)} accounts moved. {found.reason}")
-        before, after = f"{found.before_pct:.1f} %", f"{found.predicted_pct:.1f} %"
-        moved = f"{len(found.moves)} accounts moved"
+        plan = await self._bank.reshard(self.on_progress)
+        if len(plan.moves) < order.moved_at_least:
+            raise UnexpectedError(f"{plan.status}: {len(plan.moves)} accounts moved. {plan.reason}")
+        before, after = f"{plan.before_pct:.1f} %", f"{plan.predicted_pct:.1f} %"
+        moved = f"{len(plan.moves)} accounts moved"
         return (
             f"{moved}; {before} of the latest transfers, from which the plan was made, crossed clusters;"
             f" the plan predicts {after} from now on"
@@ -195,7 +206,7 @@ class Actions:
         if values.outcome != "ok":
             raise UnexpectedError(f"the read was refused: {values.reason}")
         balance = values.values[order.account][1]
-        _same(order.account, balance, order.balance)
+        _check_balance(order.account, balance, order.balance)
         return f"account {order.account} holds {balance}; the answer took {values.latency_ms:.1f} ms"
 
     async def _replicas(self, order: spec.Read) -> str:
@@ -208,31 +219,34 @@ class Actions:
         return f"{names(members)} each hold {order.balance} for account {order.account}"
 
     async def _all_hold(self, members: tuple[NodeId, ...], order: spec.Read) -> bool:
-        bodies = await self._fleet.ask(members, "accounts", ids=[order.account])
+        bodies = await self._admin.ask(members, "accounts", ids=[order.account])
         held = [body["accounts"][0][1] for body in bodies.values() if body["accounts"]]
         return held == [order.balance] * len(members)
 
     async def held(self, accounts: Sequence[AccountId]) -> dict[AccountId, dict[NodeId, int]]:
-        """The balance on each node, once the nodes without a fault have applied the same changes."""
-        deadline = time.monotonic() + LEVEL_S
+        """Each account's balance on each node.
+
+        This waits up to ``SYNC_TIMEOUT_S`` until the nodes without a fault agree.
+        """
+        deadline = time.monotonic() + SYNC_TIMEOUT_S
         while True:
-            bodies = await self._fleet.ask(self.living, "accounts", ids=list(accounts))
-            found: dict[AccountId, dict[NodeId, int]] = {account: {} for account in accounts}
+            bodies = await self._admin.ask(self.living, "accounts", ids=list(accounts))
+            balances: dict[AccountId, dict[NodeId, int]] = {account: {} for account in accounts}
             for node, body in bodies.items():
                 for account, balance, *_ in body["accounts"]:
-                    found[account][node] = balance
+                    balances[account][node] = balance
             in_sync = all(
                 len({balance for node, balance in held.items() if node not in self.away}) <= 1
-                for held in found.values()
+                for held in balances.values()
             )
             if in_sync or time.monotonic() > deadline:
-                return found
+                return balances
             await asyncio.sleep(POLL_S)
 
     async def _node_state(self, order: spec.NodeState) -> str:
         (node,) = await self.nodes(order.node)
-        body = await self._fleet.call(node, "accounts", ids=[order.account])
-        _same(order.account, body["accounts"][0][1], order.balance)
+        body = await self._admin.call(node, "accounts", ids=[order.account])
+        _check_balance(order.account, body["accounts"][0][1], order.balance)
         applied = body["applied"]
         return f"n{node} holds {order.balance} for account {order.account}; it has applied slot {applied}"
 
@@ -248,17 +262,17 @@ class Actions:
         return f"account {order.account} is free"
 
     async def _holds_lock(self, account: AccountId) -> bool:
-        bodies = await self._fleet.ask(self.living, "locks")
+        bodies = await self._admin.ask(self.living, "locks")
         return any(lock["account"] == account for body in bodies.values() for lock in body["locks"])
 
     async def _new_leader(self, order: spec.NewLeader) -> str:
         members = self.members(order.cluster)
         others = [member for member in members if member not in self.victims]
-        leaders = await self._fleet.wait_leaders([order.cluster], others, WAIT_S)
+        leaders = await self._admin.wait_leaders([order.cluster], others, WAIT_S)
         words = f"n{leaders[order.cluster]} leads cluster {order.cluster}"
-        if not self._broke:
+        if not self._last_fault:
             return words
-        return f"{words}, {1e3 * (time.monotonic() - self._broke_at):.0f} ms after {self._broke}"
+        return f"{words}, {1e3 * (time.monotonic() - self._last_fault_at):.0f} ms after {self._last_fault}"
 
     # --- faults ----------------------------------------------------------------------------
 
@@ -268,13 +282,15 @@ class Actions:
         if order.kind == "heal":
             return await self._heal()
         nodes = await self.nodes(order.node)
-        if order.kind in _BREAKS:
+        if order.kind in _FAULT_VERBS:
             self.victims = nodes
-            self._broke, self._broke_at = _done(nodes, _BREAKS[order.kind]), time.monotonic()
-            self.away |= {node: Absence(node, time.time(), f"{_BREAKS[order.kind]} before") for node in nodes}
+            self._last_fault, self._last_fault_at = _phrase(nodes, _FAULT_VERBS[order.kind]), time.monotonic()
+            self.away |= {
+                node: Absence(node, time.time(), f"{_FAULT_VERBS[order.kind]} before") for node in nodes
+            }
         for node in nodes:
             await self._act(node, order.kind)
-        return _done(nodes, _BREAKS.get(order.kind) or _MENDS[order.kind])
+        return _phrase(nodes, _FAULT_VERBS.get(order.kind) or _RECOVERY_VERBS[order.kind])
 
     async def _act(self, node: NodeId, kind: str) -> None:
         if kind == "cut":
@@ -289,7 +305,7 @@ class Actions:
             self.dead.add(node)
         if kind == "restart":
             self.dead.discard(node)
-        if kind in _MENDS:
+        if kind in _RECOVERY_VERBS:
             self.away.pop(node, None)
 
     async def _break_links(self, order: spec.Cause) -> str:
@@ -315,7 +331,7 @@ class Actions:
         members = self.members(int(cluster))
         living = [member for member in members if member not in self.dead]
         try:
-            leader = (await self._fleet.wait_leaders([int(cluster)], living, WAIT_S))[int(cluster)]
+            leader = (await self._admin.wait_leaders([int(cluster)], living, WAIT_S))[int(cluster)]
         except TimeoutError:
             raise UnexpectedError(f"cluster {cluster} has no leader, so there is no {words}") from None
         followers = [member for member in living if member != leader]
@@ -340,11 +356,11 @@ async def until(holds: Callable[[], Awaitable[bool]]) -> None:
         TimeoutError: it did not within :data:`WAIT_S`.
     """
     async with asyncio.timeout(WAIT_S):
-        while not await holds():  # noqa: ASYNC110  (nodes send no notifications of this)
+        while not await holds():  # noqa: ASYNC110  (nodes must be polled)
             await asyncio.sleep(POLL_S)
 
 
-def _expected(result: TxResult, expect: list[str], reason: str) -> str:
+def _check_outcome(result: TxResult, expect: list[str], reason: str) -> str:
     if result.outcome not in expect or (reason and result.reason != reason):
         wanted = " or ".join(expect) + (f", since {in_words(reason)}" if reason else "")
         raise UnexpectedError(f"{words_of(result)}; expected: {wanted}")
@@ -357,7 +373,7 @@ def listed(numbers: Sequence[int]) -> str:
     return f"{', '.join(most)} and {last}" if most else last
 
 
-def _done(nodes: Sequence[NodeId], what: str) -> str:
+def _phrase(nodes: Sequence[NodeId], what: str) -> str:
     """Build a phrase such as ``n5 and n6 were cut off``."""
     return f"{names(nodes)} {what.replace('was ', 'were ') if len(nodes) > 1 else what}"
 
@@ -374,6 +390,6 @@ def words_of(result: TxResult) -> str:
     return f"{result.outcome} after {result.latency_ms:.1f} ms{where}{why}"
 
 
-def _same(account: AccountId, found: int, wanted: int) -> None:
-    if found != wanted:
-        raise UnexpectedError(f"account {account} holds {found}, not {wanted}")
+def _check_balance(account: AccountId, actual: int, expected: int) -> None:
+    if actual != expected:
+        raise UnexpectedError(f"account {account} holds {actual}, not {expected}")

@@ -1,7 +1,7 @@
-"""Checks that a scenario fits its temporary bank: accounts and nodes exist, and sizes are within bounds.
+"""Validates a parsed scenario: its accounts and nodes must exist, and its sizes must be within limits.
 
-Lessons are uploaded files. Bounds on transfers, waits and texts keep them from overloading the machine
-or a page.
+Users can upload scenarios (as *lessons*), so the limits on transfers, waits and texts protect the machine and
+the pages. Each check yields the errors that it finds.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ STEPS_MAX: Final = 50
 TITLE_MAX: Final = 80
 TEXT_MAX: Final = 400
 CHOICES_MAX: Final = 8
+# ACCOUNTS, DEADLINE_S and LEGS are (minimum, maximum) pairs.
 ACCOUNTS: Final = (NODES * CLUSTERS, 30_000)
 BALANCE_MAX: Final = 1_000_000
 PAYERS_MAX: Final = 500
@@ -28,16 +29,17 @@ DEADLINE_S: Final = (0.1, 15.0)
 LEGS: Final = (2, 8)
 OUTCOMES: Final = ("committed", "aborted", "unknown", "refused")
 NONE_LEADS: Final = "none"
-"""Answer for a cluster without a leader."""
+"""The answer to a question about the leader if the cluster has none."""
 SAME: Final = "same"
 ANOTHER: Final = "another"
-"""Answers that name no node: the leader is the same as before the step, or a different one."""
+"""Relative answers to a question about the leader: the same node as before the step, or a different one."""
 FINAL: Final = "final"
 OPEN: Final = "open"
-"""Answers about an outcome: committed or aborted, or neither yet."""
+"""Broad answers about an outcome. ``final`` covers committed and aborted, and ``open`` covers the rest."""
 TOGETHER: Final = ("together", "apart")
+"""The answers to whether an account is in the same cluster as most of the accounts that it trades with."""
 THIS: Final = "it"
-"""In a question about an outcome, refers to the step's own transfer."""
+"""The name by which a question about an outcome refers to the transfer of its own step."""
 _ROLES: Final = ("leader", "follower", "followers")
 _NODE: Final = re.compile(r"n(\d{1,4})|victims?|(\w+) of (\d{1,4})")
 
@@ -62,13 +64,13 @@ class Steps:
         self._bank: Topology = topology_file.generate(
             clusters=CLUSTERS, nodes=NODES, accounts=accounts, balance=balance
         )
-        self._broken = False
-        self._named: set[str] = set()
+        self._has_victim = False
+        self._transfer_names: set[str] = set()
 
     def wrong(self, step: Step, first: bool) -> Iterator[Wrong]:
         """Check the next step."""
         yield from _text(("caption",), step.caption, TEXT_MAX)
-        yield from self._names(("caption",), step.caption)
+        yield from self._placeholders(("caption",), step.caption)
         if len(step.why) > TEXT_MAX:
             yield ("why",), f"a text may have {TEXT_MAX} characters, not {len(step.why)}"
         try:
@@ -88,7 +90,7 @@ class Steps:
         if step.ask is not None:
             yield from ((("ask", *where), text) for where, text in self._ask(step, step.ask))
         if step.fault is not None and step.fault.node and not step.fault.node.startswith("victim"):
-            self._broken = True
+            self._has_victim = True
 
     # --- actions ---------------------------------------------------------------------------
 
@@ -99,9 +101,9 @@ class Steps:
         yield from _number(("deadline_s",), value.deadline_s, *DEADLINE_S)
         yield from _outcomes(("expect",), [value.expect] if isinstance(value.expect, str) else value.expect)
         if value.background and not value.as_:
-            yield ("background",), "a transfer in the background needs a name (as: NAME) to be resolved by"
+            yield ("background",), "a transfer in the background needs a name (as: NAME) for a later resolve"
         if value.as_:
-            self._named.add(value.as_)
+            self._transfer_names.add(value.as_)
 
     def _legs(self, value: Any) -> Iterator[Wrong]:
         if not LEGS[0] <= len(value.legs) <= LEGS[1] or sum(delta for _, delta in value.legs):
@@ -116,13 +118,13 @@ class Steps:
         yield from _number(("amount",), value.amount, 1, BALANCE_MAX)
 
     def _node_state(self, value: Any) -> Iterator[Wrong]:
-        yield from self._node(("node",), value.node, one=True)
+        yield from self._node(("node",), value.node, single=True)
 
     def _new_leader(self, value: Any) -> Iterator[Wrong]:
         yield from self._cluster(("cluster",), value.cluster)
 
     def _resolve(self, value: Any) -> Iterator[Wrong]:
-        if value.name not in self._named:
+        if value.name not in self._transfer_names:
             yield ("name",), f"no step before this one has a transfer with 'as: {value.name}'"
         yield from _outcomes(("expect",), value.expect)
 
@@ -151,31 +153,31 @@ class Steps:
         if cluster not in self._bank.cluster_by_id:
             yield where, f"there is no cluster {cluster}; there are 1 to {CLUSTERS}"
 
-    def _names(self, where: tuple[str, ...], text: str) -> Iterator[Wrong]:
-        for words in NAMED.findall(text):
-            yield from self._node(where, words, one=True)
+    def _placeholders(self, where: tuple[str, ...], text: str) -> Iterator[Wrong]:
+        for node_spec in NAMED.findall(text):
+            yield from self._node(where, node_spec, single=True)
 
-    def _node(self, where: tuple[str, ...], words: str, one: bool = False) -> Iterator[Wrong]:
-        found = _NODE.fullmatch(words)
+    def _node(self, where: tuple[str, ...], node_spec: str, single: bool = False) -> Iterator[Wrong]:
+        match = _NODE.fullmatch(node_spec)
         known = "n1 to n9, 'leader of 1', 'follower of 1', 'followers of 1' or 'victim'"
-        if found is None or (found[2] and found[2] not in _ROLES):
-            yield where, f"{words!r:.60} names no node; write {known}"
-        elif found[1] and int(found[1]) not in self._bank.nodes:
-            yield where, f"there is no node {words}; there are n1 to n{CLUSTERS * NODES}"
-        elif found[3]:
-            yield from self._cluster(where, int(found[3]))
-        elif words.startswith("victim") and not self._broken:
+        if match is None or (match[2] and match[2] not in _ROLES):
+            yield where, f"{node_spec!r:.60} names no node; write {known}"
+        elif match[1] and int(match[1]) not in self._bank.nodes:
+            yield where, f"there is no node {node_spec}; there are n1 to n{CLUSTERS * NODES}"
+        elif match[3]:
+            yield from self._cluster(where, int(match[3]))
+        elif node_spec.startswith("victim") and not self._has_victim:
             yield where, "no fault before this one has hit a node, so there is no victim"
-        if one and words.startswith("followers"):
+        if single and node_spec.startswith("followers"):
             yield where, "this is about one node: write 'follower of 1'"
 
     # --- questions -------------------------------------------------------------------------
 
     def _ask(self, step: Step, ask: Question) -> Iterator[Wrong]:
         if step.at_once:
-            yield (), "a step that follows at once cannot ask: move the question to the step before it"
+            yield (), "a step with at_once cannot have a question: move the question to the step before it"
         yield from _text(("question",), ask.question, TEXT_MAX)
-        yield from self._names(("question",), ask.question)
+        yield from self._placeholders(("question",), ask.question)
         try:
             sought, value = ask.sought
         except ScenarioError as error:
@@ -184,13 +186,18 @@ class Steps:
         if sought == "leader":
             yield from self._cluster(("leader", "cluster"), value.cluster)
         elif sought == "outcome":
-            own = step.transfer or step.legs or step.resolve
-            if (value == THIS and own is None) or (value != THIS and value not in self._named):
-                yield ("outcome",), f"{value!r:.40} is no transfer: write '{THIS}' for the one of this step"
+            own_transaction = step.transfer or step.legs or step.resolve
+            if (value == THIS and own_transaction is None) or (
+                value != THIS and value not in self._transfer_names
+            ):
+                yield (
+                    ("outcome",),
+                    f"{value!r:.40} is not a transfer: write '{THIS}' for the one of this step",
+                )
         elif not 1 <= value.account <= self._bank.accounts:
             yield (sought, "account"), f"there is no account {value.account}"
         if sought == "balance" and value.node:
-            yield from self._node(("balance", "node"), value.node, one=True)
+            yield from self._node(("balance", "node"), value.node, single=True)
         yield from self._choices(sought, value, ask)
 
     def _choices(self, sought: str, value: Any, ask: Question) -> Iterator[Wrong]:
@@ -218,14 +225,14 @@ class Steps:
             yield from _text(("choices",), label, TEXT_MAX)
 
 
-def _text(where: tuple[str, ...], text: str, most: int) -> Iterator[Wrong]:
-    if not 1 <= len(text.strip()) <= most:
-        yield where, f"write 1 to {most} characters, not {len(text.strip())}"
+def _text(where: tuple[str, ...], text: str, maximum: int) -> Iterator[Wrong]:
+    if not 1 <= len(text.strip()) <= maximum:
+        yield where, f"write 1 to {maximum} characters, not {len(text.strip())}"
 
 
-def _number(where: tuple[str, ...], value: float, least: float, most: float) -> Iterator[Wrong]:
-    if not least <= value <= most:
-        yield where, f"must be {least:,} to {most:,}, not {value:,}"
+def _number(where: tuple[str, ...], value: float, minimum: float, maximum: float) -> Iterator[Wrong]:
+    if not minimum <= value <= maximum:
+        yield where, f"must be {minimum:,} to {maximum:,}, not {value:,}"
 
 
 def _outcomes(where: tuple[str, ...], expect: list[str]) -> Iterator[Wrong]:

@@ -1,4 +1,4 @@
-"""Checks of the bank at the end of a scenario: money, replicas and locks."""
+"""Checks the bank at the end of a scenario: no money is lost, replicas agree, and no account is locked."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ from consensus.supervisor.consistent_cut import take_cut
 
 
 async def check_bank(bank: TargetBank, fleet: AdminClient, killed: Iterable[NodeId]) -> list[dict[str, Any]]:
-    """Clear all faults, restart the ``killed`` nodes, and return each check with its finding.
+    """Clear all faults, restart the ``killed`` nodes, and run the checks.
+
+    Each result has the check's ``name``, whether it is ``ok``, and a description of what was ``hashes``.
 
     Raises:
         TimeoutError: the bank did not become idle in time.
@@ -26,10 +28,10 @@ async def check_bank(bank: TargetBank, fleet: AdminClient, killed: Iterable[Node
         if status["state"] == "failed":
             await bank.act(node, "recover")
     await bank.wait_ready(WAIT_S)
-    await until(lambda: _at_rest(fleet))
+    await until(lambda: _is_idle(fleet))
     cut = await take_cut(topology, fleet.ask_one, lambda cluster: cluster.members, accounts=False)
     money = topology.accounts * topology.initial_balance
-    difference = await _difference(fleet)
+    difference = await _replica_differences(fleet)
     return [
         {"name": "money", "ok": cut.total == money, "found": f"{cut.total:,} of {money:,}"},
         {
@@ -41,7 +43,7 @@ async def check_bank(bank: TargetBank, fleet: AdminClient, killed: Iterable[Node
     ]
 
 
-async def _at_rest(fleet: AdminClient) -> bool:
+async def _is_idle(fleet: AdminClient) -> bool:
     """Whether every node answers, every cluster has a leader, and no account is locked."""
     topology = fleet.topology
     statuses = await fleet.statuses()
@@ -51,19 +53,19 @@ async def _at_rest(fleet: AdminClient) -> bool:
     return not any(body["locks"] for body in bodies.values())
 
 
-async def _difference(fleet: AdminClient) -> str:
-    """Name the clusters whose replicas differ; empty if there are none."""
+async def _replica_differences(fleet: AdminClient) -> str:
+    """A message that lists the clusters whose replicas differ, or "" if there are none."""
     clusters = fleet.topology.clusters
-    found: dict[NodeId, dict[str, Any]] = {}
+    hashes: dict[NodeId, dict[str, Any]] = {}
 
     async def at_same_slot() -> bool:
-        found.update(await fleet.ask(fleet.topology.nodes, "hash"))
-        return all(len({found[member]["slot"] for member in cluster.members}) == 1 for cluster in clusters)
+        hashes.update(await fleet.ask(fleet.topology.nodes, "hash"))
+        return all(len({hashes[member]["slot"] for member in cluster.members}) == 1 for cluster in clusters)
 
     await until(at_same_slot)
     differing = [
         str(cluster.id)
         for cluster in clusters
-        if len({found[member]["hash"] for member in cluster.members}) > 1
+        if len({hashes[member]["hash"] for member in cluster.members}) > 1
     ]
     return f"replicas differ in cluster {', '.join(differing)}" if differing else ""

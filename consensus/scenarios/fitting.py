@@ -12,12 +12,13 @@ from consensus.scenarios.steps import Scenario, Step
 CLUSTERS = NODES = 3
 """Number of clusters, and nodes per cluster, in the temporary bank that scenarios are written for."""
 TRADERS_MIN = 60
+"""Minimum number of accounts for a scenario that mentions no account and only generates traffic."""
 
 
 def misfit(scenario: Scenario, topology: Topology) -> str:
     """Why ``scenario`` cannot run on a bank of ``topology``; empty if it can."""
-    named = {account for step in scenario.steps for account in accounts_of(step)}
-    if not named:
+    accounts = {account for step in scenario.steps for account in accounts_of(step)}
+    if not accounts:
         if len(topology.clusters) < 2 or topology.accounts < TRADERS_MIN:
             return f"it needs two clusters and {TRADERS_MIN} accounts"
         return ""
@@ -27,14 +28,14 @@ def misfit(scenario: Scenario, topology: Topology) -> str:
     if topology.initial_balance != scenario.balance:
         return f"its accounts begin with {scenario.balance}, not {topology.initial_balance}"
     for cluster in written_for.clusters:
-        there = topology.cluster_by_id.get(cluster.id)
-        if there is None or len(there.members) < NODES:
+        actual = topology.cluster_by_id.get(cluster.id)
+        if actual is None or len(actual.members) < NODES:
             return f"it needs {CLUSTERS} clusters of {NODES} nodes"
-    for account in sorted(named):
-        home, wanted = topology.home(account), written_for.home(account)
-        if home is None or wanted is None or home.id != wanted.id:
+    for account in sorted(accounts):
+        home, expected = topology.home(account), written_for.home(account)
+        if home is None or expected is None or home.id != expected.id:
             where = "nowhere" if home is None else f"in cluster {home.id}"
-            needed = wanted.id if wanted else 0
+            needed = expected.id if expected else 0
             return f"account {account} is {where} here, and the scenario needs it in cluster {needed}"
     return ""
 
@@ -48,6 +49,6 @@ def accounts_of(step: Step) -> Iterator[AccountId]:
     if step.burst is not None:
         yield step.burst.to
         yield from (account for ends in step.burst.from_ for account in ends)
-    for place in (step.read, step.replicas, step.node_state, step.locked, step.unlocked):
-        if place is not None:
-            yield place.account
+    for action in (step.read, step.replicas, step.node_state, step.locked, step.unlocked):
+        if action is not None:
+            yield action.account

@@ -1,4 +1,7 @@
-"""Collects elections, votes and decisions from the nodes while a scenario runs, to explain results."""
+"""Collects the nodes' trace events while a scenario runs.
+
+:mod:`consensus.scenarios.questions` uses the elections, votes and decisions among them to explain answers.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +16,9 @@ from consensus.scenarios.recording import Watched
 from consensus.trace.narrate import narrate
 
 HZ: Final = 20.0
+"""How many reports per second each node sends."""
 LEVEL: Final = 0
-"""Telemetry level: elections, and the steps of transactions that the client marks to be traced."""
+"""The telemetry level. Level 0 covers elections, and the transactions that the client asks to have traced."""
 EVENTS_MAX: Final = 5_000
 POLL_S: Final = 0.02
 
@@ -45,7 +49,7 @@ class ScenarioObserver:
         task.add_done_callback(self._tasks.discard)
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Ignore events about connections, which explain no result."""
+        """Do nothing: these are connection events, which are not needed to explain results."""
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[Event]) -> None:
         self._events.extend(events)
@@ -60,13 +64,13 @@ class ScenarioObserver:
         """Return the events since ``at_us``, as soon as one satisfies ``fits`` or the timeout expires."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            found = self.since(at_us)
-            if any(map(fits, found)) or asyncio.get_running_loop().time() > deadline:
-                return found
+            collected = self.since(at_us)
+            if any(map(fits, collected)) or asyncio.get_running_loop().time() > deadline:
+                return collected
             await asyncio.sleep(POLL_S)
 
 
 def sentences(events: Iterable[Event]) -> str:
     """Describe events; duplicate sentences are omitted."""
-    found = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
-    return " ".join(f"{sentence}." for sentence in found)
+    collected = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
+    return " ".join(f"{sentence}." for sentence in collected)

@@ -1,4 +1,4 @@
-"""Reads scenario files. An error message names the line of each mistake and what to write instead."""
+"""Parses scenario files (YAML). Error messages give the line of each mistake and how to correct it."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from consensus.scenarios.steps import FIRST, Question, Scenario, ScenarioError, 
 from consensus.spreadsheets import NoTextError, decoded
 
 BYTES_MAX: Final = 64 << 10
-NAMED_MAX: Final = 10
+ERRORS_LISTED_MAX: Final = 10
 """Maximum number of errors listed in one message."""
 _PATH: Final = re.compile(r" - at `\$(.*)`$")
 _PART: Final = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")
 _UNKNOWN: Final = re.compile(r"Object contains unknown field `(.*)`")
 _TYPES: Final = {"str": "text", "int": "a whole number", "float": "a number", "array": "a list",
                  "object": "keys with values", "bool": "true or false"}  # fmt: skip
-_PARTS: Final[dict[str, type[msgspec.Struct]]] = {
+_STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "transfer": steps.Transfer, "legs": steps.Legs, "burst": steps.Burst, "read": steps.Read,
     "replicas": steps.Read, "node_state": steps.NodeState, "locked": steps.Place, "unlocked": steps.Place,
     "fault": steps.Cause, "new_leader": steps.NewLeader, "resolve": steps.Resolve, "trade": steps.Trade,
@@ -56,12 +56,12 @@ def parse(data: bytes, name: str) -> Scenario:
         raise ScenarioError(f"{name}{where}: is no YAML: {error.problem or error.context}") from None
     except (yaml.YAMLError, ValueError) as error:  # an invalid date, or a character that YAML forbids
         raise ScenarioError(f"{name}: is no YAML: {' '.join(str(error).split())}") from None
-    found: list[tuple[Path, str]] = []
-    scenario = _scenario(document, found)
-    if found or scenario is None:
-        lines = [f"{name}, line {_line(root, path)}: {text}" for path, text in found[:NAMED_MAX]]
-        if len(found) > NAMED_MAX:
-            lines.append(f"and {len(found) - NAMED_MAX} more")
+    errors: list[tuple[Path, str]] = []
+    scenario = _scenario(document, errors)
+    if errors or scenario is None:
+        lines = [f"{name}, line {_line(root, path)}: {text}" for path, text in errors[:ERRORS_LISTED_MAX]]
+        if len(errors) > ERRORS_LISTED_MAX:
+            lines.append(f"and {len(errors) - ERRORS_LISTED_MAX} more")
         raise ScenarioError("\n".join(lines))
     return scenario
 
@@ -81,11 +81,11 @@ def _compose(text: str) -> yaml.Node:
     root = yaml.compose(text, Loader=_Loader)
     if root is None:
         raise yaml.MarkedYAMLError(problem="the file is empty")
-    waiting = [root]
-    while waiting:
-        node = waiting.pop()
+    stack = [root]
+    while stack:
+        node = stack.pop()
         if isinstance(node, yaml.SequenceNode):
-            waiting += node.value
+            stack += node.value
         elif isinstance(node, yaml.MappingNode):
             keys: set[str] = set()
             for key, value in node.value:
@@ -93,51 +93,56 @@ def _compose(text: str) -> yaml.Node:
                     problem = "a key is one word, and appears only once"
                     raise yaml.MarkedYAMLError(problem=problem, problem_mark=key.start_mark)
                 keys.add(key.value)
-                waiting.append(value)
+                stack.append(value)
     return root
 
 
-def _scenario(document: Any, found: list[tuple[Path, str]]) -> Scenario | None:
-    """Convert the document; mistakes go to ``found``, and the result is then None."""
+def _scenario(document: Any, errors: list[tuple[Path, str]]) -> Scenario | None:
+    """Convert and validate the document. Each mistake is appended to ``errors``.
+
+    The result is only usable if no mistake was found.
+    """
     if not isinstance(document, dict) or not isinstance(document.get("steps"), list):
-        found.append(((), "a scenario has a title, an about and a list of steps"))
+        errors.append(((), "a scenario has a title, an about and a list of steps"))
         return None
-    frame = _converted({"next": FIRST, **document, "steps": []}, Scenario, (), found)
-    parts = [_converted(step, Step, ("steps", index), found) for index, step in enumerate(document["steps"])]
-    if frame is None or None in parts:
+    without_steps = _convert({"next": FIRST, **document, "steps": []}, Scenario, (), errors)
+    parts = [_convert(step, Step, ("steps", index), errors) for index, step in enumerate(document["steps"])]
+    if without_steps is None or None in parts:
         return None
-    scenario: Scenario = msgspec.structs.replace(frame, steps=parts)
-    found += checking.wrong(scenario)
-    if found:
+    scenario: Scenario = msgspec.structs.replace(without_steps, steps=parts)
+    errors += checking.wrong(scenario)
+    if errors:
         return None
     step_checker = checking.Steps(scenario.accounts, scenario.balance)
     for index, step in enumerate(scenario.steps):
-        found += ((("steps", index, *where), text) for where, text in step_checker.wrong(step, index == 0))
+        errors += ((("steps", index, *where), text) for where, text in step_checker.wrong(step, index == 0))
     return scenario
 
 
-def _converted(value: Any, kind: type[Any], where: Path, found: list[tuple[Path, str]]) -> Any:
+def _convert(value: Any, kind: type[Any], where: Path, errors: list[tuple[Path, str]]) -> Any:
+    """Convert ``value`` to the struct ``kind``. On failure, add a readable error and return None."""
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
         text, _, _ = str(error).partition(" - at `")
-        inner = tuple(_inner(str(error)))
+        inner = tuple(_error_path(str(error)))
         unknown = _UNKNOWN.match(text)
         if unknown:
-            names = _names(kind, inner)
-            near = difflib.get_close_matches(unknown[1], names, 1)
-            hint = f"did you mean {near[0]!r}?" if near else f"there are {', '.join(names)}"
+            names = _allowed_keys(kind, inner)
+            similar = difflib.get_close_matches(unknown[1], names, 1)
+            hint = f"did you mean {similar[0]!r}?" if similar else f"there are {', '.join(names)}"
             text, inner = f"unknown field {unknown[1]!r:.60}; {hint}", (*inner, unknown[1])
         else:
             text = text.replace("Object missing required field", "it lacks")
             text = re.sub(r"`(\w+)`", lambda match: _TYPES.get(match[1], match[0]), text)
             if text.endswith("got true or false"):
                 text += ": put words like yes, no and on in quotes"
-        found.append(((*where, *inner), text))
+        errors.append(((*where, *inner), text))
         return None
 
 
-def _inner(text: str) -> Iterator[str | int]:
+def _error_path(text: str) -> Iterator[str | int]:
+    """The keys and indexes of the path at the end of a msgspec error message."""
     match = _PATH.search(text)
     for name, index in _PART.findall(match[1]) if match else ():
         if index == "...":
@@ -145,9 +150,9 @@ def _inner(text: str) -> Iterator[str | int]:
         yield name or int(index)
 
 
-def _names(kind: type[Any], path: Path) -> list[str]:
+def _allowed_keys(kind: type[Any], path: Path) -> list[str]:
     """Keys that are allowed at ``path`` in a ``kind``."""
-    part = next((_PARTS[name] for name in reversed(path) if name in _PARTS), kind)
+    part = next((_STRUCT_BY_KEY[name] for name in reversed(path) if name in _STRUCT_BY_KEY), kind)
     return list(part.__struct_encode_fields__)
 
 

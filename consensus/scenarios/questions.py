@@ -1,7 +1,8 @@
-"""Asks the questions of a scenario before a step, and finds their answers afterwards.
+"""Prepares the questions that a scenario asks the user before a step, and finds the true answers afterwards.
 
-A scenario file holds no answers. After the step the answer is looked up in the bank, and the events of the
-nodes give the reason.
+A scenario file holds no answers. After the step, the answer is read from the bank, and the nodes' trace
+events supply the explanation. An account's *home* is the cluster that owns it, and its *partners* are the
+accounts that it has traded with.
 """
 
 from __future__ import annotations
@@ -52,9 +53,9 @@ class Answer(msgspec.Struct, frozen=True):
     """The true answer to a question.
 
     Attributes:
-        step: index of the step after the question.
+        step: index of the step before which the question was asked.
         after: index of the last step that ran before the answer was looked up.
-        truth: value of the true answer; empty where the bank gave none.
+        truth: the ``value`` of the true answer, or "" if it could not be read from the bank.
         label: the true answer in words.
         reason: why it is true.
     """
@@ -76,14 +77,14 @@ class Questions:
     ) -> None:
         self._topology = topology
         self._actions = actions
-        self._fleet = fleet
+        self._admin = fleet
         self._observer = observer
         self._nodes: dict[str, NodeId] = {}
         """Nodes that descriptions such as ``victim`` meant when the question was asked."""
         self._leader_before: NodeId | None = None
 
     async def ask(self, ask: Question) -> Asked:
-        """Fill in the names of nodes, and the facts that an answer needs."""
+        """Prepare a question for display: fill in node names, choices and the facts needed to answer it."""
         self._nodes = {}
         for words in NAMED.findall(ask.question) + ([ask.balance.node] if ask.balance else []):
             if words:
@@ -104,34 +105,37 @@ class Questions:
             return ""
         places = []
         for cluster in self._topology.clusters:
-            near = [partner for partner in partners if homes.get(partner) == cluster.id]
-            if near:
-                places.append(f"{listed(near)} in cluster {cluster.id}")
+            colocated = [partner for partner in partners if homes.get(partner) == cluster.id]
+            if colocated:
+                places.append(f"{listed(colocated)} in cluster {cluster.id}")
         return f"Account {account} is in cluster {homes[account]}. It trades with {', '.join(places)}."
 
     def _choices(self, ask: Question) -> list[Choice]:
         if isinstance(ask.choices, dict):
             return [Choice(str(value), label) for value, label in ask.choices.items()]
         sought, value = ask.sought
-        given = [str(choice) for choice in ask.choices]
+        options = [str(choice) for choice in ask.choices]
         labels = dict(LABELS)
-        if not given and sought == "leader" and self._leader_before is not None:
+        if not options and sought == "leader" and self._leader_before is not None:
             members = self._actions.members(value.cluster)
             labels[SAME] = f"n{self._leader_before}, as now"
             labels[ANOTHER] = " or ".join(f"n{node}" for node in members if node != self._leader_before)
-            given = [SAME, ANOTHER, NONE_LEADS]
-        elif not given and sought == "leader":
-            given = [*(f"n{node}" for node in self._actions.members(value.cluster)), NONE_LEADS]
-        elif not given and sought == "outcome":
-            given = list(OUTCOMES)
-        elif not given and sought == "home":
-            given = [f"cluster {cluster.id}" for cluster in self._topology.clusters]
-        elif not given and sought == "together":
-            given = list(TOGETHER)
-        return [Choice(value, labels.get(value, value)) for value in given]
+            options = [SAME, ANOTHER, NONE_LEADS]
+        elif not options and sought == "leader":
+            options = [*(f"n{node}" for node in self._actions.members(value.cluster)), NONE_LEADS]
+        elif not options and sought == "outcome":
+            options = list(OUTCOMES)
+        elif not options and sought == "home":
+            options = [f"cluster {cluster.id}" for cluster in self._topology.clusters]
+        elif not options and sought == "together":
+            options = list(TOGETHER)
+        return [Choice(value, labels.get(value, value)) for value in options]
 
     async def answer(self, steps: list[int], step: Step, asked: Asked, since_us: int) -> Answer:
-        """Look up the true answer. ``steps``: indexes of the steps that ran since ``since_us``."""
+        """Look up the true answer.
+
+        ``steps`` are the indexes of the steps that have run since ``since_us``.
+        """
         assert step.ask is not None
         sought, value = step.ask.sought
         try:
@@ -140,24 +144,24 @@ class Questions:
             truth, reason = "", f"The bank did not answer: {str(error) or 'time is up'}."
         values = {choice.value for choice in asked.choices}
         if truth and truth not in values:
-            truth = next((general for general in self._general(truth) if general in values), truth)
+            truth = next((general for general in self._broader_choices(truth) if general in values), truth)
         label = next(
             (choice.label for choice in asked.choices if choice.value == truth), truth or "not known"
         )
         return Answer(steps[0], steps[-1], asked.question, asked.choices, truth, label, reason)
 
-    def _general(self, truth: str) -> tuple[str, ...]:
+    def _broader_choices(self, truth: str) -> tuple[str, ...]:
         """The broader choices that may cover ``truth``, such as ``same`` or ``final``."""
         return (
             SAME if truth == f"n{self._leader_before}" else ANOTHER,
             FINAL if truth in OUTCOMES else OPEN,
         )
 
-    # --- one method for each field of a question -------------------------------------------
+    # --- one method per kind of question; each returns the true answer and its reason -------
 
     async def _leader_of(self, cluster: ClusterId) -> NodeId | None:
         nodes = [node for node in self._actions.members(cluster) if node not in self._actions.dead]
-        return leaders_in(await self._fleet.statuses(nodes)).get(cluster)
+        return leaders_in(await self._admin.statuses(nodes)).get(cluster)
 
     async def _leader(self, value: NewLeader, since_us: int) -> tuple[str, str]:
         leader = await self._leader_of(value.cluster)
@@ -194,7 +198,7 @@ class Questions:
         healthy = [node for node in held if node not in self._actions.away]
         node = self._nodes[value.node] if value.node else (healthy or list(held))[0]
         if node not in held:
-            return "", f"n{node} cannot be asked: its process does not run."
+            return "", f"n{node} cannot be asked: its process is not running."
         away = [absence for absence in self._actions.away.values() if absence.node in held]
         reason = why_balance(held, self._topology.initial_balance, self._actions.changes[account], away)
         if set(held) != set(self._members_of(account)):
@@ -211,8 +215,9 @@ class Questions:
         homes = await self._homes([account, *partners])
         if account not in homes or not partners:
             return "", "No leader has the account at the moment, or it has traded with no other."
-        near = [partner for partner in partners if homes.get(partner) == homes[account]]
-        return TOGETHER[2 * len(near) < len(partners)], await self._placement(account)
+        colocated = [partner for partner in partners if homes.get(partner) == homes[account]]
+        # The index is 1 ("apart") if fewer than half of the partners are in the account's cluster.
+        return TOGETHER[2 * len(colocated) < len(partners)], await self._placement(account)
 
     async def _home(self, value: Place, since_us: int) -> tuple[str, str]:
         homes = await self._homes([value.account])
@@ -223,9 +228,9 @@ class Questions:
         return truth, placement or f"Account {value.account} has traded with no other account."
 
     async def _homes(self, accounts: list[AccountId]) -> dict[AccountId, int]:
-        # A follower may still list an account that has left.
-        leaders = leaders_in(await self._fleet.statuses(self._actions.living)).values()
-        bodies = await self._fleet.ask(leaders, "accounts", ids=accounts)
+        # Ask only the leaders, because a follower may still list an account that has moved away.
+        leaders = leaders_in(await self._admin.statuses(self._actions.living)).values()
+        bodies = await self._admin.ask(leaders, "accounts", ids=accounts)
         return {
             row[0]: self._topology.cluster_by_node[node].id
             for node, body in bodies.items()

@@ -1,4 +1,8 @@
-"""Records a bank without a site: collects the telemetry of every node into a recording (schema v1)."""
+"""Records a bank that runs without the Django site.
+
+It subscribes to the telemetry of every node and writes the events to a trace file (docs/trace.md), which the
+site can play later.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +23,7 @@ from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import NodeId
 from consensus.trace import events as trace
 
+# How many reports per second each node sends, and how detailed they are (see docs/trace.md).
 HZ: Final = 10.0
 LEVEL: Final = 1
 EVENTS_MAX: Final = 100_000
@@ -42,7 +47,10 @@ class Watcher(Protocol):
 
 
 class Watched(Operator):
-    """An operator connection that requests telemetry each time it opens."""
+    """An admin connection to one node that passes the node's telemetry to a :class:`Watcher`.
+
+    It subscribes again after each reconnect.
+    """
 
     def __init__(
         self,
@@ -57,7 +65,7 @@ class Watched(Operator):
         super().__init__(node.host, node.port, secret, on_telemetry=self._on_telemetry, name=name)
         self._watcher = watcher
         self._id = node.id
-        self._asked = {"hz": hz, "level": level}
+        self._watch_arguments = {"hz": hz, "level": level}
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         super().link_up(link, incarnation)
@@ -71,7 +79,7 @@ class Watched(Operator):
     async def watch(self) -> None:
         # If the connection fails, the next one repeats the request.
         with contextlib.suppress(OperatorError, TimeoutError, ConnectionError):
-            await self.call("watch", **self._asked)
+            await self.call("watch", **self._watch_arguments)
 
     def _on_telemetry(self, telemetry: Telemetry) -> None:
         self._watcher.add_report(self._id, telemetry.status, telemetry.events)
@@ -93,7 +101,7 @@ class BankRecording:
         self._path = path
         self._events: list[dict[str, Any]] = []
         self._left_out = 0
-        self._shown: dict[NodeId, dict[str, Any]] = {}
+        self._last_status: dict[NodeId, dict[str, Any]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         nodes = topology.nodes.values()
         self._operators = [Watched(self, node, secret) for node in nodes]
@@ -104,7 +112,7 @@ class BankRecording:
 
     async def __aexit__(self, *_: object) -> None:
         await asyncio.sleep(LAST_S)
-        # Later events are caused by closing the connections.
+        # Take the events now. Any later ones would only report that we closed the connections.
         events, self._events = self._events, []
         await asyncio.gather(*(operator.close() for operator in self._operators))
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -136,11 +144,13 @@ class BankRecording:
         """Add the events of a node, and its status if that has changed."""
         for event in events:
             self._add(event)
-        shown: dict[str, Any] = {name: status[name] for name in trace.NODE_STATUS if name in status}
-        if shown != self._shown.get(node):
-            self._shown[node] = shown
+        traced_status: dict[str, Any] = {name: status[name] for name in trace.NODE_STATUS if name in status}
+        if traced_status != self._last_status.get(node):
+            self._last_status[node] = traced_status
             incarnation = int(status.get("incarnation") or 0)
-            self.add_event("agg", n=0, inc=incarnation, window=round(1e3 / HZ), nodes={str(node): shown})
+            self.add_event(
+                "agg", n=0, inc=incarnation, window=round(1e3 / HZ), nodes={str(node): traced_status}
+            )
 
     def _add(self, event: dict[str, Any]) -> None:
         if len(self._events) < EVENTS_MAX:
@@ -149,7 +159,7 @@ class BankRecording:
             self._left_out += 1
 
     def _write(self, events: list[dict[str, Any]]) -> None:
-        """Sort and write the events. All nodes run on this machine, so its clock orders them."""
+        """Sort the events by time and write them. All nodes run on this machine, so they share one clock."""
         events.sort(key=lambda event: event["ts"])
         if self._left_out:
             text = f"{self._left_out:,} further events are left out"

@@ -28,7 +28,10 @@ __all__ = [
     "UnexpectedError", "Wait", "play",
 ]  # fmt: skip
 RESULT: Final = "→ "
-"""Prefix of the mark for a step's result in a recording; the mark before it is the caption."""
+"""The prefix of a step's result in a recording.
+
+Each step is recorded as two ``mark`` events: its caption, and then its result.
+"""
 SHOWN_MAX: Final = 3
 """Maximum number of accounts whose balances are shown between steps."""
 
@@ -40,9 +43,9 @@ class Done(msgspec.Struct, frozen=True):
         caption: the step's caption with node names filled in.
         action: name of the action.
         at_s: seconds from the start of the run to the start of the step.
-        over_us: end of the step (microseconds since 1970); recordings are played from there.
+        over_us: when the step finished, in microseconds since 1970. Links into the recording use it.
         took_ms: duration.
-        told: the result in words.
+        told: a description of the result.
         ok: whether it is the expected result.
         why: explanation of the result.
     """
@@ -58,7 +61,10 @@ class Done(msgspec.Struct, frozen=True):
 
 
 class Report(msgspec.Struct, frozen=True):
-    """The result of a run. ``proof`` lists the checks at the end, each with its finding."""
+    """The result of a run.
+
+    ``proof`` holds the results of the final checks, and ``next`` is the name of the scenario to try next.
+    """
 
     scenario: str
     title: str
@@ -74,10 +80,10 @@ class Report(msgspec.Struct, frozen=True):
 
 
 class Look(msgspec.Struct, frozen=True):
-    """The state of the nodes between two steps.
+    """A snapshot of the nodes between two steps.
 
-    ``nodes``: ``leader``, ``follower``, ``candidate``, ``failed``, ``killed`` or ``cut off``, by cluster and
-    node. ``balances``: the balance on each node, by account.
+    ``nodes`` gives each node's role or fault, such as ``leader``, ``killed`` or ``cut off``, by cluster and
+    node id. ``balances`` gives the balance on each node, by account and node id.
     """
 
     nodes: dict[int, dict[int, str]]
@@ -85,7 +91,11 @@ class Look(msgspec.Struct, frozen=True):
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """The next step. ``step`` is its index among ``of`` steps; steps with ``at_once`` run with it."""
+    """The step that waits for permission to run.
+
+    ``step`` is its index, ``of`` the total number of steps, and ``asked`` its question, if it has one. Any
+    ``at_once`` steps that follow it run with it.
+    """
 
     step: int
     of: int
@@ -94,7 +104,7 @@ class Wait(msgspec.Struct, frozen=True):
 
 
 class Guide(Protocol):
-    """The interface for running a scenario step by step."""
+    """The user interface of a scenario that runs step by step. It decides when each step may run."""
 
     def show_nodes(self, look: Look) -> None:
         """Show the nodes. Called before the first step and after each."""
@@ -124,12 +134,12 @@ async def play(
 ) -> Report:
     """Run ``scenario`` on a running bank.
 
-    A step with an unexpected result ends the run; the final checks run regardless.
+    After a step with an unexpected result, the remaining steps are skipped. The final checks always run.
 
     Args:
         name: name of the scenario, for the report.
         scenario: the steps.
-        stage: the bank.
+        stage: the bank to run it on.
         on_done: called after each step.
         on_begin: called before each step.
         pause_s: pause between steps; there is none before a step with ``at_once``.
@@ -141,25 +151,25 @@ async def play(
     """
     async with contextlib.AsyncExitStack() as stack:
         client = await stack.enter_async_context(BankClient(stage.topology, stage.secret, name="scenario"))
-        fleet = await stack.enter_async_context(AdminClient(stage.topology, stage.secret))
+        admin = await stack.enter_async_context(AdminClient(stage.topology, stage.secret))
         observer = ScenarioObserver(stage.topology, stage.secret)
         if any(step.ask is not None for step in scenario.steps):
             await stack.enter_async_context(observer)
         await client.ready(WAIT_S)
-        actions = Actions(stage, client, fleet, on_progress)
-        questions = Questions(stage.topology, actions, fleet, observer)
+        actions = Actions(stage, client, admin, on_progress)
+        questions = Questions(stage.topology, actions, admin, observer)
         run = _Run(scenario, actions, questions, on_done, on_begin)
         for steps in scenario.rounds():
             if guide is not None:
-                guide.show_nodes(await _look(fleet, actions, scenario, steps[0]))
+                guide.show_nodes(await _snapshot(admin, actions, scenario, steps[0]))
             elif steps[0]:
                 await asyncio.sleep(pause_s)
             if not await run.round(steps, guide):
                 break
         if guide is not None:
-            guide.show_nodes(await _look(fleet, actions, scenario, len(scenario.steps)))
-        proof = await check_bank(stage, fleet, actions.dead)
-        ok = all(done.ok for done in run.done) and all(found["ok"] for found in proof)
+            guide.show_nodes(await _snapshot(admin, actions, scenario, len(scenario.steps)))
+        proof = await check_bank(stage, admin, actions.dead)
+        ok = all(done.ok for done in run.done) and all(check["ok"] for check in proof)
         return Report(name, scenario.title, ok, run.done, proof, scenario.next, run.answers)
 
 
@@ -183,7 +193,7 @@ class _Run:
             asked = None if first.ask is None else await self._questions.ask(first.ask)
             caption = await self._actions.filled(first.caption)
         except UnexpectedError as error:  # the text names a node that does not exist
-            self._over(first, time.monotonic(), str(error), ok=False)
+            self._finish_step(first, time.monotonic(), str(error), ok=False)
             return False
         if guide is not None:
             await guide.wait(Wait(steps[0], len(self._scenario.steps), caption, asked))
@@ -204,39 +214,41 @@ class _Run:
             step = msgspec.structs.replace(step, caption=await self._actions.filled(step.caption))
             began = time.monotonic()
             self._on_begin(step, _now_us())
-            words, ok = await self._actions.do(step), True
+            result, ok = await self._actions.do(step), True
         except (UnexpectedError, TimeoutError, ConnectionError, OperatorError) as error:
-            words, ok = str(error) or "there was no result in time", False
-        self._over(step, began, words, ok=ok)
+            result, ok = str(error) or "there was no result in time", False
+        self._finish_step(step, began, result, ok=ok)
         return ok
 
-    def _over(self, step: Step, began: float, words: str, *, ok: bool) -> None:
+    def _finish_step(self, step: Step, began: float, result: str, *, ok: bool) -> None:
         took_ms, at_s = round(1e3 * (time.monotonic() - began), 1), round(began - self._begun, 3)
-        done = Done(step.caption, step.action[0], at_s, _now_us(), took_ms, words, ok, step.why)
+        done = Done(step.caption, step.action[0], at_s, _now_us(), took_ms, result, ok, step.why)
         self.done.append(done)
         self._on_done(done)
 
 
-async def _look(fleet: AdminClient, actions: Actions, scenario: Scenario, before: int) -> Look:
+async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, before: int) -> Look:
     """Node states before step ``before``, with balances of the accounts in that step and the previous one."""
-    statuses = await fleet.statuses(actions.living)
+    statuses = await admin.statuses(actions.living)
     leaders = set(leaders_in(statuses).values())
-    words: dict[int, str] = {}
-    for node in fleet.topology.nodes:
+    states: dict[int, str] = {}
+    for node in admin.topology.nodes:
         status = statuses.get(node)
         if status is None:
-            words[node] = "killed"
+            states[node] = "killed"
         elif node in actions.cut_off:
-            words[node] = "cut off"
+            states[node] = "cut off"
         elif status["state"] != "up":
-            words[node] = status["state"]
+            states[node] = status["state"]
         else:
-            words[node] = "leader" if node in leaders else "follower"
-    near = scenario.steps[max(0, before - 1) : before + 1]
-    accounts = list(dict.fromkeys(account for step in near for account in accounts_of(step)))[:SHOWN_MAX]
+            states[node] = "leader" if node in leaders else "follower"
+    adjacent_steps = scenario.steps[max(0, before - 1) : before + 1]
+    accounts = list(dict.fromkeys(account for step in adjacent_steps for account in accounts_of(step)))[
+        :SHOWN_MAX
+    ]
     balances = await actions.held(accounts) if accounts else {}
     nodes = {
-        cluster.id: {node: words[node] for node in cluster.members} for cluster in fleet.topology.clusters
+        cluster.id: {node: states[node] for node in cluster.members} for cluster in admin.topology.clusters
     }
     return Look(nodes, balances)
 

@@ -1,4 +1,4 @@
-"""The scenarios that come with the bank, each a file in ``files/``."""
+"""Loads the built-in scenarios from ``files/``, and re-exports the structs that describe a scenario."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ __all__ = [
 ]  # fmt: skip
 FOLDER: Final = Path(__file__).parent / "files"
 LESSON: Final = Path(__file__).parent / "lesson.yaml"
-"""An example lesson to use as a template."""
+"""An example file that users can copy to write their own scenario (a *lesson*)."""
 
 
 def read(path: Path) -> Scenario:
@@ -51,10 +51,10 @@ def read(path: Path) -> Scenario:
 @cache
 def scenarios() -> dict[str, Scenario]:
     """All shipped scenarios by name, ordered by following their ``next`` fields."""
-    found = {path.stem: read(path) for path in sorted(FOLDER.glob("*.yaml"))}
+    by_name = {path.stem: read(path) for path in sorted(FOLDER.glob("*.yaml"))}
     ordered: dict[str, Scenario] = {}
     name = FIRST
     while name not in ordered:
-        ordered[name] = found[name]
-        name = found[name].next
+        ordered[name] = by_name[name]
+        name = by_name[name].next
     return ordered

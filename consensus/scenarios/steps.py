@@ -17,19 +17,20 @@ FAULTS: Final = tuple(
         for name in (fault.name, fault.ended_by)
     )
 )
-"""Kinds of faults, each followed by the action that ends it."""
+"""The values allowed as a fault's ``kind``: each fault that scenarios support, and the action that clears it.
+"""
 FIRST: Final = "first-transfer"
 """The first scenario in the lists."""
 
 
 NAMED: Final = re.compile(r"\{([^{}]*)\}")
 """Matches a node placeholder such as ``{victim}`` in a caption or question; the run fills in the name."""
-_ASIDE: Final = re.compile(r",? \{[^{}]*\}(,(?= ))?")
+_PLACEHOLDER_WITH_COMMAS: Final = re.compile(r",? \{[^{}]*\}(,(?= ))?")
 
 
 def unnamed(text: str) -> str:
     """Remove node placeholders from a text that is shown before the run."""
-    return _ASIDE.sub("", text)
+    return _PLACEHOLDER_WITH_COMMAS.sub("", text)
 
 
 class ScenarioError(ValueError):
@@ -41,7 +42,12 @@ class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename={"f
 
 
 class Transfer(Strict, frozen=True):
-    """A payment. ``expect``: the allowed outcomes; ``background``: the next step does not wait for it."""
+    """A payment.
+
+    ``expect`` lists the allowed outcomes, and ``reason``, if given, is the required reason for an abort or
+    refusal. With ``background``, the next step starts without waiting for the outcome. ``as`` gives the
+    transfer a name by which later steps can refer to it.
+    """
 
     from_: int
     to: int
@@ -60,7 +66,7 @@ class Legs(Strict, frozen=True):
 
 
 class Burst(Strict, frozen=True):
-    """All accounts in the ranges ``from`` pay ``to`` at once. A payment that hits a lock is retried."""
+    """All accounts in the ranges ``from`` pay ``to`` concurrently. A payment that hits a lock is retried."""
 
     to: int
     from_: list[tuple[int, int]]
@@ -68,14 +74,17 @@ class Burst(Strict, frozen=True):
 
 
 class Read(Strict, frozen=True):
-    """A linearizable read; under ``replicas``, the balance on every node of the account's cluster."""
+    """Checks that an account has this balance.
+
+    The action ``read`` uses a linearizable read. The action ``replicas`` checks every node of the cluster.
+    """
 
     account: int
     balance: int
 
 
 class NodeState(Strict, frozen=True):
-    """The balance on one node, which may differ from the others."""
+    """Checks an account's balance on one node, which may differ from that on the others."""
 
     node: str
     account: int
@@ -83,6 +92,8 @@ class NodeState(Strict, frozen=True):
 
 
 class Place(Strict, frozen=True):
+    """The argument of an action or a question that needs only an account."""
+
     account: int
 
 
@@ -113,7 +124,7 @@ class Cause(Strict, frozen=True):
 
 
 class NewLeader(Strict, frozen=True):
-    """Wait until a node other than the last fault's victims leads the cluster."""
+    """Waits until the cluster has a leader that the last fault did not hit."""
 
     cluster: int
 
@@ -126,7 +137,10 @@ class Resolve(Strict, frozen=True):
 
 
 class Trade(Strict, frozen=True):
-    """Transfers within groups of six accounts, each group spread over the clusters."""
+    """Generates random transfers within groups of six accounts. Each group is spread over the clusters.
+
+    The share of transfers that cross clusters must be below ``cross_pct_below`` percent.
+    """
 
     groups: int
     transfers: int
@@ -135,6 +149,8 @@ class Trade(Strict, frozen=True):
 
 
 class Reshard(Strict, frozen=True):
+    """Redistributes accounts based on recent traffic. At least ``moved_at_least`` accounts must move."""
+
     moved_at_least: int
 
 
@@ -146,15 +162,17 @@ class Held(Strict, frozen=True):
 
 
 class Question(Strict, frozen=True):
-    """A question before a step. Exactly one of the last fields names what the run looks up after the step.
+    """A question before a step. The run looks up the true answer after the step.
+
+    Exactly one of the fields from ``leader`` to ``together`` must be set. It selects what is looked up.
 
     Attributes:
         question: the text; nodes in braces are replaced by their names.
         choices: the possible answers, or a mapping from answer to label. By default they depend on which
             field below is set; for a balance, the user types a number.
         leader: the leader of a cluster.
-        outcome: how the transfer of this name ended; ``it``: the transfer of this step.
-        balance: a balance.
+        outcome: the outcome of the transfer with this name. ``it`` means the transfer of this step.
+        balance: the balance of an account.
         home: the cluster of an account.
         together: whether an account shares its cluster with most of the accounts that it has traded with.
     """
@@ -229,10 +247,10 @@ class Scenario(Strict, frozen=True):
 
     def rounds(self) -> list[list[int]]:
         """Indexes of the steps that each click runs: a step, and the steps after it with ``at_once``."""
-        found: list[list[int]] = []
+        rounds: list[list[int]] = []
         for index, step in enumerate(self.steps):
-            if found and step.at_once:
-                found[-1].append(index)
+            if rounds and step.at_once:
+                rounds[-1].append(index)
             else:
-                found.append([index])
-        return found
+                rounds.append([index])
+        return rounds

@@ -14,7 +14,7 @@ from consensus.supervisor.launcher import LocalBank
 
 
 class TargetBank(Protocol):
-    """A running bank whose nodes and links can be made faulty. A link has a direction."""
+    """A running bank whose nodes and links can be made faulty. Each direction of a link is separate."""
 
     @property
     def topology(self) -> Topology: ...
@@ -26,7 +26,7 @@ class TargetBank(Protocol):
         """Apply ``what`` to the node: ``kill``, ``restart``, ``fail`` or ``recover``."""
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
-        """Make the link faulty. ``fault``: fields of :class:`~consensus.protocol.faults.LinkFault`."""
+        """Make a link faulty. ``fault`` has fields of :class:`~consensus.protocol.faults.LinkFault`."""
 
     async def heal(self) -> None:
         """Clear all link faults."""
@@ -39,15 +39,15 @@ class TargetBank(Protocol):
         """
 
     async def reshard(self, on_progress: Callable[[str], None] = lambda text: None) -> Reshard:
-        """Make a plan from the traffic and move accounts."""
+        """Compute a redistribution plan from recent traffic, and move the accounts."""
 
 
 class PrivateTarget:
-    """A bank that this process started. Make it with :func:`private_target`."""
+    """The :class:`TargetBank` for a bank that this process started. :func:`private_target` creates it."""
 
     def __init__(self, bank: LocalBank, fleet: AdminClient) -> None:
         self._bank = bank
-        self._fleet = fleet
+        self._admin = fleet
         self._killed: set[NodeId] = set()
 
     @property
@@ -66,20 +66,20 @@ class PrivateTarget:
             self._bank.restart(node)
             self._killed.discard(node)
         else:
-            await self._fleet.call(node, what)
+            await self._admin.call(node, what)
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
-        await self._fleet.call(source, "link", to=target, **fault)
+        await self._admin.call(source, "link", to=target, **fault)
 
     async def heal(self) -> None:
         # A call to a node that was killed would wait for its deadline.
-        await self._fleet.ask([node for node in self.topology.nodes if node not in self._killed], "heal")
+        await self._admin.ask([node for node in self.topology.nodes if node not in self._killed], "heal")
 
     async def wait_ready(self, timeout_s: float) -> None:
         await self._bank.wait_ready(timeout_s)
 
     async def reshard(self, on_progress: Callable[[str], None] = lambda text: None) -> Reshard:
-        return await reshard(self._fleet, on_progress=on_progress)
+        return await reshard(self._admin, on_progress=on_progress)
 
 
 @asynccontextmanager

@@ -106,11 +106,16 @@ async def test_a_balance_is_explained_by_what_the_node_missed(nodes: Nodes, acti
     nodes.balances, nodes.late = {1: 8, 2: 8, 3: 10}, 2
     answer = await questions.answer([2, 3], step(ask=ask), asked, 0)
     assert (answer.truth, answer.step, answer.after) == ("10", 2, 3)
-    assert answer.reason == "n3 has 10, the others 8: n3 failed before 2 from 1 to 2."
+    assert (
+        answer.reason
+        == "n3 has 10, the others 8: n3 failed before the transfer of 2 from account 1 to account 2."
+    )
     await acting.do(step(fault=spec.Cause("recover", "victim")))
     nodes.balances[3] = 8
     again = await questions.answer([4], step(ask=ask), asked, 0)
-    assert again.reason == "All nodes have 8: 10 at first, -2 by 2 from 1 to 2."
+    assert (
+        again.reason == "All nodes have 8: 10 at first, -2 by the transfer of 2 from account 1 to account 2."
+    )
 
 
 async def test_a_step_on_a_node_that_there_is_not_fails_in_words(nodes: Nodes, acting: Actions) -> None:

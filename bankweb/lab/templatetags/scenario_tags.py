@@ -1,4 +1,4 @@
-"""Tags for the Cluster page, which shows the scenario on the live bank."""
+"""Template tags that let the Cluster page show the scenario that runs on the live bank."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ register = template.Library()
 
 @register.simple_tag(takes_context=True)
 def shown_scenario(context: dict[str, Any]) -> dict[str, Any] | None:
-    """Of the unfinished scenarios on the live bank, the one in ``?scenario=``, else the first, or None."""
+    """The panel of a running or queued scenario on the live bank, or None if there is none.
+
+    The scenario in ``?scenario=`` is preferred. Otherwise it is the first in the queue.
+    """
     service = lab()
     rows = [service.running] if service.running is not None else []
     unfinished = [row for row in [*rows, *service.waiting] if on_show(row)]
