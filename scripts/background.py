@@ -22,14 +22,17 @@ from consensus.supervisor import control_socket  # noqa: E402
 from consensus.supervisor.folder import DataFolder, FolderError  # noqa: E402
 from consensus.supervisor.process_lifetime import keep_exit_statuses  # noqa: E402
 
-SILENT_MAX_S = 90.0
-"""A start says every few seconds what it waits for."""
+NO_OUTPUT_TIMEOUT_S = 90.0
+"""While it starts, runbank logs its progress every few seconds. Stop waiting if it is silent this long."""
 STOP_TIMEOUT_S = 30.0
 POLL_S = 0.1
 
 
 def start(folder: DataFolder, options: list[str]) -> int:
-    """Start runbank detached, and wait until it says its URL or ends. A terminal shows its progress."""
+    """Start runbank detached, and wait until it writes its URL or exits.
+
+    If stderr is a terminal, runbank's log is copied there while it starts.
+    """
     running = folder.running_pid()
     if running is not None:
         print(f"running already (process {running}): {url_of(folder)}")
@@ -48,27 +51,29 @@ def start(folder: DataFolder, options: list[str]) -> int:
         process = subprocess.Popen(
             command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
         )
-    shown, last = 0, time.monotonic()
-    while process.poll() is None and time.monotonic() < last + SILENT_MAX_S:
+    bytes_read, last_output_at = 0, time.monotonic()
+    while process.poll() is None and time.monotonic() < last_output_at + NO_OUTPUT_TIMEOUT_S:
         if folder.url_path.exists() and folder.running_pid() == process.pid:
             print(f"started (process {process.pid}): {url_of(folder)}")
             return 0
-        said = log_path.read_bytes()[shown:].rpartition(b"\n")[0]
-        if said:
-            shown, last = shown + len(said) + 1, time.monotonic()
+        new_lines = log_path.read_bytes()[bytes_read:].rpartition(b"\n")[0]
+        if new_lines:
+            bytes_read, last_output_at = bytes_read + len(new_lines) + 1, time.monotonic()
             if sys.stderr.isatty():
-                print(said.decode(errors="replace"), file=sys.stderr)
+                print(new_lines.decode(errors="replace"), file=sys.stderr)
         time.sleep(POLL_S)
     if process.poll() is None:
-        print(f"start: no progress for {SILENT_MAX_S:g} s, still trying; see {log_path}", file=sys.stderr)
+        print(
+            f"start: no progress for {NO_OUTPUT_TIMEOUT_S:g} s, still trying; see {log_path}", file=sys.stderr
+        )
         return 1
-    end = log_path.read_bytes()[shown if sys.stderr.isatty() else 0 :]
+    end = log_path.read_bytes()[bytes_read if sys.stderr.isatty() else 0 :]
     print(end.decode(errors="replace").rstrip(), file=sys.stderr)
     return 2
 
 
 def stop(folder: DataFolder) -> int:
-    """End the bank in the folder and wait until it is gone."""
+    """Stop the bank in the folder and wait until its process has exited."""
     pid = folder.running_pid()
     if pid is None:
         print("nothing runs")
@@ -85,7 +90,10 @@ def stop(folder: DataFolder) -> int:
 
 
 def status(folder: DataFolder) -> int:
-    """Say what runs; the exit status is 3 when nothing does, as service scripts have it."""
+    """Print the state of each process.
+
+    As in init scripts, the exit status is 3 if the bank is not running.
+    """
     pid = folder.running_pid()
     if pid is None:
         print("nothing runs")
@@ -117,7 +125,7 @@ def url_of(folder: DataFolder) -> str:
 
 
 def main(arguments: list[str]) -> int:
-    """Dispatch."""
+    """Run the subcommand and return its exit status."""
     keep_exit_statuses()
     try:
         match arguments:

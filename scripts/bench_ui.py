@@ -1,8 +1,8 @@
-"""``make bench-ui``: what the live pages cost a browser, beside the budgets of the design.
+"""``make bench-ui``: measure the frame rate, script time and memory of the live pages against their budgets.
 
-A real bank is loaded while a page is open, and loses a leader meanwhile. What it told then is told again to
-each page, 20,000 events a second in 20 frames (:mod:`retelling`). Headless and without a GPU, so a
-person's browser does better.
+First, trace events are captured from a real bank under load while one of its leaders fails. They are then
+replayed to each page at 20,000 events a second, in 20 websocket frames (:mod:`retelling`). The browser is
+headless and has no GPU, so a desktop browser does better.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ GAP_P95_MS_MAX = 34.0
 SCRIPT_MS_MAX = 4.0
 HEAP_GROWTH_PCT_MAX = 20.0
 WAIT_MS = 60_000
-WATCH = """() => {
+RECORD_FRAME_GAPS_JS = """() => {
   window.__gaps = [];
   let last = performance.now();
   const tick = (now) => {
@@ -56,7 +56,7 @@ WATCH = """() => {
 
 
 class Row(NamedTuple):
-    """A figure; ``least``: the target is a lower bound."""
+    """One measurement and its target. If ``least`` is true, the target is a minimum; otherwise a maximum."""
 
     page: str
     name: str
@@ -69,11 +69,11 @@ class Row(NamedTuple):
         return self.value >= self.target if self.least else self.value <= self.target
 
 
-def told(browser: Browser, url: str) -> list[dict[str, Any]]:
-    """What a page that is open meanwhile is told of a load and of an election, as the recording has it.
+def capture_events(browser: Browser, url: str) -> list[dict[str, Any]]:
+    """Put the bank under load, force an election, and return the trace events that the site recorded.
 
-    Without the page no transaction would be followed step by step; without the election the mixture would
-    depend on whether one happened by itself.
+    A page is kept open, because transactions are traced step by step only while one is. The election is
+    forced so that the mix of events does not depend on whether one happens by chance.
     """
     base, token = url.partition("/?")[0], url.partition("?token=")[2]
     context = browser.new_context(extra_http_headers={"Authorization": f"Token {token}"})
@@ -98,23 +98,23 @@ def told(browser: Browser, url: str) -> list[dict[str, Any]]:
     )
     events = [event for event in answer.json()["events"] if "q" in event]
     context.close()
-    assert len(events) >= EVENTS_MIN, f"only {len(events)} events to tell again"
+    assert len(events) >= EVENTS_MIN, f"only {len(events)} events to replay"
     return events
 
 
 def metrics(session: CDPSession) -> dict[str, float]:
-    found = session.send("Performance.getMetrics")["metrics"]
-    return {one["name"]: one["value"] for one in found}
+    entries = session.send("Performance.getMetrics")["metrics"]
+    return {one["name"]: one["value"] for one in entries}
 
 
 def heap(session: CDPSession) -> float:
-    """Bytes in use once what can go is gone."""
+    """The size of the JavaScript heap in bytes, after a garbage collection."""
     session.send("HeapProfiler.collectGarbage")
     return metrics(session)["JSHeapUsedSize"]
 
 
 def measure(browser: Browser, url: str, path: str, title: str, options: argparse.Namespace) -> list[Row]:
-    """Open a page of the site that tells again, look at what it does."""
+    """Open a page through the replaying proxy at ``url``, and measure it."""
     context = browser.new_context(viewport={"width": 1280, "height": 900})
     page = context.new_page()
     page.set_default_timeout(WAIT_MS)
@@ -124,13 +124,13 @@ def measure(browser: Browser, url: str, path: str, title: str, options: argparse
     session = context.new_cdp_session(page)
     session.send("Performance.enable")
     page.wait_for_timeout(SETTLE_S * 1e3)
-    began = heap(session)
-    page.evaluate(WATCH)
+    heap_before = heap(session)
+    page.evaluate(RECORD_FRAME_GAPS_JS)
     before = metrics(session)
     page.wait_for_timeout(options.seconds * 1e3)
     after = metrics(session)
     gaps = sorted(page.evaluate("window.__gaps.slice(1)"))
-    # What is measured with is no part of the page's heap, and would grow there.
+    # Drop our own list of frame gaps, which would otherwise count as growth of the page's heap.
     page.evaluate("window.__gaps = null")
     script_ms = 1e3 * (after["ScriptDuration"] - before["ScriptDuration"]) / max(1, len(gaps))
     rows = [
@@ -140,10 +140,10 @@ def measure(browser: Browser, url: str, path: str, title: str, options: argparse
     ]
     if options.heap:
         page.wait_for_timeout(options.heap * 1e3)
-        ended = heap(session)
-        grown = 100 * (ended / began - 1)
+        heap_after = heap(session)
+        grown = 100 * (heap_after / heap_before - 1)
         seconds = options.seconds + options.heap
-        name = f"heap from {began / 1e6:.1f} to {ended / 1e6:.1f} MB in {seconds:g} s, %"
+        name = f"heap from {heap_before / 1e6:.1f} to {heap_after / 1e6:.1f} MB in {seconds:g} s, %"
         rows.append(Row(title, name, HEAP_GROWTH_PCT_MAX, grown))
     context.close()
     return rows
@@ -156,14 +156,17 @@ def load(site: str) -> list[str]:
 
 
 def main() -> int:
-    """Exit status 0 when it was measured; a missed budget is shown."""
+    """Measure the pages and print the results.
+
+    A missed budget is reported, but the exit status is still 0.
+    """
     parser = argparse.ArgumentParser(prog="make bench-ui", description=__doc__)
-    parser.add_argument("--seconds", type=float, default=10.0, help="of each page (10)")
+    parser.add_argument("--seconds", type=float, default=10.0, help="how long to measure each page (10)")
     parser.add_argument(
-        "--heap", type=float, default=0.0, help="seconds after which the heap is looked at (none)"
+        "--heap", type=float, default=0.0, help="wait this many more seconds, then measure heap growth (off)"
     )
     parser.add_argument(
-        "--page", action="append", choices=[title for _, title in PAGES], help="only this one"
+        "--page", action="append", choices=[title for _, title in PAGES], help="measure only this page"
     )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
     options = parser.parse_args()
@@ -173,7 +176,7 @@ def main() -> int:
         running_bank(Path(folder) / "bank") as url,
         chromium() as browser,
     ):
-        source = Retelling(url, told(browser, url), EVENTS_PER_S // FRAMES_PER_S, FRAMES_PER_S)
+        source = Retelling(url, capture_events(browser, url), EVENTS_PER_S // FRAMES_PER_S, FRAMES_PER_S)
         with source.running():
             for path, title in PAGES:
                 if title in (options.page or [title]):

@@ -1,7 +1,7 @@
-"""Say which controls of the pages no browser test has used.
+"""List the page controls (buttons, links, fields) that no browser test has used.
 
-Argument: folder of the files that the processes of one run of all browser tests left there
-(tests/browser/controls.py).
+The argument is the folder in which a full run of the browser tests has left its JSON files. Each test process
+writes the controls that it saw and used (tests/browser/controls.py).
 """
 
 from __future__ import annotations
@@ -12,33 +12,37 @@ import sys
 from pathlib import Path
 
 EXCEPTIONS: dict[str, str] = {
-    "frame: button “×”": "of Plotly's hint how to zoom back; it leaves by itself",
+    "frame: button “×”": "closes Plotly's hint about zooming out, which disappears by itself",
 }
-"""Controls that no test has to use, as regular expressions over the whole of "page place: name", and why."""
+"""Controls that need no test, each with the reason. A key is a regex for the whole of "page place: name"."""
 
 
 def unused(files: list[Path]) -> list[str]:
-    """Controls that were seen, and used by nobody, in order."""
+    """The controls that some test saw but no test used, sorted."""
     seen: set[str] = set()
     used: set[str] = set()
     for file in files:
-        told = json.loads(file.read_text(encoding="utf-8"))
-        seen |= set(told["seen"])
-        used |= set(told["used"])
-    return sorted(key for key in seen - used if not any(re.fullmatch(one, key) for one in EXCEPTIONS))
+        report = json.loads(file.read_text(encoding="utf-8"))
+        seen |= set(report["seen"])
+        used |= set(report["used"])
+    return sorted(key for key in seen - used if not any(re.fullmatch(pattern, key) for pattern in EXCEPTIONS))
 
 
 def main(folder: str) -> int:
-    """Name them; the status is 1 when there are any, or nothing was watched."""
+    """Print the unused controls. The exit status is 1 if there are any, or if the folder has no reports."""
     files = sorted(Path(folder).glob("*.json"))
     if not files:
-        print("no browser test has told of any control")
+        print("no browser test has reported any control")
         return 1
-    found = unused(files)
-    for key in found:
+    unused_controls = unused(files)
+    for key in unused_controls:
         print(f"no test uses  {key}")
-    print(f"{len(found)} controls are used by no test" if found else "every control of every page is used")
-    return 1 if found else 0
+    print(
+        f"{len(unused_controls)} controls are used by no test"
+        if unused_controls
+        else "every control of every page is used"
+    )
+    return 1 if unused_controls else 0
 
 
 if __name__ == "__main__":

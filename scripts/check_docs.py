@@ -1,8 +1,8 @@
-"""Check the Markdown of the project without a toolchain: links, anchors, fences, diagrams.
+"""Check the project's Markdown files, using only the standard library and git.
 
-A relative link must name a file that is there, and its ``#anchor`` a heading of that file. Each page under
-``docs/`` must be linked from another one. Fences must be closed. A Mermaid fence must begin with a known kind
-of diagram and have balanced brackets.
+A relative link must point to an existing file, and its ``#anchor`` to a heading in that file. Each page under
+``docs/`` must be linked from another page. Code fences must be closed. A Mermaid fence must begin with a
+known kind of diagram and have balanced brackets.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _FENCE = re.compile(r"^ {0,3}(`{3,}|~{3,})\s*([\w-]*)")
 
 
 def documents(root: Path = ROOT) -> list[Path]:
-    """Markdown files that git knows or would add."""
+    """The Markdown files that git tracks, plus untracked ones that are not ignored."""
     listed = subprocess.run(
         ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", "*.md"],
         cwd=root, capture_output=True, check=True, text=True,
@@ -31,7 +31,11 @@ def documents(root: Path = ROOT) -> list[Path]:
 
 
 def blocks(text: str) -> tuple[list[tuple[int, str]], list[tuple[int, str, list[str]]], int]:
-    """Split into (prose lines with numbers, fences as (line, kind, lines), line of an open fence or 0)."""
+    """Split a document into prose and code fences.
+
+    Returns the prose as (line number, line), the fences as (line number, language, lines), and the line
+    number of an unclosed fence, or 0 if there is none.
+    """
     prose: list[tuple[int, str]] = []
     fences: list[tuple[int, str, list[str]]] = []
     fence = ""
@@ -66,7 +70,7 @@ def anchors(text: str) -> set[str]:
 
 
 def problems(path: Path, root: Path = ROOT) -> Iterator[str]:
-    """What is wrong in one file, a line each."""
+    """Yield a message for each problem in one file."""
     text = path.read_text(encoding="utf-8")
     prose, fences, open_fence = blocks(text)
     name = path.relative_to(root)
@@ -83,7 +87,7 @@ def problems(path: Path, root: Path = ROOT) -> Iterator[str]:
 
 
 def orphans(paths: list[Path], root: Path = ROOT) -> Iterator[str]:
-    """Pages under docs/ that nobody finds, a line each."""
+    """Yield a message for each page under docs/ that no other page links to."""
     linked: set[Path] = set()
     for path in paths:
         for _, line in blocks(path.read_text(encoding="utf-8"))[0]:
@@ -96,7 +100,7 @@ def orphans(paths: list[Path], root: Path = ROOT) -> Iterator[str]:
 
 
 def link_fault(path: Path, target: str, root: Path = ROOT) -> str:
-    """Why a link leads nowhere; "" when it does not."""
+    """The reason why a link is broken, or "" if it is not."""
     if re.match(r"[a-z][a-z0-9+.-]*:", target, re.IGNORECASE):
         return ""
     file_name, _, anchor = target.partition("#")
@@ -115,7 +119,7 @@ def link_fault(path: Path, target: str, root: Path = ROOT) -> str:
 
 
 def mermaid_faults(lines: list[str]) -> Iterator[str]:
-    """Faults that keep a diagram from being drawn."""
+    """Yield the errors that would stop a Mermaid diagram from rendering."""
     content = [line.strip() for line in lines if line.strip() and not line.strip().startswith("%%")]
     if not content or content[0].split()[0].rstrip(";") not in MERMAID:
         yield f"does not begin with one of {', '.join(MERMAID)}"
@@ -136,7 +140,7 @@ def mermaid_faults(lines: list[str]) -> Iterator[str]:
 
 
 def main() -> int:
-    """Check every document; the exit status."""
+    """Check every document and return the exit status."""
     checked = documents()
     found = [line for path in checked for line in problems(path)] + list(orphans(checked))
     for line in found:

@@ -1,10 +1,12 @@
-"""Ask a real bank's REST addresses for all that its OpenAPI document allows, and for what it does not.
+"""Fuzz a real bank's REST API with valid and invalid requests generated from its OpenAPI document.
 
-``fuzz.py [--examples N] [--seed N] [--light]``: starts a bank with its site in a temporary folder, and runs
-schemathesis on it three times: on all addresses that leave the bank up, on those that begin something long,
-and last on those that bring nodes down. Then everything is healed, and all money must be there. The exit
-status is 0 if each answer was one that the document has, none was 5xx where nothing was broken, and the
-money is there. ``--light``: what takes long is only asked for in ways that are refused, so it does not begin.
+``fuzz.py [--examples N] [--seed N] [--light]`` starts a bank and its site in a temporary folder, and runs
+schemathesis three times: on the harmless endpoints, on those that start long jobs, and last on those that
+inject faults. It then heals all faults and audits the total of all balances.
+
+The exit status is 0 if every response matched the document, none was a 5xx while the bank was healthy, and no
+money was lost. With ``--light``, the endpoints that start long jobs get only invalid requests, so no such job
+starts.
 """
 
 from __future__ import annotations
@@ -34,20 +36,20 @@ from consensus.supervisor.temporary_bank import to_stderr  # noqa: E402
 
 HEAL_TIMEOUT_S: Final = 60.0
 POLL_S: Final = 0.1
-BREAKS: Final = (
+FAULT_PATHS: Final = (
     r"/api/nodes/\{node\}/(fail|recover|kill|restart|pause|resume)/|/api/(links|reset|faults/heal)/"
 )
-BEGINS: Final = r"/api/(benchmarks|verdicts|testsets|scenarios|redistributions|partitions)/$"
+LONG_JOB_PATHS: Final = r"/api/(benchmarks|verdicts|testsets|scenarios|redistributions|partitions)/$"
 
 
 class Bank:
-    """A running bank, over REST."""
+    """A REST client for a running bank."""
 
     def __init__(self, url: str) -> None:
         self.base, _, self.token = url.partition("/?token=")
 
     def ask(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> Any:
-        """The document that answers a request to ``/api/…``, whatever its status."""
+        """Send a request to ``/api/<path>`` and return the JSON response, whatever its status."""
         headers = {"Authorization": f"Token {self.token}", "Accept": accept}
         data = None if body is None else json.dumps(body).encode()
         if data is not None:
@@ -61,7 +63,10 @@ class Bank:
 
 
 def prepare(bank: Bank) -> dict[str, str]:
-    """Make one of each thing that paths name; what ``schemathesis.toml`` has in its place."""
+    """Create a transaction, a redistribution and a recording, so that paths with their ids can be fuzzed.
+
+    Returns the ids as the environment variables that ``schemathesis.toml`` refers to.
+    """
     transfer = bank.ask("POST", "transactions/", {"sender": 1, "receiver": 3001, "amount": 1})
     plan = bank.ask("POST", "redistributions/", {})
     saved = bank.ask("POST", "recordings/", {})
@@ -73,7 +78,7 @@ def prepare(bank: Bank) -> dict[str, str]:
 
 
 def fuzz(bank: Bank, folder: Path, environment: dict[str, str], *options: str) -> bool:
-    """One run of schemathesis; whether it found nothing."""
+    """Run schemathesis once. Returns True if it found no failure."""
     command = [
         str(Path(sys.executable).with_name("schemathesis")),
         "--config-file",
@@ -88,7 +93,10 @@ def fuzz(bank: Bank, folder: Path, environment: dict[str, str], *options: str) -
 
 
 def heal(bank: Bank) -> str:
-    """Bring everything up again and count the money; what is wrong, or nothing."""
+    """Heal all faults, restart dead nodes and audit the money.
+
+    Returns an error message, or "" if all is well.
+    """
     deadline = time.monotonic() + HEAL_TIMEOUT_S
     restarted: set[int] = set()
     while True:
@@ -96,20 +104,20 @@ def heal(bank: Bank) -> str:
         states = {row["id"]: row["state"] for row in bank.ask("GET", "nodes/")["results"]}
         for node, state in states.items():
             if state in ("down", "killed") and node not in restarted:
-                restarted.add(node)  # once: it takes a moment until it is there
+                restarted.add(node)  # restart only once, because the node needs time to come up
                 bank.ask("POST", f"nodes/{node}/restart/")
-        told = bank.ask("GET", "audit/?totals=1")
-        if set(states.values()) == {"up"} and "total" in told:
-            return "" if told["total"] == told["expected"] else f"the audit counts {told}"
+        audit = bank.ask("GET", "audit/?totals=1")
+        if set(states.values()) == {"up"} and "total" in audit:
+            return "" if audit["total"] == audit["expected"] else f"the audit counts {audit}"
         if time.monotonic() > deadline:
-            return f"not healed after {HEAL_TIMEOUT_S:g} s: {states}, {told}"
+            return f"not healed after {HEAL_TIMEOUT_S:g} s: {states}, {audit}"
         time.sleep(POLL_S)
 
 
 @contextmanager
 def running(folder: Path) -> Iterator[Bank]:
-    """A bank and its site in ``folder``, ready, with its document in ``schema.json``."""
-    # An answer that is a plan would wait for it.
+    """Start a bank and its site in ``folder``, and save the OpenAPI document there as ``schema.json``."""
+    # Compile the partitioner now. Otherwise the first request for a plan would have to wait for that.
     asyncio.run(compile_first(to_stderr))
     data = DataFolder(folder / "bank")
     (port,) = ports.free_ports(1)
@@ -118,13 +126,13 @@ def running(folder: Path) -> Iterator[Bank]:
     with (folder / "runbank.log").open("wb") as log:
         process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
-        while not data.url_path.exists():  # without a limit: runbank ends when it makes no headway
+        while not data.url_path.exists():  # no timeout: runbank exits if its start stalls
             if process.poll() is not None:
                 raise RuntimeError("the bank did not start")
             time.sleep(POLL_S)
         bank = Bank(data.url_path.read_text(encoding="utf-8").strip())
         document = bank.ask("GET", "schema/", accept="application/vnd.oai.openapi+json")
-        # In a file of this user's: command lines can be read by everybody.
+        # Pass the token in a file, because other users can read command lines.
         headers = f'headers = {{ Authorization = "Token {bank.token}" }}\n'
         config = headers + (ROOT / "schemathesis.toml").read_text(encoding="utf-8")
         (folder / "schemathesis.toml").write_text(config, encoding="utf-8")
@@ -138,37 +146,40 @@ def running(folder: Path) -> Iterator[Bank]:
 def everything(
     bank: Bank, folder: Path, examples: int, seed: int, light: bool, phases: str = "coverage,fuzzing"
 ) -> list[str]:
-    """All three runs, and what is wrong afterwards, a line each. ``phases``: of light runs."""
-    known = prepare(bank)
+    """Run schemathesis on all three groups of endpoints, heal the bank, and return a line per problem.
+
+    ``phases`` selects the schemathesis phases, and is used only if ``light`` is true.
+    """
+    ids = prepare(bank)
     common = ["--max-examples", str(examples)]
-    careful: list[str] = []
+    long_job_options: list[str] = []
     if light:
         common += ["--no-shrink", "--generation-deterministic", "--phases", phases]
-        careful += ["--mode", "negative"]
+        long_job_options += ["--mode", "negative"]
     else:
         common += ["--seed", str(seed)]
     runs = {
-        "addresses that leave the bank as it is": ("--exclude-path-regex", f"{BREAKS}|{BEGINS}"),
-        "addresses that begin something long": (*careful, "--include-path-regex", BEGINS),
-        "addresses that bring nodes down": ("--include-path-regex", BREAKS),
+        "addresses that leave the bank as it is": ("--exclude-path-regex", f"{FAULT_PATHS}|{LONG_JOB_PATHS}"),
+        "addresses that begin something long": (*long_job_options, "--include-path-regex", LONG_JOB_PATHS),
+        "addresses that bring nodes down": ("--include-path-regex", FAULT_PATHS),
     }
-    wrong = [name for name, options in runs.items() if not fuzz(bank, folder, known, *common, *options)]
+    problems = [name for name, options in runs.items() if not fuzz(bank, folder, ids, *common, *options)]
     unhealed = heal(bank)
-    return [*wrong, unhealed] if unhealed else wrong
+    return [*problems, unhealed] if unhealed else problems
 
 
 def main(arguments: list[str]) -> int:
     assert __doc__
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--examples", type=int, default=100, help="of each address")
+    parser.add_argument("--examples", type=int, default=100, help="maximum examples per endpoint")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--light", action="store_true", help="begin nothing long")
+    parser.add_argument("--light", action="store_true", help="start no long jobs")
     options = parser.parse_args(arguments)
     with tempfile.TemporaryDirectory(prefix="paxos-bank-fuzz-") as name, running(Path(name)) as bank:
-        wrong = everything(bank, Path(name), options.examples, options.seed, options.light)
-    for line in wrong:
+        problems = everything(bank, Path(name), options.examples, options.seed, options.light)
+    for line in problems:
         print(f"fuzz: {line}")
-    return 1 if wrong else 0
+    return 1 if problems else 0
 
 
 if __name__ == "__main__":

@@ -56,32 +56,41 @@ MARKED: Final = {
     "replica": ("replica", "replicas"),
     "events not shown": (),
 }
-"""Terms that are marked where pages say them, and the words that stand for them. Everyday words are not."""
+"""The glossary terms that get a tooltip on pages, each with the words that trigger it.
+
+Terms that are also everyday words are left out.
+"""
 
 
 def terms(text: str) -> dict[str, str]:
-    """Term to definition. A row of several terms whose definition has as many parts gives one to each."""
-    found: dict[str, str] = {}
+    """Map each term in the glossary's tables to its definition.
+
+    A row may list several terms. If its definition has as many parts, separated by semicolons, each term gets
+    its own part.
+    """
+    definitions: dict[str, str] = {}
     for line in text.splitlines():
         row = _ROW.match(line)
         if row is None:
             continue
         words = [word.strip() for word in row["words"].split(",")]
-        means = row["means"].replace("`", "").replace("*", "")
-        parts = [part.strip() for part in means.rstrip(".").split(";")]
+        definition = row["means"].replace("`", "").replace("*", "")
+        parts = [part.strip() for part in definition.rstrip(".").split(";")]
         for index, word in enumerate(words):
-            found[word] = f"{parts[index]}.".capitalize() if len(words) == len(parts) > 1 else means
-    return found
+            definitions[word] = (
+                f"{parts[index]}.".capitalize() if len(words) == len(parts) > 1 else definition
+            )
+    return definitions
 
 
 def document() -> str:
-    """What the file holds.
+    """The contents of glossary.json.
 
     Raises:
         KeyError: a marked term is not in the glossary.
     """
-    found = terms(SOURCE.read_text(encoding="utf-8"))
-    known = {term: found[term] for term in MARKED}
+    definitions = terms(SOURCE.read_text(encoding="utf-8"))
+    known = {term: definitions[term] for term in MARKED}
     marked = {word: term for term, words in MARKED.items() for word in words}
     return json.dumps({"terms": known, "marked": marked}, ensure_ascii=False, indent=1) + "\n"
 

@@ -1,6 +1,6 @@
-"""Opens the Cluster page in Chromium and draws it until stdin ends; its URL is the first line of stdin.
+"""Keeps the Cluster page open in Chromium until stdin is closed. The first line of stdin is the page's URL.
 
-It prints ``live`` once the page shows the live state, and at the end the frames that it drew.
+It prints ``live`` once the page shows live data, and at the end the number of animation frames drawn.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ sys.path.insert(0, str(ROOT))
 from tests.browser.bank import chromium  # noqa: E402
 
 WAIT_MS = 60_000
-COUNT = """() => {
+COUNT_FRAMES_JS = """() => {
   window.__drawn = 0;
   const tick = () => { window.__drawn += 1; requestAnimationFrame(tick); };
   requestAnimationFrame(tick);
@@ -28,7 +28,7 @@ def main() -> int:
         page.set_default_timeout(WAIT_MS)
         page.goto(url)
         page.locator("#live[data-link=live]").wait_for()
-        page.evaluate(COUNT)
+        page.evaluate(COUNT_FRAMES_JS)
         print("live", flush=True)
         sys.stdin.read()
         print(page.evaluate("window.__drawn"), flush=True)

@@ -1,8 +1,10 @@
-"""Compile requirements.txt and requirements-dev.txt from pyproject.toml, or check that they still fit it.
+"""Compile requirements.txt and requirements-dev.txt from pyproject.toml, or check that they still match it.
 
-``compile`` asks uv (and through it the package registry) and keeps what is pinned already where the ranges
-allow; ``compile --upgrade`` takes the newest. ``check`` needs no network: the digest of the ranges in the
-first line of each file, a pin with a hash for each dependency inside its range, no addresses of registries.
+``compile`` runs uv, which queries the package registry. It keeps existing pins where the version ranges
+allow; ``compile --upgrade`` takes the newest versions.
+
+``check`` needs no network. It verifies that the first line of each file has the digest of the current ranges,
+that each dependency is pinned within its range and has a hash, and that no registry URL appears.
 """
 
 from __future__ import annotations
@@ -24,7 +26,10 @@ from packaging.version import Version
 ROOT = Path(__file__).resolve().parents[1]
 GROUPS = {"requirements.txt": [], "requirements-dev.txt": ["dev"]}
 EXTRAS = ["peers"]
-"""What a checkout has besides the package's own dependencies: the systems that benchmarks compare with."""
+"""Optional dependencies that both files include.
+
+``peers`` is for the systems that benchmarks compare with.
+"""
 _PIN = re.compile(
     r"^([A-Za-z0-9._-]+)(?:\[[^\]]*\])?==([^\s;\\]+)[^\n]*\\?\n((?:    --hash=sha256:[0-9a-f]{64}.*\n?)*)",
     re.MULTILINE,
@@ -42,56 +47,56 @@ def ranges(project: dict[str, Any], groups: list[str]) -> list[str]:
 
 
 def first_line(project: dict[str, Any], groups: list[str]) -> str:
-    """A line that changes when the ranges do."""
+    """The first line of a requirements file. It contains a digest of the declared ranges."""
     digest = hashlib.sha256(json.dumps(ranges(project, groups)).encode()).hexdigest()
     return f"# Compiled from pyproject.toml by 'make requirements'; ranges {digest[:32]}\n"
 
 
 def problems(name: str, text: str, project: dict[str, Any], groups: list[str]) -> list[str]:
-    """What is wrong with one file, a line each."""
-    found: list[str] = []
+    """Return a message for each problem in one requirements file."""
+    messages: list[str] = []
     if not text.startswith(first_line(project, groups)):
-        found.append(f"{name}: the ranges in pyproject.toml have changed; run 'make requirements'")
+        messages.append(f"{name}: the ranges in pyproject.toml have changed; run 'make requirements'")
     if re.search(r"https?://|--(extra-)?index-url|--find-links", text):
-        found.append(f"{name}: names an address of a registry")
+        messages.append(f"{name}: names an address of a registry")
     pins: dict[str, str] = {}
     for match in _PIN.finditer(text):
         pins[canonicalize_name(match[1])] = match[2]
         if not match[3]:
-            found.append(f"{name}: {match[1]} has no hash")
+            messages.append(f"{name}: {match[1]} has no hash")
     for line in ranges(project, groups):
         requirement = Requirement(line)
         if requirement.marker is not None and not requirement.marker.evaluate():
-            continue  # it is for other machines
+            continue  # this dependency is for another platform
         pin = pins.get(canonicalize_name(requirement.name))
         if pin is None:
-            found.append(f"{name}: {requirement.name} is not pinned")
+            messages.append(f"{name}: {requirement.name} is not pinned")
         elif not requirement.specifier.contains(Version(pin), prereleases=True):
-            found.append(f"{name}: {requirement.name} is pinned at {pin}, outside {requirement.specifier}")
-    return found
+            messages.append(f"{name}: {requirement.name} is pinned at {pin}, outside {requirement.specifier}")
+    return messages
 
 
 def check() -> int:
-    """Check all files; the exit status."""
+    """Check both files and return the exit status."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-    found: list[str] = []
+    messages: list[str] = []
     texts = {name: (ROOT / name).read_text(encoding="utf-8") for name in GROUPS}
     for name, groups in GROUPS.items():
-        found += problems(name, texts[name], project, groups)
+        messages += problems(name, texts[name], project, groups)
     run = {match[1]: match[2] for match in _PIN.finditer(texts["requirements.txt"])}
     dev = {match[1]: match[2] for match in _PIN.finditer(texts["requirements-dev.txt"])}
-    found += [
-        f"{name} is {pin} to run but {dev.get(name)} to develop"
+    messages += [
+        f"{name} is pinned at {pin} in requirements.txt but at {dev.get(name)} in requirements-dev.txt"
         for name, pin in run.items()
         if dev.get(name) != pin
     ]
-    for line in found:
+    for line in messages:
         print(line)
-    return 1 if found else 0
+    return 1 if messages else 0
 
 
 def compile_all(options: list[str]) -> int:
-    """Compile all files with uv; the exit status."""
+    """Compile both files with uv and return the exit status."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     for name, groups in GROUPS.items():
         command = [sys.executable, "-m", "uv", "pip", "compile", "pyproject.toml"]
@@ -106,7 +111,7 @@ def compile_all(options: list[str]) -> int:
         ]
         command += [word for extra in EXTRAS for word in ("--extra", extra)]
         command += [option for group in groups for option in ("--group", group)] + options
-        if name != "requirements.txt":  # what runs is what was tested
+        if name != "requirements.txt":  # test with the same versions that are deployed
             command += ["--constraint", "requirements.txt"]
         environment = {key: value for key, value in os.environ.items() if key != "PIP_FIND_LINKS"}
         status = subprocess.run(command, cwd=ROOT, env=environment, check=False).returncode

@@ -1,7 +1,9 @@
-"""A door in front of a site: pages come through as they are, but its live websocket tells kept events again.
+"""A proxy in front of the site that replays captured trace events to its pages, for ``bench_ui.py``.
 
-A real websocket over a real connection, so that a page does just the work it does for a person; what a
-browser's remote control puts between a page and its websocket costs more than the page itself.
+HTTP requests pass through unchanged. The live websocket is answered by the proxy instead.
+
+It is a real websocket on a real connection, so that a page does the same work as for a user. Intercepting the
+websocket with Playwright would cost more than the page itself.
 """
 
 from __future__ import annotations
@@ -22,12 +24,15 @@ from websockets.exceptions import ConnectionClosed
 from websockets.typing import Origin
 
 HOST = "127.0.0.1"
-LIVE = b"GET /ws/live/ "
+LIVE_SOCKET_REQUEST = b"GET /ws/live/ "
 CHUNK_BYTES = 1 << 16
 
 
 class Retelling:
-    """The site at ``url`` behind :attr:`url`; each page that watches is told ``events`` round and round."""
+    """A proxy for the site at ``url``. It sends ``events`` to each connected page in an endless loop.
+
+    While it is running, :attr:`url` is the proxy's own URL.
+    """
 
     def __init__(self, url: str, events: list[dict[str, Any]], per_frame: int, frames_per_s: int) -> None:
         self._site = urlsplit(url).netloc
@@ -39,7 +44,7 @@ class Retelling:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[Retelling]:
-        """Serve from a thread of its own until the end of the block."""
+        """Run the proxy in a separate thread for the duration of the ``with`` block."""
         opened, ended = threading.Event(), asyncio.Event()
         thread = threading.Thread(target=lambda: asyncio.run(self._serve(opened, ended)))
         thread.start()
@@ -52,58 +57,60 @@ class Retelling:
             thread.join()
 
     async def _serve(self, opened: threading.Event, ended: asyncio.Event) -> None:
-        async with serve(self._tell, HOST, 0, compression=None) as teller:
-            inner = teller.sockets[0].getsockname()[1]
-            door = await asyncio.start_server(lambda *ends: self._pass(inner, *ends), HOST, 0)
-            self.url = f"http://{HOST}:{door.sockets[0].getsockname()[1]}"
+        async with serve(self._serve_page, HOST, 0, compression=None) as replay_server:
+            replay_port = replay_server.sockets[0].getsockname()[1]
+            proxy = await asyncio.start_server(lambda *streams: self._forward(replay_port, *streams), HOST, 0)
+            self.url = f"http://{HOST}:{proxy.sockets[0].getsockname()[1]}"
             self._loop = asyncio.get_running_loop()
             opened.set()
             await ended.wait()
-            door.close()
+            proxy.close()
 
-    async def _pass(self, inner: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Bytes to and fro; the first line of a connection says to whom."""
+    async def _forward(
+        self, replay_port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Forward one connection to the replay server if it requests the live websocket, else to the site."""
         first = await reader.read(CHUNK_BYTES)
         host, port = self._site.split(":")
-        if first.startswith(LIVE):
-            port = str(inner)
-        onward, back = await asyncio.open_connection(host, int(port))
-        back.write(first)
-        # Cancelled at the end of the thread, with whatever connections a browser still keeps.
+        if first.startswith(LIVE_SOCKET_REQUEST):
+            port = str(replay_port)
+        upstream_reader, upstream_writer = await asyncio.open_connection(host, int(port))
+        upstream_writer.write(first)
+        # Connections that the browser still has open are cancelled when the thread's event loop shuts down.
         with contextlib.suppress(asyncio.CancelledError):
-            await asyncio.gather(_copy(reader, back), _copy(onward, writer))
+            await asyncio.gather(_copy(reader, upstream_writer), _copy(upstream_reader, writer))
 
-    async def _tell(self, page: ServerConnection) -> None:
-        """The site's first key frame, then the same events again and again, at the rate of a site."""
+    async def _serve_page(self, page: ServerConnection) -> None:
+        """Send a page the real site's key frame (a snapshot of the state), and then replay the events."""
         assert page.request is not None
         cookie = page.request.headers["Cookie"]
         address, origin = f"ws://{self._site}/ws/live/", Origin(f"http://{self._site}")
-        signed_in = {"Cookie": cookie}
-        async with connect(address, origin=origin, additional_headers=signed_in, max_size=None) as site:
+        headers = {"Cookie": cookie}
+        async with connect(address, origin=origin, additional_headers=headers, max_size=None) as site:
             key = json.loads(await site.recv())
         assert key["type"] == "key", key["type"]
-        heard = asyncio.ensure_future(_drain(page))
+        draining = asyncio.ensure_future(_drain(page))
         with contextlib.suppress(ConnectionClosed):
             await page.send(json.dumps(key))
-            await self._tell_on(page, key["q"])
-        await heard
+            await self._replay(page, key["q"])
+        await draining
 
-    async def _tell_on(self, page: ServerConnection, q: int) -> None:
+    async def _replay(self, page: ServerConnection, q: int) -> None:
         events = itertools.cycle(self._events)
         begun = time.monotonic()
         for number in itertools.count():
             await asyncio.sleep(begun + number / self._frames_per_s - time.monotonic())
             now_us = time.time_ns() // 1_000
-            told = []
+            batch = []
             for event in itertools.islice(events, self._per_frame):
                 q += 1
-                told.append({**event, "q": q, "ts": now_us})
-            frame = {"type": "frame", "f": number, "events": told, "dropped": 0}
+                batch.append({**event, "q": q, "ts": now_us})
+            frame = {"type": "frame", "f": number, "events": batch, "dropped": 0}
             await page.send(json.dumps(frame, separators=(",", ":")))
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Pass on until either side is gone."""
+    """Copy bytes until either side closes the connection."""
     with contextlib.suppress(ConnectionError):
         while chunk := await reader.read(CHUNK_BYTES):
             writer.write(chunk)
@@ -112,7 +119,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def _drain(page: ServerConnection) -> None:
-    """A page acknowledges each frame."""
+    """Read and discard the acknowledgements that the page sends for each frame."""
     with contextlib.suppress(ConnectionClosed):
         async for _ in page:
             pass
