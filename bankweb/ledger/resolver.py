@@ -26,7 +26,7 @@ from consensus.protocol.types import parse_tx_id
 
 _log = logging.getLogger(__name__)
 
-TOGETHER_MAX: Final = 1_000
+RESOLVING_MAX: Final = 1_000
 """Maximum number of transactions that are resolved concurrently."""
 INHERITED_MAX: Final = 20_000
 """Maximum number of unknown transactions that are taken over from earlier processes."""
@@ -75,10 +75,10 @@ class Resolver:
                 continue
             # New ones first, since thousands may wait for a cluster that is down.
             due.sort(key=lambda entry: entry.wait_s)
-            for entry in due[:TOGETHER_MAX]:
+            for entry in due[:RESOLVING_MAX]:
                 entry.wait_s = min(2 * entry.wait_s, WAIT_MAX_S)
                 entry.due_s = now + entry.wait_s
-            requests = (self._ask(entry.ended) for entry in due[:TOGETHER_MAX])
+            requests = (self._ask(entry.ended) for entry in due[:RESOLVING_MAX])
             for error in await asyncio.gather(*requests, return_exceptions=True):
                 if error is not None:
                     _log.error("a transaction stays in doubt", exc_info=error)

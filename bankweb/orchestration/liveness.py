@@ -24,7 +24,7 @@ SILENT_S: Final = 3.5
 """The silence timeout: 1 s between reports, plus 2 s of delay, plus 0.5 s for transport."""
 WATCHED_SILENT_S: Final = 2.5
 """The timeout while a live page is open, because nodes then report at least twice a second."""
-PATIENT_S: Final = 2 * SILENT_S
+SLOW_NODE_TIMEOUT_S: Final = 2 * SILENT_S
 """The longer timeout for a node that was recently slow."""
 CALM_S: Final = 60.0
 """How long a slow node keeps the longer timeout."""
@@ -61,7 +61,7 @@ class Pulse:
 
         If it arrives just after the timeout ``silent_s``, the node is slow.
         """
-        if silent_s < now_s - self._last_s <= PATIENT_S:
+        if silent_s < now_s - self._last_s <= SLOW_NODE_TIMEOUT_S:
             self._slow_at_s = now_s
         self._last_s = now_s
 
@@ -74,5 +74,5 @@ class Pulse:
 
         ``silent_s`` is the timeout for a node that was not slow recently.
         """
-        timeout_s = PATIENT_S if now_s - self._slow_at_s < CALM_S else silent_s
+        timeout_s = SLOW_NODE_TIMEOUT_S if now_s - self._slow_at_s < CALM_S else silent_s
         return now_s - self._last_s > timeout_s

@@ -20,7 +20,7 @@ EXCESS_LEAST: Final = 0.01
 factor ``EXCESS`` and by this absolute margin."""
 SETTLED_PCT: Final = 25.0
 """Below this cross-cluster share, the groups are already together. The planner has the same threshold."""
-UNEVEN_PCT: Final = 5.0
+IMBALANCE_MIN_PCT: Final = 5.0
 """If the busiest cluster is this far above the mean, the planner makes a plan just to balance the load."""
 ANYBODY: Final = "accounts trade with all others alike, not in groups that a plan could bring together"
 SETTLED: Final = "accounts that trade with each other share a cluster already"
@@ -37,7 +37,7 @@ def doubt(sample: Sample, blocks: Ids, k: int) -> str:
     load = sample.load(blocks, k)
     # The imbalance that sampling noise alone can cause: two standard deviations, in percent.
     chance_pct = 200 * (k / max(int(load.sum()), 1)) ** 0.5
-    if 100 * (load.max() / max(float(load.mean()), 1.0) - 1) > UNEVEN_PCT + chance_pct:
+    if 100 * (load.max() / max(float(load.mean()), 1.0) - 1) > IMBALANCE_MIN_PCT + chance_pct:
         return ""
     if not has_groups(sample, blocks, k):
         return ANYBODY

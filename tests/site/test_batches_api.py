@@ -143,7 +143,7 @@ async def test_thousands_in_doubt_are_all_settled_and_a_repetition_asks_once(
     from bankweb.ledger import records, resolver
     from bankweb.ledger.models import Kept
 
-    monkeypatch.setattr(resolver, "TOGETHER_MAX", 100)
+    monkeypatch.setattr(resolver, "RESOLVING_MAX", 100)
     count = 1_050
     bank.verdicts = ["lost", "unknown"] * count
     items = [{"sender": 1 + n // 2 % 2, "receiver": 2 - n // 2 % 2, "amount": 1} for n in range(count)]

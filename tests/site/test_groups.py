@@ -75,6 +75,6 @@ def test_an_uneven_load_is_worth_a_plan_without_groups() -> None:
 
 
 def test_the_planner_has_the_same_bounds() -> None:
-    from bankweb.redistribution.groups import UNEVEN_PCT
+    from bankweb.redistribution.groups import IMBALANCE_MIN_PCT
 
-    assert (SETTLED_PCT, UNEVEN_PCT) == (planner.SETTLED_PCT, planner.LOAD_GAIN_MIN_POINTS)
+    assert (SETTLED_PCT, IMBALANCE_MIN_PCT) == (planner.SETTLED_PCT, planner.LOAD_GAIN_MIN_POINTS)

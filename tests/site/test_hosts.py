@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from bankweb.orchestration import hosts, processes
-from bankweb.orchestration.liveness import PATIENT_S, SILENT_S, WATCHED_SILENT_S, Pulse
+from bankweb.orchestration.liveness import SILENT_S, SLOW_NODE_TIMEOUT_S, WATCHED_SILENT_S, Pulse
 from bankweb.orchestration.node_connections import IDLE_HZ, LIVE_HZ, NodeConnections, connections
 from bankweb.orchestration.nodes import node_row
 from bankweb.rest.problems import Problem
@@ -29,7 +29,7 @@ async def test_a_host_that_is_gone_is_named_with_the_way_back(
     monkeypatch.setattr(NodeConnections, "_give_up", lambda self, node: None)
     for node in (1, 6, 2):
         await until(lambda node=node: connections().nodes[node].reports)
-        connections().nodes[node].pulse.rest(connections().listening.seconds() - PATIENT_S - 1)
+        connections().nodes[node].pulse.rest(connections().listening.seconds() - SLOW_NODE_TIMEOUT_S - 1)
     page = (await site.get("/", token=None)).text
     assert shown(page, "1 6")
     assert "10.20.0.1 is gone" in page

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from bankweb.orchestration.liveness import CALM_S, LOOK_S, PATIENT_S, SILENT_S, Listening, Pulse
+from bankweb.orchestration.liveness import CALM_S, LOOK_S, SILENT_S, SLOW_NODE_TIMEOUT_S, Listening, Pulse
 from tests.site.fakes import FakeWorker, Site, until
 
 
@@ -27,8 +27,8 @@ def test_a_node_that_was_only_late_is_given_more_time_for_a_while() -> None:
     pulse = Pulse()
     pulse.beat(100)
     pulse.beat(105)
-    assert not pulse.is_silent(105 + PATIENT_S - 0.1)
-    assert pulse.is_silent(105 + PATIENT_S + 0.1)
+    assert not pulse.is_silent(105 + SLOW_NODE_TIMEOUT_S - 0.1)
+    assert pulse.is_silent(105 + SLOW_NODE_TIMEOUT_S + 0.1)
     last = 105.0
     while last < 105 + CALM_S:
         last += 1
@@ -39,8 +39,8 @@ def test_a_node_that_was_only_late_is_given_more_time_for_a_while() -> None:
 def test_an_outage_earns_no_patience() -> None:
     pulse = Pulse()
     pulse.beat(100)
-    pulse.beat(100 + PATIENT_S + 1)
-    assert pulse.is_silent(100 + PATIENT_S + 1 + SILENT_S + 0.1)
+    pulse.beat(100 + SLOW_NODE_TIMEOUT_S + 1)
+    assert pulse.is_silent(100 + SLOW_NODE_TIMEOUT_S + 1 + SILENT_S + 0.1)
 
 
 def test_time_in_which_this_process_stood_still_is_no_silence() -> None:
@@ -59,7 +59,7 @@ def _silence(node: int) -> None:
     """As if nothing had come from a node for longer than any node is waited for."""
     from bankweb.orchestration.node_connections import connections
 
-    connections().nodes[node].pulse.rest(connections().listening.seconds() - PATIENT_S - 1)
+    connections().nodes[node].pulse.rest(connections().listening.seconds() - SLOW_NODE_TIMEOUT_S - 1)
 
 
 async def test_a_vanished_node_is_down_everywhere_and_its_connection_closed(
