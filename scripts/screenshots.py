@@ -46,20 +46,27 @@ ALSO_AS_PNG = ("cluster-light", "consensus-light", "transactions-light")
 
 
 ACCOUNT_PAGE_TEXT = (
-    " Every account number on a live page leads there. It says which node differs and why, draws the balance"
-    " since the last reset, and lists the transfers that the site keeps. Changes that it does not keep (of"
-    " benchmarks, batches, test sets) are counted and drawn dashed. Below are the account's clusters, and"
-    " why it moved."
+    " Account numbers on the other pages of the running bank link here. The page:\n\n"
+    "* shows whether a node has a different balance from the others, and why;\n"
+    "* charts the balance since the bank was last reset;\n"
+    "* lists the account's transfers that the site has stored;\n"
+    "* counts the changes that the site does not store (from benchmarks, batch requests and test sets), and"
+    " draws them as dashed lines;\n"
+    "* lists the clusters that have owned the account, and why it moved."
 )
 
 
 class Page(NamedTuple):
-    """A page to capture. ``more`` is extra text that follows the caption in docs/pages.md."""
+    """A page to capture.
+
+    ``caption`` has the form "Title: description". In docs/pages.md, the title becomes a heading, and the
+    description and ``extra_text`` follow it.
+    """
 
     name: str
     path: str
     caption: str
-    more: str = ""
+    extra_text: str = ""
 
 
 class Site:
@@ -133,66 +140,92 @@ def prepare(site: Site) -> list[Page]:
         Page(
             "cluster",
             "/",
-            "The Cluster page: nodes, messages, figures, what happened; scenarios and a transfer",
+            "The Cluster page: the nodes and their messages, throughput, latency and recent events",
         ),
-        Page(
-            "consensus", "/consensus/2/", "Consensus: slots by replica, messages in space and time, ballots"
-        ),
+        Page("consensus", "/consensus/2/", "Consensus: each replica's log, Paxos messages, and elections"),
         Page(
             "transactions",
             "/transactions/",
-            "Transactions: a form that says what a transfer will touch, and a list",
+            "Transactions: a form to send a transfer, and a list of recent transactions",
         ),
-        Page("transaction", f"/transactions/{crossing}/", "A transaction across two clusters, step by step"),
+        Page(
+            "transaction",
+            f"/transactions/{crossing}/",
+            "A transaction: each step of a transfer across two clusters",
+        ),
         Page(
             "account",
             "/accounts/21/",
-            "An account: its balance on each node, and what changed it",
+            "An account: the account's balance on each node, and its history",
             ACCOUNT_PAGE_TEXT,
         ),
-        Page("shards", "/shards/", "Shards: every account by cluster and heat, and over time"),
-        Page("redistributions", "/redistributions/", "Redistributions: which accounts should move"),
+        Page("shards", "/shards/", "Shards: which cluster owns each account, and how busy the account is"),
+        Page(
+            "redistributions", "/redistributions/", "Redistributions: plans to move accounts between clusters"
+        ),
         Page(
             "redistribution",
             f"/redistributions/{plan['id']}/",
-            "A redistribution, from the traffic to the moves",
+            "A redistribution: the observed traffic, and the accounts that were chosen to move",
         ),
-        Page("partition", f"/partitions/{graph['id']}/", "A graph from a file, divided into parts"),
-        Page("benchmarks", "/benchmarks/", "Benchmarks: every parameter in a form, and the runs"),
-        Page("benchmark", f"/benchmarks/{bench['id']}/", "One benchmark, live and afterwards"),
+        Page(
+            "partition",
+            f"/partitions/{graph['id']}/",
+            "A partition: an uploaded graph, divided into parts by the redistribution algorithm",
+        ),
+        Page(
+            "benchmarks",
+            "/benchmarks/",
+            "Benchmarks: a form to start a benchmark, and a list of earlier runs",
+        ),
+        Page("benchmark", f"/benchmarks/{bench['id']}/", "A benchmark: the throughput and latency of a run"),
         Page(
             "compare",
             f"/benchmarks/compare/?run={bench['id']}&run={other['id']}",
-            "Two benchmarks over each other",
+            "A comparison: two benchmark runs side by side",
         ),
-        Page("testsets", "/testsets/", "Test sets: the course's files and one's own"),
-        Page("testset", f"/testsets/{tests['id']}/", "A test set, command by command"),
-        Page("lab", "/lab/", "The lab: simulations, verification, scenarios"),
+        Page(
+            "testsets",
+            "/testsets/",
+            "Test sets: run the test cases of a university course, or upload your own",
+        ),
+        Page(
+            "testset", f"/testsets/{tests['id']}/", "A test set: the result of each command in one test case"
+        ),
+        Page("lab", "/lab/", "The lab: simulations, fault injection and guided scenarios"),
         Page(
             "scenario",
             "/lab/scenarios/kill-the-leader/",
-            "A scenario before it starts: on the live bank, or on one of its own",
+            "A scenario: a guided experiment, on the running bank or on a temporary one",
         ),
         Page(
             "step",
             "/lab/step/?rule=earlier-values&moves=deliver+1-2+Accept,deliver+2-1+Accepted,stand+2",
-            "Break Paxos: deliver each message by hand, with a rule taken away",
+            "Break Paxos: remove a rule, then deliver each message by hand",
         ),
-        Page("verdict", f"/lab/{verdict['id']}/", "The result of a simulated run"),
-        Page("report", "/report/", "The course's fifteen cases, filled in"),
-        Page("recordings", "/recordings/", "Recordings: save, download, upload"),
-        Page("recording", f"/recordings/{run}/", "A recording, played and stepped through"),
+        Page("verdict", f"/lab/{verdict['id']}/", "A simulation: the result of one run"),
+        Page(
+            "report",
+            "/report/",
+            "The report: a university course's results form, filled in for its fifteen test cases",
+        ),
+        Page("recordings", "/recordings/", "Recordings: save, download or upload the bank's events"),
+        Page(
+            "recording",
+            f"/recordings/{run}/",
+            "A recording: play back the recorded events, or step through them",
+        ),
         Page(
             "recorded-map",
             f"/recordings/{run}/?t={now_us()}#map",
-            "Who owned which account: the map of a recording, at its clock's moment",
+            "A recorded shard map: which cluster owned each account at the selected time",
         ),
         Page(
             "recorded-transaction",
             f"/recordings/{run}/?tx={crossing}#steps",
-            "A transaction of a recording, from its events alone",
+            "A recorded transaction: the steps of one transaction, rebuilt from a recording",
         ),
-        Page("help", "/help/", "Help: what the signs mean, the words, the keys"),
+        Page("help", "/help/", "Help: symbols, terms and keyboard shortcuts"),
     ]
 
 
@@ -242,10 +275,15 @@ def write_index(pages: list[Page]) -> None:
     lines = [
         "# The pages",
         "",
-        "Every page of a running bank, light and dark, 1,280 and 390 pixels wide, by `make screenshots`.",
+        "These screenshots show every page of Paxos Bank's site in the light and dark themes.",
+        "Each was taken at two widths, 1,280 and 390 pixels.",
+        "To try the pages yourself, [run a bank](howto/run.md).",
+        "",
+        "`make screenshots` generates the pictures and this file (`scripts/screenshots.py`).",
     ]
     for entry in pages:
-        lines += ["", f"## {entry.caption.partition(':')[0]}", "", f"{entry.caption}.{entry.more}", ""]
+        title, _, description = entry.caption.partition(": ")
+        lines += ["", f"## {title}", "", f"{description[0].upper()}{description[1:]}.{entry.extra_text}", ""]
         lines += [f"![{entry.caption}]({picture_of(entry, 'light', 1280)})", ""]
         lines += ["| dark | narrow | narrow, dark |", "|---|---|---|"]
         cells = (("dark", 1280), ("light", 390), ("dark", 390))
