@@ -1,7 +1,7 @@
 """Finds the files that come with the bank: templates, static files, the default topology, test sets.
 
-In a checkout they are next to the packages. In an installed package they are in ``bankweb/project``. Each of
-the two folders has a ``manage.py``, with which the site and the commands start processes.
+In a checkout they are next to the packages. In an installed package they are in ``bankweb/project``. In both
+cases the folder has a ``manage.py``, which the site and the commands use to start processes.
 """
 
 from __future__ import annotations

@@ -210,7 +210,8 @@ def _spec(name: str) -> ModuleSpec:
 def install() -> None:
     """Install the import hook.
 
-    It comes first, since an old folder may still exist with its ``__pycache__``.
+    It goes first in ``sys.meta_path``, because a leftover ``__pycache__`` can keep an old package's folder in
+    place, and Python would import that folder instead.
     """
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _Finder())

@@ -28,7 +28,7 @@ NO_TEXT: Final = {
     b"\x28\xb5\x2f\xfd": "packed with zstd; unpack it",
     b"7z\xbc\xaf": "packed with 7-Zip; unpack it",
 }
-"""The first bytes of binary file formats, with their kind and the remedy."""
+"""Maps the first bytes of binary file formats to a message that says what the file is and what to do."""
 
 
 class NoTextError(ValueError):
@@ -50,7 +50,7 @@ def decoded(data: bytes) -> str:
     try:
         text = data.decode(encoding, "surrogateescape" if encoding == "utf-8-sig" else "strict")
     except UnicodeDecodeError as error:
-        raise NoTextError(f"is no text, though it begins like {encoding.upper()}") from error
+        raise NoTextError(f"is not text, though it begins like {encoding.upper()}") from error
     return printable(text).replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -64,7 +64,7 @@ def check_text(start: bytes) -> None:
         if start.startswith(magic):
             raise NoTextError(f"is {kind}")
     if 0 in start[:4] and encoding_of(start) == "utf-8-sig":
-        raise NoTextError("is no text")
+        raise NoTextError("is not text")
 
 
 def printable(text: str) -> str:

@@ -35,8 +35,8 @@ def opened(path: str | Path) -> io.TextIOWrapper:
 def as_text(file: IO[bytes]) -> io.TextIOWrapper:
     """The text in ``file``, compressed or not, with a line feed at the end of each line.
 
-    Bytes that are not UTF-8 become lone surrogates. So different names in a legacy code page stay different,
-    and the code page need not be guessed. :func:`.spreadsheets.printable` turns them into letters.
+    Bytes that are not UTF-8 become lone surrogates. This keeps names in a legacy encoding distinct without
+    having to guess the encoding. :func:`.spreadsheets.printable` turns them into letters.
 
     Raises:
         NoTextError: it is not text.
@@ -60,7 +60,7 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
 
 
 def _only_member(file: Any) -> Any:
-    """Open the only file in a ZIP archive, as in a downloaded table; None for several, or a workbook."""
+    """Open the only file in a ZIP archive. Returns None if there are several, as in an Excel workbook."""
     try:
         archive = zipfile.ZipFile(file)
         # Archives made on macOS have an extra metadata entry for each file.

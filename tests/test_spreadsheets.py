@@ -63,7 +63,7 @@ def test_the_text_of_a_file_piece_by_piece(form: str, tmp_path: Path) -> None:
         (zipped("a.csv", "b.csv"), "an archive of several files; save the sheet as CSV"),
         (b"PK\x03\x04...", "cannot be unpacked"),
         (b"%PDF-1.7", "is a PDF"),
-        (b"\x7fELF\x02\x01\x00\x00"[3:], "is no text"),
+        (b"\x7fELF\x02\x01\x00\x00"[3:], "is not text"),
     ],
 )
 def test_what_holds_no_text_is_named(data: bytes, words: str) -> None:

@@ -19,7 +19,9 @@ ASK_TIMEOUT_S: Final = 1.0
 
 Status = dict[str, Any]
 Ask = Callable[..., Coroutine[Any, Any, Any]]
-"""A function ``await ask(node, command, **arguments)`` that returns the reply's body, or None without one."""
+"""A function ``await ask(node, command, **arguments)``. It returns the reply's body, or None if no reply
+came.
+"""
 
 
 class AdminClient:
@@ -157,8 +159,8 @@ class AdminClient:
 
         Each reset starts a new numbered *incarnation* of the bank. Returns that number, once every node has
         switched to it and each cluster has a leader. With ``hold_s``, elections are suspended for that time
-        (:meth:`hold`), so that each cluster keeps its first leader even on a busy machine. Pass
-        ``incarnation`` to start one that a restore from a backup has prepared.
+        (:meth:`hold`), so that each cluster keeps its first leader even on a busy machine. After restoring a
+        backup, pass the number of the restored incarnation as ``incarnation``.
 
         Raises:
             TimeoutError: a node did not reply or a cluster had no leader in time.
@@ -182,7 +184,7 @@ class AdminClient:
             await asyncio.gather(*(self.call(node, name, timeout_s=timeout_s) for node in nodes))
         reset_args = {"incarnation": incarnation} | ({"hold_ms": 1_000 * hold_s} if hold_s else {})
         await asyncio.gather(*(self.call(node, "reset", timeout_s=timeout_s, **reset_args) for node in nodes))
-        await self.wait(nodes, lambda found: _all_in(found, incarnation, len(nodes)), timeout_s)
+        await self.wait(nodes, lambda found: _all_in_incarnation(found, incarnation, len(nodes)), timeout_s)
         clusters = [cluster.id for cluster in self.topology.clusters if cluster.nodes]
         await self.wait_leaders(clusters, nodes, timeout_s)
         return incarnation
@@ -197,5 +199,5 @@ def leaders_in(statuses: dict[NodeId, Status]) -> dict[ClusterId, NodeId]:
     return leaders
 
 
-def _all_in(statuses: dict[NodeId, Status], incarnation: int, nodes: int) -> bool:
+def _all_in_incarnation(statuses: dict[NodeId, Status], incarnation: int, nodes: int) -> bool:
     return len(statuses) == nodes and all(s["incarnation"] >= incarnation for s in statuses.values())

@@ -1,4 +1,4 @@
-"""Checks the integers that callers pass: accounts, legs, conditions."""
+"""Checks the integers that callers pass to the client, such as account numbers and amounts."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ PAUSE_MAX_S: Final = 0.16
 async def submit_until(client: BankClient, legs: tuple[int, ...], deadline_s: float) -> TxResult:
     """Run a transaction; if it aborts for a :data:`TRANSIENT` reason, run it again until the deadline.
 
-    Each attempt is a separate transaction, submitted only after the final abort of the one before, so that at
+    Each attempt is a separate transaction. It is submitted only after the previous one has aborted, so at
     most one commits. All attempts carry the timestamp of the first one. Under the wait-die rule, an older
     transaction waits for a lock where a younger one aborts, so later attempts are more likely to succeed.
 

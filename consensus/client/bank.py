@@ -31,8 +31,9 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, TxId, payer_o
 class BankClient(ReadingClient):
     """A client for the whole bank. Use it on one event loop; :mod:`consensus.client.sync` is for threads.
 
-    A client from :func:`consensus.client.connect` raises exceptions. By default, a client from the
-    constructor returns every outcome as a result, which suits programs that count outcomes::
+    A client from :func:`consensus.client.connect` raises an exception if a transaction does not commit. A
+    directly constructed client by default returns every outcome as a result, which suits programs that count
+    outcomes::
 
         async with BankClient(topology, secret) as bank:
             result = await bank.transfer(1001, 1002, 5)
@@ -84,10 +85,9 @@ class BankClient(ReadingClient):
     ) -> bool:
         """Wait until the clusters that own ``payers`` have opened the session of a reserved id.
 
-        A cluster can resolve only transactions of sessions that it has opened. A program that stores an id
-        before it submits the transaction, so that a later process can :meth:`resolve` it, must therefore call
-        this before it stores the id. Returns False after ``timeout_s`` (by default, the topology's client
-        deadline), or if the secret is refused.
+        A cluster can resolve only transactions of sessions that it has opened. If you store an id so that
+        another process can :meth:`resolve` it later, call this method before you store it. Returns False
+        after ``timeout_s`` (by default, the topology's client deadline), or if the secret is refused.
 
         Raises:
             ClientError: ``tx_id`` is not an unused id of this client.
@@ -177,8 +177,8 @@ class BankClient(ReadingClient):
             legs: ``[(account, delta), …]``, or the same values as a flat sequence.
             conditions: ``[(account, kind, value), …]``, or the same values as a flat sequence.
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
-            tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If it is given and the client has
-                ``raises`` set, :meth:`resolve` finds the outcome even if this call is cancelled.
+            tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If you pass an id to a client with
+                ``raises=True``, :meth:`resolve` finds the outcome even if this call is cancelled.
             age_us: the timestamp of the first attempt, if this is a retry; see :meth:`submit_nowait`.
             keep: make the nodes trace this transaction completely. It is ignored if ``tx_id`` is given.
 
@@ -187,7 +187,7 @@ class BankClient(ReadingClient):
             ClientSaturatedError: too many transactions are pending already.
             ClientError: ``tx_id`` is not an unused id of this client.
             UnknownAccountError, AbortedError, RefusedError, OutcomeUnknownError, SecretError: the transaction
-                did not commit. Only a client with ``raises`` raises these.
+                did not commit. Raised only if the client has ``raises=True``.
         """
         flat_legs = flatten(legs, 2, "legs")
         flat_conditions = flatten(conditions, 3, "conditions")
@@ -209,7 +209,7 @@ class BankClient(ReadingClient):
         return checks.committed(result) if self._raises else result
 
     def _leave_open(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
-        """Keep a cancelled transaction unsettled, so that :meth:`resolve` can still find its outcome."""
+        """Record a cancelled transaction's outcome as unknown, so that :meth:`resolve` can still find it."""
         session = self._sessions.get(tx_id.session)
         if session is None:
             return
@@ -238,8 +238,8 @@ class BankClient(ReadingClient):
 
         Args:
             tx_id: the transaction.
-            cluster: the cluster to ask first if the client cannot derive it from its own records or
-                ``payer``.
+            cluster: the cluster to ask first. Used only if the client has no record of the transaction and
+                ``payer`` does not identify a cluster.
             payer: the account of the first debited leg. Pass it for a transaction of another client: if the
                 account has moved, the wrong cluster could otherwise report an abort for a transaction that
                 commits elsewhere. Not needed for a transaction of this client.
@@ -249,7 +249,7 @@ class BankClient(ReadingClient):
             ValueError: ``payer`` is not an integer.
             UnknownTransactionError: the transaction is not from this client, and neither a cluster nor an
                 account of the bank was given.
-            OutcomeUnknownError: there is no answer by the deadline, for a client with ``raises``.
+            OutcomeUnknownError: there is no answer by the deadline, and the client has ``raises=True``.
         """
         result = await self._resolved(tx_id, cluster, payer, deadline_s)
         return checks.committed(result) if self._raises and result.outcome == UNKNOWN else result

@@ -25,28 +25,32 @@ SILENT_S: Final = 0.1
 """If the leader sends nothing for this long while requests are pending, the client asks it whether it still
 leads."""
 DEAF_S: Final = 0.15
-"""If the leader sends nothing for this long, the client asks the other nodes, too. It does not do so earlier:
-it has to connect to each of them first, and a slow leader would be slowed down further by all its clients."""
+"""If the leader sends nothing for this long, the client asks the other nodes, too. Asking them earlier would
+be costly: every client would connect to every node, which would slow down a leader that is merely busy.
+"""
 IDLE_S: Final = 2.0
-"""Nodes' reports of a lost majority are discarded if the client has not probed for this long."""
+"""If the client has not probed for this long, it discards the nodes' earlier reports of a lost majority."""
 PROBE_WAIT_MAX_S: Final = 0.4
-"""Maximum time between two probes. The interval starts at ``SILENT_S`` and doubles up to this."""
+"""Maximum time between two probes. The interval starts at ``SILENT_S`` and doubles until it reaches this
+value.
+"""
 RESEND_S: Final = 0.15
-"""Time until the second attempt. The delay doubles with each further attempt, up to eight times this."""
+"""Time until the second attempt. The delay doubles with each further attempt, up to 8 * RESEND_S."""
 PATIENCE_S: Final = 0.35
-"""Extra resend delay while the leader answers other requests, since it then has the first copy already."""
+"""Added to the resend delay while the leader answers other requests, because it probably has the request."""
 RETRY_MIN_S: Final = 0.005
 RETRY_MAX_S: Final = 0.5
 """Bounds of the wait after a refusal; the node's ``retry_after_ms`` applies within them."""
 RETRY_PLAIN_S: Final = 0.05
 """Wait after a refusal without ``retry_after_ms``."""
 SUBMIT_INTS_MAX: Final = 5_000
-"""Maximum number of integers (numbers, accounts, deltas) in one Submit: at up to 9 bytes each, they fit a
-64 KiB chunk."""
+"""Maximum number of integers (sequence numbers, accounts, deltas) in one Submit message. An integer takes up
+to 9 bytes, so the message fits a 64 KiB chunk.
+"""
 
 
 class Host(Protocol):
-    """The client interface that channels use. In its method names, *lane* means channel."""
+    """What a channel needs from the client. In the names below, *lane* is the old word for channel."""
 
     def now(self) -> float:
         """The monotonic clock, seconds."""
@@ -268,7 +272,8 @@ class ClusterChannel:
             if pending.unanswered:
                 pending.unanswered -= 1
         if not message.numbers:
-            # The refusal may be for an Open. It does not cover later transactions, so keep `unanswered`.
+            # A refusal without numbers may be the answer to an Open message. It says nothing about
+            # transactions that were sent after it, so their `unanswered` counts stay as they are.
             refused = [p for p in pendings.values() if p.clusters[0] == self.id and p.attempts]
         node = link.node.id
         self._handle_refusal(
@@ -293,7 +298,8 @@ class ClusterChannel:
             if message.numbers and not refused:
                 # The refusal is for a late copy of a transaction that has already been answered.
                 return
-            # If the session were opened again, a number whose outcome was forgotten could run twice.
+            # Do not reopen the session: the cluster has forgotten its outcomes, so a resent transaction could
+            # run twice.
             self._host.session_lost(session)
             for pending in refused:
                 self._host.give_up(pending)

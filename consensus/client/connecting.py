@@ -43,8 +43,8 @@ def connect(
             default is the folder in ``PAXOS_BANK_DATA``, or else ``var`` in the current folder.
         token: the site's token, if the URL has none; defaults to ``PAXOS_BANK_TOKEN``.
         name: shown in the nodes' logs.
-        timeout_s: seconds to wait for the bank to start and answer. By default, the call waits 10 s for a
-            bank that is starting, and fails immediately if none has been started.
+        timeout_s: seconds to wait for the bank to start and answer. By default, the call waits up to 10 s if
+            the bank is starting, and fails immediately if it is not running.
 
     Entering the context manager, or awaiting the result, raises:
         UnreachableError: no bank runs there; the message says what to do.
@@ -130,7 +130,7 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
 
 
 def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) -> None:
-    """Raise the error for a bank that does not answer, unless it is starting and has time left."""
+    """Raise an error that says why the bank does not answer. Return if it is starting and may yet answer."""
     failures = client.failures
     node, failure = next(iter(failures.items()), (min(client.topology.nodes), "no answer"))
     address = client.topology.nodes[node]

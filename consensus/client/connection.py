@@ -17,9 +17,9 @@ DIAL_TIMEOUT_S: Final = 3.0
 """Timeout of one attempt to connect. It allows for hundreds of clients that connect simultaneously."""
 REDIAL_MIN_S: Final = 0.06
 REDIAL_MAX_S: Final = 0.3
-"""Maximum time between the starts of two attempts. It bounds how late a recovered node is found."""
+"""Maximum interval between attempts to connect, and so the longest delay in noticing that a node is back."""
 UNAUTHORIZED: Final = "status 401"
-"""Part of the failure text of a handshake when the node refuses the secret."""
+"""Text that appears in the handshake error when the node refuses the secret."""
 CLOSE_TIMEOUT_S: Final = 1.0
 
 
@@ -27,7 +27,9 @@ class LinkOwner(Protocol):
     """Receives the events of a :class:`NodeLink`."""
 
     incarnation: int
-    """The bank's reset number, which is stamped on outgoing frames. A node accepts 0 in any incarnation."""
+    """The number that the bank increases at each reset. It is stamped on outgoing frames; 0 is always
+    accepted.
+    """
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         """Called when the node has accepted the ``Hello`` message."""

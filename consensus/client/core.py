@@ -1,8 +1,8 @@
 """The client's machinery: sessions, channels to clusters, replies and deadlines.
 
 It runs on the event loop without a task per transaction. A transaction id consists of a *session* id and a
-*number*. A number is *open* until the client has its outcome, and *settled* after that. An *incarnation* is
-the period between two resets of the bank.
+sequence *number*. A number is *open* until the client has the transaction's outcome, and *settled* after
+that. The bank's *incarnation* is a counter that increases each time the bank is reset.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ TICK_S: Final = 0.05
 OUTSTANDING_MAX: Final = 16_384
 """Maximum number of pending transactions in one client, over all its sessions."""
 SESSIONS_KEPT_MAX: Final = 16
-"""Maximum number of earlier sessions kept so that their unknown transactions can still be resolved."""
+"""Maximum number of earlier sessions kept so that their unknown outcomes can still be resolved."""
 
 _log = logging.getLogger(__name__)
 
@@ -72,7 +72,7 @@ class ClientCore:
 
     A client uses one session for its ordinary transactions. It starts a new one when
 
-    * the span of open numbers reaches its limit, because an unknown transaction was not resolved,
+    * the oldest open number is too far behind the newest (a transaction's outcome has stayed unknown),
     * a cluster has forgotten the session, or
     * the bank was reset.
     """
@@ -177,9 +177,9 @@ class ClientCore:
         This is the hot path: it creates no task and no future. Call it on the event loop only.
 
         Args:
-            legs: a flat tuple (account, delta, account, delta, …) of integers within ±2**62. The cluster
-                aborts transactions with other errors (a sum that is not zero, an account that does not
-                exist).
+            legs: a flat tuple (account, delta, account, delta, …) of integers within ±2**62. The client does
+                not check them: the cluster aborts the transaction if the deltas do not sum to zero or an
+                account does not exist.
             on_done: must not block.
             conditions: a flat tuple of (account, kind, value) triples (see ``messages.entries.Condition``).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class ClientError(Exception):
-    """The call is not possible; nothing was sent, unless a subclass says otherwise."""
+    """Base class of the client's errors. Nothing was sent to the bank, unless a subclass says otherwise."""
 
 
 class UnreachableError(ClientError, ConnectionError):
@@ -34,7 +34,7 @@ class CrossClusterError(ClientError):
         self.clusters = tuple(clusters)
         names = ", ".join(f"c{cluster}" for cluster in self.clusters)
         super().__init__(
-            f"the accounts lie in several clusters ({names}); read those of one cluster at a time, "
+            f"the accounts belong to several clusters ({names}); read those of one cluster at a time, "
             "or use balances()"
         )
 

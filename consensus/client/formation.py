@@ -1,19 +1,20 @@
 """One-time formation of a bank whose nodes are waiting for ``paxos-bank init``.
 
-A node without data cannot determine whether it is new or has lost its disk. If it voted like a new node after
-a loss, the cluster could forget a chosen value. So it waits, and this module coordinates all nodes in three
-steps:
+A node without data cannot determine whether it is new or has lost its disk. If it had lost its disk and voted
+like a new node, the cluster could forget a chosen value. So the node waits, and this module starts all nodes
+together in three steps:
 
-1. It checks that every node answers and that none has data, which shows that the bank is new.
+1. The module checks that every node answers and that none has data, which shows that the bank is new.
 2. Every node records durably that it has never voted.
-3. Every node starts. One that misses the command joins as soon as the others contact it, and votes because
-   of its record. A node without a record has lost its disk, and joins as a non-voting learner.
+3. Every node starts. A node that misses this command joins as soon as the others contact it. It may vote if
+   it has the record from step 2. Otherwise it has lost its disk, and joins as a non-voting learner.
 
 A cluster that is added to a bank is formed in the same way, and joins the bank's current incarnation (the
 period since its last reset).
 
-Formation can be interrupted at any point and repeated. The ``process`` argument makes a node refuse step 2
-if it has restarted since step 1, because it may have lost its disk in between.
+Formation can be interrupted at any point and repeated. A node that has restarted since step 1 refuses step 2,
+because it may have lost its disk in between. It detects the restart from the command's ``process`` argument,
+which identifies the process that answered in step 1.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ async def form(topology: Topology, secret: str) -> bool:
     """
     if not topology.init:
         raise FormationError(
-            "the topology has no `init: true`, so its nodes begin by themselves, with --bootstrap"
+            "the topology has no `init: true`, so its nodes start on their own, with --bootstrap"
         )
     async with AdminClient(topology, secret) as admin:
         replies = await _ask_all(admin, topology, "formation")
@@ -57,8 +58,8 @@ async def form(topology: Topology, secret: str) -> bool:
             if not replies:
                 return False
         _require_all(topology, replies)
-        members = topology_hosts.fingerprint(topology)
-        mismatched = [node for node, answer in replies.items() if answer["members"] != members]
+        fingerprint = topology_hosts.fingerprint(topology)
+        mismatched = [node for node, answer in replies.items() if answer["members"] != fingerprint]
         if mismatched:
             raise FormationError(
                 f"{_node_names(mismatched)} started with another topology; copy the same file to every host "
@@ -75,7 +76,7 @@ async def form(topology: Topology, secret: str) -> bool:
 
 
 def _added_clusters(topology: Topology, replies: dict[NodeId, Any]) -> list[Cluster]:
-    """The clusters of an existing bank in which no node is known to have data.
+    """The clusters that are new to an existing bank: those in which no node is known to have data.
 
     Raises:
         FormationError: such a cluster owns accounts, so its data is lost.

@@ -43,7 +43,10 @@ class Outage:
         self._reports.clear()
 
     def answered(self, node: NodeId, minority: tuple[NodeId, ...], now: float) -> None:
-        """Record an answer. ``minority`` lists the members that ``node`` reaches, if they are a minority."""
+        """Record an answer.
+
+        ``minority`` lists the members that ``node`` can reach; it is empty for a majority.
+        """
         self._asked_s.pop(node, None)
         if minority:
             self._reports[node] = (now, minority)

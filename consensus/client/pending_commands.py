@@ -1,7 +1,7 @@
-"""The commands of one operator connection: numbered, sent, and matched with the node's replies.
+"""Numbers and sends the commands of one operator connection, and matches the node's replies to them.
 
-The connection may be one that this process dialled (:mod:`consensus.client.operator`) or one that the node
-dialled (the site's ``/ws/worker/``). Commands are listed in docs/protocol.md.
+Either this process opened the connection (:mod:`consensus.client.operator`), or the node opened it to the
+site's ``/ws/worker/``. Commands are listed in docs/protocol.md.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class PendingCommands:
         return reply.body
 
     def on_reply(self, reply: CommandReply) -> None:
-        """Return ``reply`` to the call that waits for it. A reply after its timeout is ignored."""
+        """Pass ``reply`` to the call that waits for it. It is ignored if that call has timed out."""
         future = self._replies.get(reply.id)
         if future is not None and not future.done():
             future.set_result(reply)

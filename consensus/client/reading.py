@@ -66,15 +66,15 @@ class ReadingClient(ClientCore):
         Args:
             accounts: up to 1,000 ids.
             level: the consistency level; docs/explanation/consistency.md defines the levels.
-            bound_ms: maximum age of the values, for BOUNDED.
-            versions: minimum version of each account, for RYW (read your writes), in the order of
-                ``accounts``.
+            bound_ms: maximum age of the values, if the level is BOUNDED.
+            versions: minimum version of each account, in the order of ``accounts``, if the level is RYW (read
+                your writes).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
 
         Raises:
             ValueError: there are no accounts or too many, or one is not an integer.
-            CrossClusterError: the accounts lie in several clusters; use :meth:`balances` instead.
-            ReadError, SecretError: there is no answer by the deadline, for a client with ``raises``.
+            CrossClusterError: the accounts belong to several clusters; use :meth:`balances` instead.
+            ReadError, SecretError: there is no answer by the deadline, and the client has ``raises=True``.
         """
         ids = flatten(accounts, 1, "accounts")
         if not 1 <= len(ids) <= READ_ACCOUNTS_MAX:

@@ -1,9 +1,9 @@
 """The pending reads of a client: batched per event-loop iteration, and retried until their deadline.
 
-Linearizable and lease reads go to the leader. While the client cannot reach it, they go to any other node,
-which asks the leader for a read index. Reads of the other levels are spread over the followers; if a follower
-cannot answer one, it goes to the leader immediately. Reads are idempotent, so they are retried freely and
-never end ``unknown``.
+Linearizable and lease reads go to the leader. While the client cannot reach the leader, they go to any other
+node, which asks the leader for a read index. Reads at the weaker consistency levels are spread over the
+followers; a read that a follower refuses is sent to the leader immediately. Reads are idempotent, so they are
+retried freely and their result is never ``unknown``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ BOUND_MS_DEFAULT: Final = 1_000
 """Default maximum age for bounded reads."""
 FOLLOWER_LEVELS: Final = frozenset((Level.RYW, Level.BOUNDED, Level.EVENTUAL))
 WAIT_SHARE: Final = 0.9
-"""A node may hold a read for this share of the time to its deadline, so that a refusal arrives in time."""
+"""Share of the time to a read's deadline that a node may wait. The rest lets its refusal arrive in time."""
 
 VERSION_LOST: Final = (
     "account {}: the bank does not have the version that was seen before; it was reset, or restored from an"
@@ -206,7 +206,7 @@ class Reads:
     def _needs_a_leader(self, read: PendingRead) -> bool:
         """Whether no node can answer ``read`` without a leader.
 
-        For a level that followers may answer, that is established after an attempt at each node.
+        If followers may answer the read, this is assumed only after every node has been tried.
         """
         if read.item.level not in FOLLOWER_LEVELS:
             return True

@@ -20,7 +20,7 @@ from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
 NUMBERS_MAX: Final = 1_000
 """Maximum number of transactions in one message."""
 FOLLOW_S: Final = 0.02
-"""Wait before the next cluster is asked while the payer's owner is unknown: the account may be migrating."""
+"""Delay before asking the next cluster when the payer's owner is unknown, for example during a migration."""
 _FINAL_REFUSALS: Final = (Refusal.SESSION_EXPIRED, Refusal.SESSION_UNKNOWN, Refusal.UNSUPPORTED)
 
 OnResolved = Callable[[TxResult], None]

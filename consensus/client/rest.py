@@ -59,8 +59,8 @@ class RestApi:
         """Send a request to ``path`` under ``/api/``.
 
         Raises:
-            UnreachableError: there is no response, or the server is not a bank's site. Unless its cause is a
-                ConnectionRefusedError, the site may have received the request.
+            UnreachableError: there is no response, or the server is not a bank's site. The site may have
+                received the request, unless the error's ``__cause__`` is a ConnectionRefusedError.
         """
         try:
             return await asyncio.to_thread(self._request, method, path, body, headers or {}, timeout_s)

@@ -48,12 +48,12 @@ class TxResult(msgspec.Struct, frozen=True):
 
     ``outcome`` is one of
 
-    * ``committed``, ``aborted``: final, from the log;
+    * ``committed``, ``aborted``: the outcome is in the log, and final;
     * ``refused``: the transaction had no effect and will have none;
-    * ``unknown``: an attempt has no answer, so the transaction may have committed or may still commit;
+    * ``unknown``: an attempt got no answer, so the transaction may have committed or may still commit;
       :meth:`BankClient.resolve` makes it final.
 
-    Fields that are expensive to build are properties, because a benchmark only counts most results.
+    Fields that are expensive to build are properties, because a benchmark rarely needs them.
 
     Attributes:
         id: the transaction's id, the same for all attempts.
@@ -168,8 +168,9 @@ def from_outcome(
 ) -> TxResult:
     """Build a final result from the outcome that a cluster has stored.
 
-    ``clusters`` come from the client's shard map, the answering one first. For a committed transaction, the
-    participants are taken from the stored outcome instead, because the map may be out of date.
+    ``clusters`` comes from the client's shard map, and starts with the cluster that answered. For a committed
+    transaction, the participants are taken from the stored outcome instead, because the map may be out of
+    date.
     """
     if stored.status == 0:
         if stored.parts or len(clusters) > 1:

@@ -30,7 +30,7 @@ class RolloutError(Exception):
 
 
 async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: float = BACK_S) -> None:
-    """Restart every node. It can be repeated after a failure.
+    """Restart every node. If this fails, it is safe to call it again.
 
     Raises:
         RolloutError: a node is down, or did not come back.

@@ -10,7 +10,7 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import BALLOT_NONE, AccountId, Ballot, ClusterId, NodeId
 
 REDIRECTS_MAX: Final = 3
-"""Maximum number of consecutive redirects without an outcome, before the client asks every node instead."""
+"""After this many redirects in a row, the client stops following them and asks every node for the leader."""
 
 
 class Directory(ShardMap):
@@ -64,7 +64,7 @@ class Leadership:
 
     Attributes:
         leader: the node to send requests to; 0 if the leader is unknown.
-        ballot: the highest ballot of a reported leader; lower ones are ignored.
+        ballot: the highest leader ballot reported so far. Reports with a lower ballot are ignored.
     """
 
     __slots__ = ("_redirects", "ballot", "cluster", "leader")
@@ -84,8 +84,8 @@ class Leadership:
     def on_leads(self, sender: NodeId, ballot: Ballot, leader: NodeId) -> bool:
         """Process a Leads message, in which ``sender`` reports ``leader`` (0 if it has none).
 
-        Returns whether pending requests must be sent again: to a new leader, or to a leader that was
-        re-elected, because it has dropped the requests of its earlier term.
+        Returns True if pending requests must be sent again, because the leader has changed or was re-elected.
+        A re-elected leader has dropped the requests of its earlier term.
         """
         before, ballot_before = self.leader, self.ballot
         if leader and leader in self.cluster.members and ballot >= self.ballot:

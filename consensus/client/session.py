@@ -1,9 +1,10 @@
 """A client's session: it numbers transactions and tracks which numbers are settled.
 
 A session has an id of 16 random bytes and a counter. Nodes store the outcome of each number until the client
-reports it as settled: every Submit carries ``settled_below``, the number below which the client has all
-outcomes. A number is *open* until it is settled. A transaction whose result is ``unknown`` stays open until
-it is resolved. If it were settled, nodes could not distinguish a late copy of it from a new transaction.
+reports it as settled: every Submit message carries ``settled_below``, and the client has the outcomes of all
+lower numbers. A number is *open* until it is settled. A transaction whose result is ``unknown`` stays open
+until it is resolved. If it were settled, nodes could not distinguish a late copy of it from a new
+transaction.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SESSION_BYTES, ClusterId, NodeId, SessionId
 
 SPAN_MAX: Final = OPEN_NUMBERS_MAX * 3 // 4
-"""Distance between ``settled_below`` and the next number at which the client starts a new session.
+"""The client starts a new session when the next number is this far ahead of ``settled_below``.
 
-It is below the nodes' limit, because their value of ``settled_below`` lags behind.
+This is less than the nodes' limit, because a node's copy of ``settled_below`` lags behind the client's.
 """
 
 OnDone = Callable[[TxResult], None]
@@ -78,7 +79,7 @@ class Session:
         id: 16 random bytes, which may start with a prefix such as ``types.KEPT_PREFIX``.
         next_number: the number of the next transaction; the first is 1.
         pending: transactions without an answer, ordered by number except for reserved ones.
-        unknown: numbers that ended unknown and were not resolved.
+        unknown: unresolved transactions whose result was ``unknown``, by number.
         opened: clusters that have opened the session.
     """
 
@@ -102,7 +103,8 @@ class Session:
         self.pending: dict[int, Pending] = {}
         self.unknown: dict[int, Unsettled] = {}
         self.opened: set[ClusterId] = set()
-        # Reserved and unknown numbers: they are open, but not in the order of `pending`.
+        # Reserved and unknown numbers. They are open, but `settled_below` cannot find them by looking at the
+        # first key of `pending`.
         self._held: set[int] = set()
         # The last computed `settled_below`. It is a lower bound, so `full` rarely has to recompute it.
         self._settled_below_cache = 1

@@ -44,8 +44,8 @@ class Sessions:
     def begin(self, prefix: bytes, earlier_max: int) -> Session:
         """Replace the session in use for ``prefix`` by a new one.
 
-        Earlier sessions stay while they have open numbers. If there are more than ``earlier_max``, the oldest
-        ones without a pending transaction are dropped.
+        Earlier sessions are kept while they have open numbers. If more than ``earlier_max`` are left, the
+        oldest ones without a pending transaction are dropped.
         """
         fresh = Session(prefix=prefix)
         if prefix:

@@ -1,4 +1,4 @@
-"""The client for programs that reach a bank's site, but not its nodes: each call is a REST request."""
+"""The client for programs that can reach a bank's web site but not its nodes. Each call is a REST request."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DEADLINE_MS: Final = 6_000
 """Default deadline of a call. The site itself gives up after the topology's client deadline, 3 s."""
 RETRY_S: Final = 0.25
 FAILURES: Final = frozenset((500, 502, 504))
-"""HTTP statuses with which a site or its proxy fails, possibly after the transaction was submitted."""
+"""HTTP statuses that mean that the site or its proxy failed, possibly after submitting the transaction."""
 REQUESTS_MAX: Final = 10_000
 """Maximum number of requests that are stored so that they can be resent; the oldest are dropped."""
 TOKEN_REFUSED: Final = (
@@ -71,8 +71,9 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
 class SiteClient(BankClient):
     """A :class:`BankClient` without connections to nodes.
 
-    A transaction is sent under an Idempotency-Key until the site answers, so it runs at most once. After an
-    unknown outcome, :meth:`resolve` repeats the request: this runs the transaction if it has not yet run.
+    A transaction is resent until the site answers. Every attempt has the same Idempotency-Key header, so the
+    transaction runs at most once. After an unknown outcome, :meth:`resolve` repeats the request: this runs
+    the transaction if it has not yet run.
     """
 
     accounts_per_read = 1
@@ -125,7 +126,7 @@ class SiteClient(BankClient):
         """Like :meth:`BankClient.submit_nowait`, but rejects ``conditions`` and ignores ``age_us``."""
         self.require_running()
         if conditions:
-            raise ClientError("a site takes no conditions; connect to the bank's data folder instead")
+            raise ClientError("a site does not accept conditions; connect to the bank's data folder instead")
         tx_id = tx_id or self.new_tx_id()
         self.drop_tx_id(tx_id)
         self._requests[tx_id] = legs
@@ -138,7 +139,10 @@ class SiteClient(BankClient):
     async def _transact(
         self, tx_id: TxId, legs: tuple[int, ...], until_s: float, was_sent: bool = False
     ) -> TxResult:
-        """Send a transaction. If it ``was_sent`` before, it may have run, so any error means ``unknown``."""
+        """Send a transaction.
+
+        If ``was_sent`` is set, an earlier copy may have run, so errors mean ``unknown``.
+        """
         started = self.now()
         body = {"legs": [legs[at : at + 2] for at in range(0, len(legs), 2)]}
         answer, maybe_received = await self._ask(

@@ -20,8 +20,8 @@ T = TypeVar("T")
 class SyncBankClient:
     """:class:`~consensus.client.bank.BankClient` with blocking calls. It is thread-safe.
 
-    :func:`consensus.client.connect` gives a client that raises exceptions; a constructed one returns every
-    outcome as a result::
+    :func:`consensus.client.connect` gives a client that raises an exception if a transaction does not commit.
+    A directly constructed client returns every outcome as a result::
 
         with SyncBankClient(topology, secret) as bank:
             print(bank.transfer(1001, 1002, 5).outcome)

@@ -1,8 +1,9 @@
 """Inputs and outputs of :meth:`Replica.step`.
 
-Times are microseconds of a monotonic clock (``now_us``). The replica does no I/O. Its caller (the worker in
-``node``, or ``simulation``) appends ``persist`` to the journal, sends each of ``sends`` once the journal is
-synced up to its ``after``, sends ``replies`` to clients, and reports back with :class:`Persisted`,
+Times are microseconds of a monotonic clock (``now_us``). The replica does no I/O. Its caller, which is
+``node`` or ``simulation``, carries out the :class:`Outputs` of each step. It appends the records in
+``persist`` to the journal, and sends ``replies`` to clients. It sends each message in ``sends`` once the
+journal is synced up to that message's ``after`` position. It reports back with the inputs :class:`Persisted`,
 :class:`Wake` and :class:`CheckpointDone`.
 """
 
@@ -31,7 +32,7 @@ class Recovered(msgspec.Struct):
     bootstrap: bool
     """Whether the incarnation was just created.
 
-    The node has then implicitly promised ballot (1, first node).
+    If so, the node starts as if it had promised the ballot (1, the cluster's first leader).
     """
     learner: bool
     """Whether synced records may have been lost. The node must then not vote until it has caught up."""
@@ -123,7 +124,7 @@ class Move(msgspec.Struct, frozen=True, gc=False):
 
 
 class InputGroup(msgspec.Struct, frozen=True, gc=False):
-    """All inputs of one event-loop iteration, in order. The replica applies and proposes once for all."""
+    """All inputs of one event-loop iteration, in order, so that the replica handles them in a single step."""
 
     inputs: list[Input]
 

@@ -1,8 +1,8 @@
 """The connection that a node opens to the site, for commands and telemetry.
 
-The site is the Django process. It has the role of an operator, but unlike other operators it does not connect
-to the node: the node connects to the site, sends a ``Hello``, and then executes the site's commands. Nodes do
-not depend on the site; they work while it is down.
+The site is the Django process. It acts as an operator, but the connection goes the other way: the node
+connects to the site, sends a ``Hello``, and then executes the site's commands. Nodes do not depend on the
+site; they work while it is down.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class LamportClock:
-    """Counts the events of a node. Its time is never below that of a received frame."""
+    """Counts the events of a node. It is never behind the timestamp of a received frame."""
 
     __slots__ = ("now",)
 

@@ -136,7 +136,7 @@ class Reconnecting:
             if self.failure != self._logged_failure:
                 self._logged_failure = self.failure
                 _log.log(self._log_level, "no connection to %s: %s", self._target.name, self.failure)
-            # The attempt's duration counts towards the back-off, so a timeout is retried immediately.
+            # The attempt's duration counts towards the back-off: after a timeout, there is no wait.
             pause = max(wait, REFUSED_WAIT_S) if self._refused else wait
             await asyncio.sleep(started + pause * random.uniform(0.5, 1.0) - loop.time())
             wait = min(wait * 2, max_wait)

@@ -58,7 +58,7 @@ OPERATORS_MAX: Final = 16
 """Connections reserved for operators, in addition to those of clients."""
 HELLO_TIMEOUT_S: Final = 5.0
 TLS_TIMEOUT_S: Final = 4.0
-"""Timeout of a TLS handshake. Shorter than the hello timeout, so TLS has succeeded or failed by then."""
+"""Timeout of a TLS handshake. It is shorter than ``HELLO_TIMEOUT_S``, so that it expires first."""
 _MALFORMED: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
 """Close codes that count as malformed frames. In RFC 6455, 1002 is a protocol error, 1007 invalid data."""
 _FROM_OTHER_CLUSTER: Final = frozenset((*get_args(TxnMessage), *get_args(MigrationMessage)))

@@ -1,8 +1,9 @@
 """TCP connections that recover soon after a network outage.
 
 TCP doubles its timeout before each retransmission. After an outage, an existing connection therefore stays
-stuck for about as long as the outage lasted, and a new one that was started during the outage opens late. To
-avoid that, :func:`connect` makes parallel attempts, and :func:`unanswered` detects stuck connections.
+stuck for about as long as the outage lasted, and an attempt to connect that began during the outage is
+delayed too. To avoid that, :func:`connect` makes parallel attempts, and :func:`unanswered` detects stuck
+connections.
 """
 
 from __future__ import annotations
@@ -112,7 +113,7 @@ def is_local(host: str) -> bool:
 
 
 def unanswered(sock: Any) -> bool:
-    """Whether retransmissions have had no acknowledgement for :data:`UNANSWERED_MS`.
+    """Whether the socket has been retransmitting without an acknowledgement for :data:`UNANSWERED_MS`.
 
     The socket option ``TCP_USER_TIMEOUT`` is not suitable: it also closes connections to a process that is
     alive but does not read for a while, such as a busy site. That process's receive buffer fills up (a zero

@@ -50,7 +50,7 @@ _IDLE_MESSAGES_MAX: Final = 64
 OnFrame = Callable[[int, list[Any]], None]
 """Called with the incarnation and the messages of one frame."""
 OnLost = Callable[[str], None]
-"""Called once, with the reason for which the connection has ended."""
+"""Called once when the connection ends, with the reason."""
 OnRequest = Callable[["Wire", Request], Response]
 
 _log = logging.getLogger(__name__)
@@ -85,7 +85,7 @@ class Wire(asyncio.Protocol):
         self.on_lost = on_lost
         self.on_open: Callable[[], None] | None = None
         self.on_sent: Callable[[list[bytes], int], None] | None = None
-        """Called for each outgoing frame, with its encoded messages and the count of messages sent earlier.
+        """Called for each outgoing frame, with its encoded messages and the number sent before them.
         """
         self.on_dirty: Callable[[Wire], None] | None = None
         """Called when the first message is queued. It must schedule :meth:`flush` for the end of this
@@ -348,14 +348,14 @@ class Wire(asyncio.Protocol):
         self._feed(data[offset:] if offset else data)
 
     def _stores_idle(self) -> bool:
-        """Whether to buffer a pong as an idle message. Nodes send these only on connections they dialled."""
+        """Whether to buffer a pong as an idle message. Only the dialling node sends idle messages."""
         return self._masker is None and self.clock is not None and len(self._beats) < _IDLE_MESSAGES_MAX
 
     def process_idle(self) -> bool:
         """Process the idle messages that have arrived. Returns whether there were any.
 
         They are deferred until the next message arrives or this method is called. A process wakes up with
-        cold CPU caches, so deferring this work saves most of the cost of an idle cluster.
+        cold CPU caches, so handling several in one wakeup saves most of an idle cluster's CPU time.
         """
         if not self._beats:
             return False

@@ -54,7 +54,7 @@ class Ring:
         self.position = 0
 
     def add(self, values: Iterable[int]) -> None:
-        """Append ``values``, except those outside the type's range: no account has such a number."""
+        """Append ``values``. Those that do not fit the array's type are skipped: they are not accounts."""
         buffer, at, mask = self._values, self.position, self._capacity - 1
         for value in values:
             try:

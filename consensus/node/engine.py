@@ -35,7 +35,10 @@ _NEVER: Final = float("inf")
 _FAR_US: Final = 1 << 61
 """A replica whose next deadline is later than this needs no timer."""
 _MOVE_TIMER_US: Final = 80_000
-"""Re-arm a stale timer once it is this close to firing; followers get messages more often than that."""
+"""An outdated timer is re-armed when it is this close to firing.
+
+A follower hears from its leader more often than this, so its timer is normally re-armed before it fires.
+"""
 _URGENT: Final = frozenset((Heartbeat, HeartbeatAck))
 
 _log = logging.getLogger(__name__)

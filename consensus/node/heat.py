@@ -46,8 +46,8 @@ class Heat:
     def collect(self, now_us: int, ending: bool) -> dict[str, Any] | None:
         """Count the uses since the last call.
 
-        Returns the fields of an event if the window is over or ``ending`` is set, else None. It is called
-        several times per window, so that each call has little to do.
+        Returns the fields of an event if the window is over or ``ending`` is set, else None. Call it several
+        times per window, to spread the counting over time.
         """
         if self._records is not self._access():
             self.restart()

@@ -25,7 +25,7 @@ class Latencies:
         self.since = time.monotonic()
 
     def submitted(self, connection: int, message: Submit, now_us: int) -> None:
-        """Start to measure the first transaction of ``message``, unless its connection has one already."""
+        """Start to measure the first transaction of ``message``, unless one is being measured already."""
         if connection not in self._measured and message.items:
             self._measured[connection] = (message.session, message.items[0].number, now_us)
 

@@ -100,7 +100,7 @@ class OperatorActions:
         }
 
     def allow_formation(self, process: str) -> None:
-        """Record that no member had any data, so that this node may vote as soon as the bank begins.
+        """Record that the whole bank was empty, so that this node may vote as soon as the bank is formed.
 
         ``process`` is the process name that :meth:`formation` returned. If it differs, the node has restarted
         and may have lost its disk, so the command is refused.
@@ -108,7 +108,7 @@ class OperatorActions:
         if not self.waits_for_formation:
             raise CommandError("this node belongs to a bank already")
         if process != self._process:
-            raise CommandError("this node has been restarted meanwhile")
+            raise CommandError("this node has been restarted during formation")
         try:
             self._folder.allow_begin()
         except StorageError as error:
@@ -148,7 +148,7 @@ class OperatorActions:
         return values
 
     def latency(self) -> dict[str, Any]:
-        """Throughput and latency as this node measured them as a leader since the last counter reset."""
+        """The throughput and latency measured while this node was leading, since the last counter reset."""
         seconds = time.monotonic() - self._latencies.since
         committed = self.replica.ctx.counters["transactions_committed"]
         return {

@@ -51,7 +51,7 @@ EXIT_BROKEN: Final = 1
 EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
 GC_THRESHOLDS: Final = (50_000, 20, 50)
-"""High thresholds, so that the garbage collector runs rarely. Messages are untracked, and cycles are rare."""
+"""High, so that the garbage collector runs rarely. It does not track messages, and cycles are rare."""
 
 _log = logging.getLogger(__name__)
 
@@ -295,10 +295,10 @@ class Node(OperatorActions):
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
         """Switch to the incarnation that ``node`` has reported, if it is newer than this node's.
 
-        A learner (a node that does not vote because it may have lost data) stays a learner. It may have voted
-        in the new incarnation and lost the record of that, unless the command ``allow_formation`` has ruled
-        this out. Until that command, a node without data follows only members of its own cluster. If none of
-        them has data either, the cluster may be a newly added one.
+        A learner (a node that does not vote because it may have lost data) stays a learner: it may have voted
+        in the new incarnation and forgotten it. Only the command ``allow_formation`` rules that out. Before
+        that command, a node without data accepts an incarnation only from its own cluster, because the whole
+        cluster may be new and must then wait to be formed.
         """
         if incarnation > self.incarnation and not self.faults.failed:
             learner = self.replica.acceptor.learner and not self._folder.may_begin()
@@ -372,7 +372,7 @@ class Node(OperatorActions):
             return
         leads = self.replica.leads
         if not leads:
-            self.process_idle()  # idle messages update a follower's freshness bound
+            self.process_idle()  # buffered heartbeats show how fresh a follower's state is
         if incarnation not in (self.incarnation, 0):
             self._counts["frames_stale"] += 1
             self._server.send_incarnation(connection)

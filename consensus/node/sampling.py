@@ -43,9 +43,9 @@ def kept_in(message: Any) -> list[str]:
 class KeptLimit:
     """Limits the events of kept transactions to about :data:`KEPT_EVENTS_PER_S`.
 
-    Above the limit, a share of the transactions is recorded, each with all of its events. The share depends
-    on the traffic of the last second. A hash of their ids selects the transactions, so that all nodes record
-    the same ones.
+    Above the limit, only some of the transactions are recorded, but each with all of its events. Their share
+    depends on the traffic of the last second. They are selected by a hash of their ids, so that all nodes
+    record the same ones.
     """
 
     def __init__(self) -> None:

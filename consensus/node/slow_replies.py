@@ -13,7 +13,7 @@ from consensus.trace.events import hist_bound_us
 SESSIONS_MAX: Final = 1_000
 FRAMES_MAX: Final = 64
 """Maximum number of timed frames per session; the oldest are dropped first."""
-ANSWERS_MIN: Final = 200
+SAMPLES_MIN: Final = 200
 """Number of latencies that are measured before the 99th percentile is recomputed."""
 SHARE: Final = 0.99
 """A reply is slow if it is slower than this share of the measured replies."""
@@ -44,7 +44,7 @@ class SlowReplies:
         """Add a measured latency. ``bucket`` comes from :func:`consensus.trace.events.hist_index`."""
         self._histogram[bucket] += 1
         self._sample_count += 1
-        if self._sample_count >= ANSWERS_MIN:
+        if self._sample_count >= SAMPLES_MIN:
             self.above_us = self._bound_us()
             self._histogram.clear()
             self._sample_count = 0

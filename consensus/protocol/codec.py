@@ -25,7 +25,7 @@ FRAME_BYTES_MAX = 1 << 18
 """A longer frame is refused without decoding. Senders split data at ``CHUNK_BYTES`` where they can."""
 CHUNK_BYTES = 1 << 16
 LAMPORT_MAX = 1 << 53
-"""Bound of Lamport clocks: JavaScript holds such integers exactly, and no node reaches this value."""
+"""Upper limit of Lamport clocks. JavaScript represents integers exactly up to here; no node gets this far."""
 MESSAGES_MAX = 16_384
 """Maximum messages in one frame."""
 
@@ -70,7 +70,7 @@ def decode_frame(data: bytes) -> tuple[int, list[AnyMessage]]:
     """Return (incarnation, messages).
 
     Raises:
-        CodecError: malformed, too large, or an unknown number.
+        CodecError: the frame is malformed or too large, or has a message of an unknown type.
     """
     return decode_stamped(data)[:2]
 
@@ -79,7 +79,7 @@ def decode_stamped(data: bytes) -> tuple[int, list[AnyMessage], int]:
     """Return (incarnation, messages, lamport).
 
     Raises:
-        CodecError: malformed, too large, or an unknown number.
+        CodecError: the frame is malformed or too large, or has a message of an unknown type.
     """
     if len(data) > FRAME_BYTES_MAX:
         raise CodecError(f"frame of {len(data)} bytes is over the limit of {FRAME_BYTES_MAX}")
@@ -94,7 +94,7 @@ def decode_stamped(data: bytes) -> tuple[int, list[AnyMessage], int]:
 
 
 def encode_batch(batch: Batch) -> bytes:
-    """Encode a slot's value. Only the leader that proposes it first does this."""
+    """Encode a slot's value. Later leaders propose the same bytes without encoding again."""
     return _encoder.encode(batch)
 
 
@@ -102,7 +102,7 @@ def decode_batch(value: bytes) -> Batch:
     """Inverse of :func:`encode_batch`.
 
     Raises:
-        CodecError: not a batch, or an unknown entry number.
+        CodecError: the value is not a batch, or has an entry of an unknown type.
     """
     try:
         return _batch.decode(value)

@@ -26,7 +26,7 @@ def _argument(
     """Describe a field of :class:`LinkFault`.
 
     Args:
-        label: the button that causes the fault.
+        label: the text of the button that causes the fault.
         about: what happens, as a sentence.
         state: the description of the faulty link, shown after "link 1 → 2". ``{}`` stands for the value.
         usual: the value that forms suggest and ``verify`` uses.
@@ -50,7 +50,7 @@ class LinkFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @classmethod
     def usual(cls, name: str) -> LinkFault:
-        """The fault with one field set, to the ``usual`` value declared with :func:`_argument`."""
+        """A fault in which only the field ``name`` is set, to its suggested (``usual``) value."""
         (argument,) = (argument for argument in LINK_ARGUMENTS if argument.name == name)
         field: dict[str, Any] = {name: argument.usual if argument.most else True}
         return cls(**field)

@@ -1,4 +1,4 @@
-"""The shard map: which cluster owns each account, by the topology's ranges and the moves learnt since."""
+"""The shard map: which cluster owns each account. It starts from the topology's ranges and tracks moves."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Final
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
-FURTHER: Final = 200
+EXTRA_HINTS: Final = 200
 """The number of other moved accounts that :meth:`ShardMap.hints` appends by default."""
 
 
 class ShardMap:
-    """Owner of each account, for a node, a client or a planner.
+    """The owner of each account, as far as one node, client or planner knows.
 
-    An account belongs to the cluster whose range holds it until it moves. Its epoch counts its moves: a
-    *claim* (account, cluster, epoch) states who owns it after that move. The higher epoch wins, so claims may
-    arrive in any order.
+    Until an account moves, it belongs to the cluster whose range contains it. Its *epoch* counts its moves. A
+    *claim* (account, cluster, epoch) says which cluster owns the account in that epoch. The higher epoch
+    wins, so claims may arrive in any order.
 
     Attributes:
         epochs: epoch of each account that is known to have moved; read-only outside this class.
@@ -38,7 +38,7 @@ class ShardMap:
         self._next = 0
 
     def add_cluster(self, cluster: ClusterId) -> None:
-        """Accept claims of a cluster that was added to the bank."""
+        """Allow claims that name ``cluster``, which was added to the bank."""
         self._clusters.add(cluster)
 
     def owner(self, account: AccountId) -> ClusterId | None:
@@ -58,10 +58,7 @@ class ShardMap:
         return self.epochs.get(account, 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
-        """Record that ``cluster`` owns ``account`` since its ``epoch``-th move.
-
-        Returns whether that is new.
-        """
+        """Record that ``cluster`` owns ``account`` in ``epoch``. Returns whether the map changed."""
         if epoch <= self.epochs.get(account, 0) or cluster not in self._clusters:
             return False
         if account not in self._moved:
@@ -77,7 +74,7 @@ class ShardMap:
             changed = self.update(account, cluster, epoch) or changed
         return changed
 
-    def hints(self, accounts: Iterable[AccountId], further: int = FURTHER) -> tuple[int, ...]:
+    def hints(self, accounts: Iterable[AccountId], further: int = EXTRA_HINTS) -> tuple[int, ...]:
         """Ownership claims for a ``wrong_owner`` refusal: one for each moved account in ``accounts``.
 
         Up to ``further`` other moved accounts are appended, round-robin across calls. A client that has

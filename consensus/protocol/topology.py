@@ -18,9 +18,9 @@ class Node(msgspec.Struct, frozen=True):
     listen: str = ""
     """The address to listen on, if it is not ``host``."""
     tls: str = ""
-    """The folder of the certificates for connections to it; empty for plain sockets."""
+    """The folder of the certificates for connections to this node; empty for plain sockets."""
     life: int = 0
-    """The node's generation number: how often it was replaced by one on another machine or disk."""
+    """The node's generation number: how many times it was replaced, on a new machine or disk."""
 
     @property
     def bind(self) -> str:
@@ -29,9 +29,9 @@ class Node(msgspec.Struct, frozen=True):
 
 
 class Cluster(msgspec.Struct, frozen=True, dict=True):
-    """A Paxos group and the accounts that it owns at first: ``first_account..last_account``.
+    """A Paxos group and its initial accounts, ``first_account..last_account``.
 
-    The range is empty (last < first) if the cluster owns no account at first.
+    The range is empty (last < first) if the cluster starts without accounts.
     """
 
     id: ClusterId
@@ -45,7 +45,7 @@ class Cluster(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def begins_empty(self) -> bool:
-        """Whether it owns no account at first, like a cluster that was added to a running bank."""
+        """Whether it starts without accounts, like a cluster that was added to a running bank."""
         return self.last_account < self.first_account
 
     @property
@@ -91,7 +91,7 @@ class Limits(msgspec.Struct, frozen=True):
     """Maximum total size of the retained slots."""
     segment_bytes: int = 8 << 20
     peer_queue_bytes: int = 8 << 20
-    """Unsent bytes for one peer or client, above which its connection is closed."""
+    """A connection to a peer or client is closed if more than this many bytes are waiting to be sent."""
 
 
 class Topology(msgspec.Struct, frozen=True, dict=True):
@@ -102,7 +102,7 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     timings: Timings = Timings()
     limits: Limits = Limits()
     lease: bool = False
-    """Whether leaders answer ``lease`` reads by their clock alone; must be the same on all nodes."""
+    """Whether leaders answer ``lease`` reads without asking followers; must be the same on all nodes."""
     init: bool = False
     """Whether nodes wait for the ``init`` command instead of bootstrapping the bank themselves."""
     sites: tuple[str, ...] = ()
@@ -130,12 +130,12 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
         return {cluster.id: cluster for cluster in self.clusters}
 
     def with_cluster(self, cluster: ClusterId, nodes: tuple[Node, ...]) -> Topology:
-        """This topology with a further cluster, which owns no account at first."""
+        """This topology with one more cluster, which starts without accounts."""
         added = Cluster(cluster, nodes, self.accounts + 1, self.accounts)
         return msgspec.structs.replace(self, clusters=(*self.clusters, added))
 
     def home(self, account: AccountId) -> Cluster | None:
-        """The cluster that owned ``account`` at first; None when there is no such account."""
+        """The initial owner of ``account``; None when there is no such account."""
         for cluster in self.clusters:
             if cluster.first_account <= account <= cluster.last_account:
                 return cluster

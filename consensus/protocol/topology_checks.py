@@ -103,7 +103,7 @@ _Value = TypeVar("_Value", bound=Hashable)
 def _unique(seen: dict[_Value, str], value: _Value, key: str) -> None:
     if value in seen:
         text = f"{value[0]}:{value[1]}" if isinstance(value, tuple) else value
-        raise TopologyError(f"{key}: {text} is taken already by {seen[value]}")
+        raise TopologyError(f"{key}: {text} is already used by {seen[value]}")
     seen[value] = key
 
 

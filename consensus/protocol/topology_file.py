@@ -1,7 +1,7 @@
-"""Topology files: reads them strictly, checks and generates topologies, writes YAML with comments.
+"""Reads, checks, generates and writes topology files (YAML with comments).
 
-Every error is one line that starts with the key it is about, for example
-``clusters[1].nodes[0].port: must be 1–65535, not 'x'``.
+Every error is one line that starts with the key it is about, for example ``clusters[1].nodes[0].port: must be
+1–65535, not 'x'``.
 """
 
 from __future__ import annotations
@@ -116,8 +116,8 @@ def parse(text: str) -> Topology:
         ),
         timings=_settings(Timings, table.TIMINGS, top.get("timings"), "timings"),
         limits=_settings(Limits, table.LIMITS, top.get("limits"), "limits"),
-        lease=_switch(top.get("lease", False), "lease"),
-        init=_switch(top.get("init", False), "init"),
+        lease=_boolean(top.get("lease", False), "lease"),
+        init=_boolean(top.get("init", False), "init"),
         sites=tuple(_text(url, f"sites[{index}]") for index, url in enumerate(_list(top["sites"], "sites")))
         if "sites" in top
         else (),
@@ -192,7 +192,7 @@ def _list(value: Any, key: str) -> list[Any]:
     return value
 
 
-def _switch(value: Any, key: str) -> bool:
+def _boolean(value: Any, key: str) -> bool:
     if not isinstance(value, bool):
         raise TopologyError(f"{key}: must be true or false, not {abbreviated(value)}")
     return value
@@ -200,7 +200,7 @@ def _switch(value: Any, key: str) -> bool:
 
 def _text(value: Any, key: str) -> str:
     if not isinstance(value, str) or not value.strip() or not value.isprintable():
-        raise TopologyError(f"{key}: must be a text, not {abbreviated(value)}")
+        raise TopologyError(f"{key}: must be a string, not {abbreviated(value)}")
     return value
 
 
@@ -261,7 +261,7 @@ def with_ports(topology: Topology, ports: Iterable[int]) -> Topology:
     """The same topology with other ports, given in node order.
 
     Raises:
-        TopologyError: fewer ports than nodes, or a port twice.
+        TopologyError: there are fewer ports than nodes, or a port appears twice.
     """
     given = iter(ports)
     try:

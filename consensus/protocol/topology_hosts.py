@@ -16,7 +16,7 @@ from consensus.protocol.topology_keys import BASE_PORT, TopologyError
 from consensus.protocol.types import NodeId
 
 EVERYWHERE: Final = "0.0.0.0"
-"""The address that listens on all interfaces."""
+"""The address to bind to in order to listen on all interfaces."""
 TLS_FOLDER: Final = "tls"
 """The folder of the certificates, next to the topology file."""
 
@@ -41,8 +41,9 @@ def generate_hosts(
     Args:
         hosts: the names or addresses at which nodes, sites and clients reach the hosts.
         clusters, nodes, accounts, balance, base_port: as for :func:`generate`.
-        listen: the address that nodes listen on. By default a node listens on its host's address, and on all
-            addresses if the host has a name: many systems resolve their own name to a loopback address.
+        listen: the address that nodes listen on. By default, a node whose host is an IP address listens on
+            that address. If its host is a name, it listens on all interfaces, because many systems resolve
+            their own name to a loopback address.
         sites: URLs of the sites that nodes report to.
         tls: folder of the certificates; "" for plain sockets.
 

@@ -27,7 +27,7 @@ KEPT_PREFIX: Final = b"keep"
 AMBIENT_PREFIX: Final = b"ambi"
 """The session id prefix of the background transfers that the site generates so that a bank is not idle."""
 OPEN_NUMBERS_MAX: Final = 16_384
-"""How many transaction numbers a session may use from its lowest unsettled one (``settled_below``) on."""
+"""A session's transaction numbers must be less than this far ahead of its oldest unanswered one."""
 SESSIONS_MAX: Final = 100_000
 """Maximum sessions per cluster; opening one more evicts the least recently used."""
 
@@ -43,7 +43,7 @@ class Ballot(NamedTuple):
 
 
 BALLOT_NONE: Final = Ballot(0, 0)
-"""Below every ballot a node can propose."""
+"""A ballot that is lower than any that a node can propose."""
 
 
 class TxId(NamedTuple):

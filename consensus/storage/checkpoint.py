@@ -4,9 +4,8 @@ Other programs may open the file with ``sqlite3`` while the node runs (see :mod:
 ``synchronous=FULL`` makes the commit durable. The connection is open only while a checkpoint is written;
 closing it merges the WAL into the file.
 
-A *capture* is the replica's state at one slot, which is read in pieces. Each statement inserts many rows,
-because every call into SQLite releases and reacquires the GIL, and with a call per row the event loop would
-lose time to thousands of these switches.
+A *capture* is the replica's state at one slot, which is read in pieces. Each SQL statement inserts many rows.
+Every call into SQLite releases and reacquires the GIL, so one call per row would slow down the event loop.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Opens the SQLite files of checkpoints, and limits their size while other programs read them.
 
 While a program holds a read transaction, SQLite cannot truncate the WAL, which then grows with every
-checkpoint. Once the WAL is larger than the file, the newest checkpoint moves to a second file, the standby,
-and the reader keeps the first one. When the reader has finished, the checkpoint moves back. If a standby file
-exists, it has the newest checkpoint.
+checkpoint. Once the WAL is larger than the file, the node copies the newest checkpoint to a second file, the
+*standby*, and continues there. The reader keeps the first file. When the reader has finished, the checkpoint
+moves back. If a standby file exists, it has the newest checkpoint.
 """
 
 from __future__ import annotations

@@ -10,9 +10,9 @@ Layout::
       restored-<n>/checkpoint.sqlite3       the state in which incarnation <n> begins, from a backup
 
 An *incarnation* is the period between two resets of the bank. A *learner* is a node that may have lost data
-and does not vote until it has caught up. A new incarnation is written durably under a temporary name. One
-rename activates it, before the node acts in it. The highest incarnation is the active one; earlier ones are
-removed.
+and does not vote until it has caught up. A new incarnation is written durably under a temporary name. A
+single rename then activates it, and only after that does the node use it. The highest incarnation is the
+active one; earlier ones are removed.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 _MAY_BEGIN: Final = "may-begin"
 _NAME: Final = re.compile(r"incarnation-(\d{1,18})")
 UNKNOWN: Final = 0
-"""The incarnation of a node that has lost its folder, until it receives the number from another node."""
+"""Placeholder incarnation of a node with an empty folder, until it learns the real number."""
 
 
 class Opened(NamedTuple):
@@ -142,7 +142,8 @@ class NodeFolder:
     def allow_begin(self) -> None:
         """Record durably that this node has never voted, so that it need not begin as a learner.
 
-        The record is deleted with incarnation 0, when the node starts a new incarnation or loses its folder.
+        The record is a file in the folder of incarnation 0. So it disappears when the node starts a real
+        incarnation or loses its disk.
 
         Raises:
             StorageError: the disk fails.

@@ -13,9 +13,10 @@ another segment, even of one with the same number, are never read as a record.
 
 Recovery must distinguish a torn tail (the last write did not finish) from damage. It relies on two facts: the
 disk writes each sector of 512 bytes completely or not at all, in any order; and one write is in progress at a
-time. So in a sector that the last write did not reach, all bytes after the start of that write are still
-zero. Records start at multiples of 8, so the first eight bytes of a record are in one sector: either they are
-intact, with a length that its check confirms, or the rest of that sector is zero.
+time. So wherever the last write missed a sector, its part of that sector is still zero. Records start at
+multiples of 8, so a record's first eight bytes never span two sectors. After a torn write, these bytes are
+either intact, so that the length passes its check, or they and the rest of their sector are zero. Anything
+else is damage.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ class Verdict(StrEnum):
 
     CLEAN = "clean"
     TORN = "torn"
-    """The last write did not finish. No message has depended on it, so the tail may be cut off."""
+    """The last write did not finish. No message that depends on it was sent, so the tail may be cut off."""
     DAMAGED = "damaged"
     """Synced data is missing."""
 

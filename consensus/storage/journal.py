@@ -85,7 +85,9 @@ class Journal:
         self._flushed_us = 0
         self._next_segment = self._next_identity()
         self._entering: SegmentId | None = None
-        """Set after a roll, to make the next job switch segments; see :attr:`Job.enter`."""
+        """Set when a new segment starts, so that the writer's next job switches files; see
+        :attr:`Job.enter`.
+        """
         self._dropper: threading.Thread | None = None
         self._unsynced: deque[tuple[Position, int]] = deque()
         self._writer = Writer(files, folder, found.current, self._next_segment, self._size, self._notify)

@@ -53,7 +53,7 @@ _first_file: Final = msgspec.json.Decoder(dict[str, int])
 class Tracked(NamedTuple):
     """The state that each new segment repeats at its start, so that older segments can be deleted.
 
-    ``watermark`` is the slot up to which the log is chosen. ``learner`` is whether the node may have lost
+    ``watermark`` is the slot up to which the log is chosen. ``learner`` says whether the node may have lost
     data and must not vote. ``lives`` has the generation number of each replaced member.
     """
 

@@ -21,10 +21,10 @@ from consensus.storage.files import Files, run_in_thread
 from consensus.storage.format import HEADER_BYTES, SegmentId
 
 BATCH_BYTES_MAX: Final = 1 << 20
-"""Size at which a batch is complete; with one more job it is still below ``format.COMMIT_BYTES_MAX``."""
+"""Jobs are merged into one write up to this size. One more job still fits ``format.COMMIT_BYTES_MAX``."""
 SLOW_NS: Final = 5_000_000
 SLOW_FOR_NS: Final = 1_000_000_000
-"""How long all writes go to the thread after one took longer than ``SLOW_NS``."""
+"""After a write that took longer than ``SLOW_NS``, all writes go to the writer's thread for this long."""
 
 
 class Job(NamedTuple):

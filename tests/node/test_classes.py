@@ -11,7 +11,7 @@ from consensus.net.lamport import LamportClock
 from consensus.node.access_stats import AccessCounts
 from consensus.node.heat import Heat
 from consensus.node.sampling import CLASS_PER_S
-from consensus.node.slow_replies import ANSWERS_MIN
+from consensus.node.slow_replies import SAMPLES_MIN
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.messages.client import Item, Outcome, Refusal, Refused, Replies, Status, Submit
 from consensus.protocol.types import Ballot, TxId
@@ -72,7 +72,7 @@ async def test_aborts_and_timeouts_do_not_crowd_each_other_out(desk: Desk) -> No
 
 
 async def test_answers_later_than_99_of_100_are_told_of(desk: Desk) -> None:
-    for _ in range(ANSWERS_MIN):
+    for _ in range(SAMPLES_MIN):
         desk.telemetry.latency(hist_index(1_000))
     numbers = list(range(1, 2 * CLASS_PER_S + 1))
     desk.telemetry.replies.submitted(Submit(SESSION, 0, [Item(n, (1, -5, 2, 5)) for n in numbers]), 10_000)

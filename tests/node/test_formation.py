@@ -87,7 +87,7 @@ async def test_a_node_restarted_since_it_was_asked_gives_no_leave(bank: Bank) ->
     bank.start(2)
     from consensus.client.errors import OperatorError
 
-    with pytest.raises(OperatorError, match="restarted meanwhile"):
+    with pytest.raises(OperatorError, match="restarted during formation"):
         await bank.call(2, "allow_formation", process=before)
     with pytest.raises(OperatorError, match="not every node is known to be empty"):
         await bank.call(2, "form")
@@ -109,7 +109,7 @@ async def test_other_banks_begin_by_themselves(tmp_path: Path) -> None:
     bank.start()
     try:
         await bank.leader()
-        with pytest.raises(FormationError, match="begin by themselves"):
+        with pytest.raises(FormationError, match="start on their own"):
             await form(bank.topology, SECRET)
     finally:
         await bank.close()

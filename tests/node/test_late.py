@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.node.slow_replies import ANSWERS_MIN, FRAMES_MAX, SESSIONS_MAX, SlowReplies
+from consensus.node.slow_replies import FRAMES_MAX, SAMPLES_MIN, SESSIONS_MAX, SlowReplies
 from consensus.protocol.messages.client import Item, Outcome, Replies, Submit
 from consensus.protocol.types import Ballot
 from consensus.trace.events import hist_bound_us, hist_index
@@ -24,7 +24,7 @@ def replies(*numbers: int, session: bytes = ALICE) -> Replies:
 def late() -> SlowReplies:
     """Nearly all answers took about a millisecond."""
     found = SlowReplies()
-    for number in range(ANSWERS_MIN):
+    for number in range(SAMPLES_MIN):
         found.add_sample(hist_index(40_000 if number == 7 else 1_000))
     return found
 

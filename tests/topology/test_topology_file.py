@@ -128,13 +128,13 @@ BAD = {
     "port true": (change("7102", "true"), "clusters[1].nodes[0].port: must be 1–65535, not True"),
     "address twice": (
         change("7102", "7101"),
-        "clusters[1].nodes[0].port: localhost:7101 is taken already by clusters[0].nodes[0].port",
+        "clusters[1].nodes[0].port: localhost:7101 is already used by clusters[0].nodes[0].port",
     ),
     "node id twice": (
         change("{id: 2, host", "{id: 1, host"),
-        "clusters[1].nodes[0].id: 1 is taken already by clusters[0].nodes[0].id",
+        "clusters[1].nodes[0].id: 1 is already used by clusters[0].nodes[0].id",
     ),
-    "cluster id twice": (change("{id: 2, first", "{id: 1, first"), "clusters[1].id: 1 is taken already by"),
+    "cluster id twice": (change("{id: 2, first", "{id: 1, first"), "clusters[1].id: 1 is already used by"),
     "gap": (change("first_account: 6", "first_account: 7"), "clusters[1].first_account: must be 6, not 7"),
     "overlap": (
         change("first_account: 6", "first_account: 5"),
@@ -236,7 +236,7 @@ def test_a_file_saved_by_another_editor_is_the_same(tmp_path: Path, encoding: st
 def test_a_file_that_is_not_text_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "nodes.yaml"
     path.write_bytes(b"\xff\xfe\x00")
-    with pytest.raises(TopologyError, match="is no text"):
+    with pytest.raises(TopologyError, match="is not text"):
         load(path)
 
 

@@ -1,12 +1,12 @@
-"""A consistent cut over all clusters, to count the bank's money while it runs.
+"""Takes a consistent snapshot (a *cut*) of all clusters, to count the bank's money while the bank runs.
 
-Based on Chandy and Lamport, Distributed Snapshots (1985), with log entries as markers. AUDIT(k) is an entry
-of each cluster's log. Messages between clusters carry the sender's k, and a cluster that receives a higher k
-than its own logs AUDIT(k) before it handles the message. So no cluster's cut contains the effect of an event
-that followed another cluster's cut, and the reports alone show the money in flight (:func:`total`).
+Based on Chandy and Lamport, Distributed Snapshots (1985), with log entries as markers. A cluster takes cut
+number k when it applies the log entry AUDIT(k). Messages between clusters carry the sender's k. A cluster
+that receives a higher k than its own logs AUDIT(k) before it handles the message. So a cut never contains an
+effect without its cause, and the clusters' reports suffice to count the money in flight (:func:`total`).
 
-A *batch* is a group of accounts that migrates between clusters. The source *flips* it when it gives up
-ownership; the destination owns it a little later.
+A *batch* is a group of accounts that migrates between clusters. The source *flips* the batch when it gives up
+ownership; the destination becomes the owner a little later.
 """
 
 from __future__ import annotations
@@ -129,10 +129,11 @@ def report(state: BankState, own: ClusterId, number: int) -> AuditReport:
 def total(reports: Iterable[AuditReport]) -> tuple[int, int]:
     """The bank's total money and the money in flight, from every cluster's report of the same cut.
 
-    A prepared transaction's deltas count if its coordinator had committed it at the coordinator's cut. (If it
-    commits later, no participant applies the commit before its own cut.) A batch of accounts counts at its
-    destination if the destination owned it at its cut. Otherwise it counts as in flight if the source had
-    flipped it. The destination stores a batch until the source has finished it, so no batch counts twice.
+    A prepared transaction's deltas are counted only if the coordinator committed it before the coordinator's
+    cut. If the commit comes later, no participant can have applied it before its own cut. A migrating batch
+    is counted at the destination if the destination's cut owns it. If the source has flipped the batch and
+    the destination does not own it yet, it is counted as in flight. The destination remembers an arrived
+    batch for as long as the source reports it, so no batch is counted twice.
     """
     all_reports = list(reports)
     committed = commits(all_reports)
@@ -182,8 +183,8 @@ def under_way(
 ) -> list[tuple[AccountId, int, int]]:
     """(account, balance, version) of accounts that their source had flipped, but ``own`` did not own yet.
 
-    ``arriving`` comes from the :class:`AccountCut` of the cluster ``own``. An account is copied to its
-    destination before its source flips it, so that list has every account in flight.
+    ``arriving`` comes from the :class:`AccountCut` of the cluster ``own``. It includes every account in
+    flight to that cluster, because accounts are copied to the destination before the source flips them.
     """
     flipped = {(r.cluster, batch.number) for r in reports for batch in r.leaving if batch.destination == own}
     return [

@@ -1,8 +1,8 @@
 """Tracks changed rows of a table whose rows are mostly short-lived.
 
 A transaction across clusters has rows in several tables for a few milliseconds. Hashing and checkpointing
-read the changes only every thousand slots or less often, so rows that were added and deleted in between are
-left out.
+read the changes at intervals of a thousand slots or more. Rows that were both added and deleted within one
+interval are left out.
 """
 
 from __future__ import annotations

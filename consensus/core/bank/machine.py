@@ -4,8 +4,8 @@ It uses no clock and no randomness, and never waits: an entry that cannot run no
 docs/protocol.md has the rules of every entry.
 
 A transaction's *legs* are a flat tuple (account, delta, account, delta, …). Its *payer* is the first debited
-account; the outcome is stored by the payer's cluster and migrates with that account. An audit *cut* is a
-consistent snapshot across all clusters.
+account; the payer's cluster stores the outcome. If the account migrates, the outcome goes with it. An audit
+*cut* is a consistent snapshot across all clusters.
 """
 
 from __future__ import annotations
@@ -52,18 +52,18 @@ from consensus.protocol.types import (
 
 HASH_EVERY_SLOTS = 1_000
 LARGE_ACCOUNTS = 20_000
-"""Every 20,000 accounts in the bank lengthen the hash interval by :data:`HASH_EVERY_SLOTS`."""
-LARGE_MAX = 10
+"""Large banks hash less often: the interval grows by ``HASH_EVERY_SLOTS`` per this many accounts."""
+HASH_FACTOR_MAX = 10
 """The hash interval is at most this many times :data:`HASH_EVERY_SLOTS`."""
 HASHES_KEPT = 32
 AUDITS_KEPT = 8
 ACCOUNT_CUTS_KEPT = 2
 NO_NUMBER = -1
-"""Transaction number of a refusal that concerns the whole session."""
+"""Stands in for the transaction number when a refusal concerns the whole session."""
 
 
 class Applied(NamedTuple):
-    """Result of an entry for one session: outcomes, and refusals of transactions without effect."""
+    """Result of an entry for one session: the outcomes, and the transactions that were refused."""
 
     session: SessionId
     numbers: list[int]
@@ -105,7 +105,7 @@ class Machine:
                 results.append(applied)
             else:
                 index = self._apply_other(slot, batch.ballot, index, entry, results)
-        if slot % (HASH_EVERY_SLOTS * min(LARGE_MAX, 1 + state.accounts_total // LARGE_ACCOUNTS)) == 0:
+        if slot % (HASH_EVERY_SLOTS * min(HASH_FACTOR_MAX, 1 + state.accounts_total // LARGE_ACCOUNTS)) == 0:
             self.hashes[slot] = state.digest()
             if len(self.hashes) > HASHES_KEPT:
                 del self.hashes[next(iter(self.hashes))]
@@ -124,7 +124,7 @@ class Machine:
         outcomes = session.outcomes
         prepared = state.cross.prepared
         numbers: list[int] = []
-        answered: list[Outcome] = []
+        outcomes_to_send: list[Outcome] = []
         refused: list[tuple[int, Refusal]] = []
         for item in entry.items:
             number = item.number
@@ -146,9 +146,9 @@ class Machine:
                     continue
                 outcomes[number] = outcome = run_result
             numbers.append(number)
-            answered.append(outcome)
+            outcomes_to_send.append(outcome)
             index += 1
-        return Applied(entry.session, numbers, answered, refused, False)
+        return Applied(entry.session, numbers, outcomes_to_send, refused, False)
 
     def _mark_used(self, session: Session, slot: Slot) -> None:
         """Mark the session as used: it moves to the end of the eviction order."""
@@ -183,7 +183,8 @@ class Machine:
                 missing = True
         migrating_ids = state.moves.migrating
         if migrating_ids and any(account_id in migrating_ids for account_id in legs[::2]):
-            # Store no outcome now, not even an abort: it would not migrate with its payer.
+            # Do not store an outcome, not even an abort: the payer's outcomes may already have been copied to
+            # the destination, so a new one would be lost.
             return Refusal.MIGRATING
         if missing:
             return Outcome(Status.UNKNOWN_ACCOUNT, slot, index, ballot, (), (), payer)

@@ -1,11 +1,12 @@
 """Effects of the migration entries at the source and at the destination of a batch.
 
-A *batch* is a group of accounts that migrates together. The destination reserves it and installs a copy. Then
-the source's log decides: MoveFlip hands over ownership, MoveRollback cancels, and the first of the two wins.
-The source owns the accounts until it applies the flip. Then no cluster may change them until the destination
-applies MoveActivate, which it logs only after a flip. So an account never has two owners in one epoch (its
-count of owner changes). In between, an audit counts the batch's money as recorded by the source's flip
-(``bank.audit``).
+A *batch* is a group of accounts that migrates together. First the destination reserves the batch and installs
+a copy of its accounts. Then the source logs MoveFlip to give up ownership (the *flip*), or MoveRollback to
+cancel. Whichever entry comes first in the log wins.
+
+The destination takes ownership with MoveActivate, which it logs only after the flip. So an account never has
+two owners. Between flip and activation, no cluster may change the accounts, and an audit counts the balances
+that the source recorded at the flip (``bank.audit``).
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ INTEGER_BYTES: Final = 9
 """Upper bounds of the encoded size of an outcome without legs, and of each integer in its legs."""
 
 NO_OUTCOMES: Final = Session(b"").pack()
-MARK_BYTES: Final = 32
+EMPTY_SESSION_BYTES: Final = 32
 """Upper bound of the encoded size of a session without outcomes."""
 
 MoveEntry = (
@@ -43,7 +44,7 @@ MoveEntry = (
 
 
 class BatchStarted(NamedTuple):
-    """The batch for a part of a plan was created, by this entry or an earlier one."""
+    """This entry, or an earlier one, created the batch for one part of a redistribution plan."""
 
     plan: bytes
     part: int
@@ -170,13 +171,14 @@ class MigrationRules:
     def _merge(self, slot: Slot, moved: MovedSession, opened: bool) -> None:
         """Merge outcomes from the source into a session, so that their transactions do not run again here.
 
-        ``opened`` is whether a newly added session may run transactions before its client opens it here.
+        If the session is new to this cluster, ``opened`` says whether it may run transactions before its
+        client opens it here.
         """
         sessions = self.state.sessions
         session = sessions.get(moved.id)
         outcomes = unpack(moved.outcomes)
         if not outcomes:
-            # Only ``settled_below`` was sent: store it if it is higher, but evict no session for it.
+            # Only ``settled_below`` was sent. Store it if it is higher, unless that means evicting a session.
             up_to_date = session is not None and session.settled_below >= moved.settled_below
             if up_to_date or (session is None and len(sessions) >= SESSIONS_MAX):
                 return
@@ -213,7 +215,7 @@ class MigrationRules:
         return BatchProgress(*batch, Step.ACTIVE, tuple([moved.id for moved in arriving.accounts]))
 
     def _drop(self, entry: MoveDrop) -> BatchProgress:
-        """Drop a batch, even an unknown one: a late reserve must not revive it."""
+        """Mark a batch as dropped, even if it is unknown here, so that a late MoveReserve cannot start it."""
         moves = self.state.moves
         batch = (entry.source, entry.number)
         if moves.step(batch) != Step.ACTIVE and entry.number >= moves.moves_below.get(entry.source, 0):
@@ -232,9 +234,9 @@ def accounts_of(state: BankState, number: int) -> list[MovedAccount]:
 def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) -> list[list[MovedSession]]:
     """Sessions with the outcomes whose payer is in the batch, in chunks of about ``bytes_max``.
 
-    Sessions without such outcomes are included for their ``settled_below``: a late duplicate of a settled
-    transaction may reach the new owner. They are left out if last used before slot ``since``, because the
-    destination has them already.
+    Sessions without such outcomes are included too: the new owner needs their ``settled_below`` to refuse a
+    late duplicate of a settled transaction. Such a session is left out if it was last used before slot
+    ``since``, because the destination has it already.
 
     No outcome is added while the batch is migrating, since its accounts refuse transactions and aborts. Some
     may disappear when clients settle them.
@@ -249,7 +251,7 @@ def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) 
                 chunks.append([])
                 room = bytes_max
             chunks[-1].append(MovedSession(session.id, session.settled_below, NO_OUTCOMES))
-            room -= MARK_BYTES
+            room -= EMPTY_SESSION_BYTES
         while outcomes:
             if room <= 0:
                 chunks.append([])

@@ -18,7 +18,7 @@ from consensus.protocol.types import AccountId, ClusterId, Slot
 
 MOVE_TABLES: Final = ("batches", "parts", "incoming", "moves_below", "forwards")
 PARTS_KEPT: Final = 4_096
-"""Number of plan parts whose result is stored. A planner runs few at once and retries within seconds."""
+"""How many results of plan parts are stored. A planner runs few parts at a time and retries promptly."""
 NUMBER_BYTES: Final = 8
 Part = tuple[bytes, int]
 """A plan's id, and the number of a part of that plan."""
@@ -49,7 +49,7 @@ class Leaving(msgspec.Struct, array_like=True, gc=False):
 
 
 class Arriving(msgspec.Struct, array_like=True, gc=False):
-    """A batch at its destination. ``accounts`` holds the copies in the step INSTALLED, and is else empty."""
+    """A batch at its destination. ``accounts`` is empty unless ``step`` is INSTALLED."""
 
     step: int
     accounts: tuple[MovedAccount, ...] = ()
@@ -68,7 +68,7 @@ class PartAnswer(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The cluster to which this one flipped an account, and the account's epoch there."""
+    """The cluster that an account migrated to, and the account's epoch there."""
 
     cluster: ClusterId
     epoch: int
@@ -85,9 +85,12 @@ class MigrationState:
         """For each source cluster, the number below which all its batches are finished."""
         self.forwards: dict[AccountId, Forward] = {}
         self.migrating: dict[AccountId, int] = {}
-        """Accounts that refuse transactions, and their batch. Derived from ``batches``."""
+        """The batch number of each migrating account; these refuse transactions. Derived from ``batches``."""
         self.next_number = 1
-        """Number of this source's next batch. Derived from ``parts``, which always has the last one."""
+        """Number of the next outgoing batch.
+
+        Derived from ``parts``, which always includes the latest batch.
+        """
         self.touched: set[tuple[str, int | bytes]] = set()
 
     # --- at the source -----------------------------------------------------------------
@@ -141,7 +144,7 @@ class MigrationState:
         self.touched.add(("incoming", batch_key(batch)))
 
     def pass_below(self, source: ClusterId, below: int) -> None:
-        """Drop the batches of ``source`` numbered lower than ``below``, which the source has finished."""
+        """Forget the batches that ``source`` has finished: those with numbers less than ``below``."""
         if below <= self.moves_below.get(source, 0):
             return
         self.moves_below[source] = below

@@ -1,4 +1,4 @@
-"""The rules of all transactions: their form, and the balances and conditions that they need.
+"""The rules for every transaction: when it is well formed, and when balances and conditions let it commit.
 
 ``legs`` is a flat tuple (account, delta, account, delta, …). ``conditions`` is a flat tuple of (account,
 kind, value) triples.

@@ -1,8 +1,8 @@
 """Replicated client sessions. They store outcomes, so that a retried transaction runs once.
 
-A client reports ``settled_below`` when it has the outcomes of all lower numbers. The session then drops those
-outcomes and refuses late duplicates (Ongaro, Raft dissertation, 6.3, but with a low-water mark instead of one
-request at a time).
+A client numbers its transactions, and reports a number ``settled_below`` once it has the outcomes of all
+lower numbers. The session then drops those outcomes and refuses late duplicates (Ongaro, Raft dissertation,
+6.3, but with a low-water mark instead of one request at a time).
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ _outcomes = msgspec.msgpack.Decoder(dict[int, Outcome])
 class Session:
     """Outcomes of one client's transactions, by number.
 
-    ``opened`` is whether the client has opened the session in this cluster. A session that exists only
-    because accounts migrated here accepts no transactions. It may have been evicted from this cluster
-    earlier, with its outcomes, and a retry could then run twice.
+    ``opened`` says whether the client has opened the session in this cluster. A session that only arrived
+    with migrating accounts is not opened, and accepts no transactions. The reason: this cluster may have
+    evicted the same session earlier and forgotten its outcomes, so a retried transaction could run twice.
     """
 
     __slots__ = ("id", "opened", "outcomes", "settled_below", "used_slot")

@@ -1,7 +1,8 @@
 """The state of one cluster's bank at one slot, its hash, and its conversion to and from rows.
 
-Rows are the format of checkpoints and state transfers. A *capture* reads the rows of one slot in pieces while
-the state continues to change. A *view* is the NEW-VIEW entry with which a leader began its term.
+Rows are the format of checkpoints and state transfers. A *capture* is a copy-on-write snapshot: it yields the
+rows as of one slot, piece by piece, while the state continues to change. A *view* is the NEW-VIEW entry with
+which a leader began its term.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class StateError(ValueError):
 
 
 class Account(msgspec.Struct, gc=False):
-    """``version`` counts committed changes; ``epoch`` counts changes of owner."""
+    """An account. ``version`` counts its committed changes, and ``epoch`` counts its changes of owner."""
 
     id: AccountId
     balance: int
@@ -83,7 +84,7 @@ class BankState:
 
     @classmethod
     def genesis(cls, accounts_total: int, first: AccountId, last: AccountId, balance: int) -> BankState:
-        """Slot 0: accounts ``first..last``, each with ``balance``."""
+        """The initial state, at slot 0: the accounts ``first..last``, each with ``balance``."""
         state = cls(accounts_total)
         for account in range(first, last + 1):
             state.accounts[account] = Account(account, balance)
@@ -182,7 +183,7 @@ class BankState:
         meta: dict[str, object] = {}
         for row in rows:
             if row.values is None:
-                raise StateError(f"a whole state deletes nothing, but {row.table}[{row.key!r}] is a deletion")
+                raise StateError(f"a full state has no deletions, but {row.table}[{row.key!r}] is a deletion")
             try:
                 _check_column_types(row)
                 _RESTORE[row.table](state, meta, row)

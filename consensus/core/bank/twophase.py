@@ -1,11 +1,12 @@
 """Effects of the two-phase-commit entries at coordinator and participant: P (prepare), C (commit), A (abort).
 
-Gray and Lamport, Consensus on Transaction Commit (2006), 3: each cluster acts as one reliable process, since
-its steps are log entries. Votes, decisions and acknowledgements are sent only after their entry is applied.
+Each cluster acts as one reliable process, because its steps are log entries (Gray and Lamport, Consensus on
+Transaction Commit, 2006, section 3). Votes, decisions and acknowledgements are sent only after their entry is
+applied.
 
 A transaction may need several *attempts*; each is identified by the slot of its P entry at the coordinator.
 The *payer* is the first debited account, and its cluster coordinates. ``homes`` lists the cluster of each
-leg. The status ``MOVED`` cancels an attempt that met a migration, without aborting the transaction.
+leg. If an account is migrating, the status ``MOVED`` cancels the attempt without aborting the transaction.
 """
 
 from __future__ import annotations
@@ -72,12 +73,12 @@ class TwoPhase:
                 if existing.coordinates:
                     result.prepared.append(tx)
                 else:
-                    # The payer has migrated here from another coordinator, whose attempt is about to end.
+                    # The payer has migrated here, and its previous cluster's attempt is about to end.
                     answer.refused.append((item.number, Refusal.MIGRATING))
             elif not session.accepts(item.number):
                 answer.refused.append((item.number, Refusal.SESSION_EXPIRED))
             elif tx in self.state.cross.unfinished:
-                # An earlier attempt was cancelled (MOVED). The next may start once that is acknowledged.
+                # An earlier attempt was cancelled (MOVED), and not all participants have acknowledged that.
                 answer.refused.append((item.number, Refusal.MIGRATING))
             else:
                 self._cross_item(slot, index, ballot, tx, item, session, answer, result, aborted)
@@ -142,7 +143,7 @@ class TwoPhase:
         result.prepared.append(tx)
 
     def _cancel(self, slot: Slot, tx: TxId, item: CrossItem, aborted: Decided) -> None:
-        """Cancel this slot's attempt without preparing it; its participants get an abort."""
+        """Cancel the attempt that this slot starts, without preparing it. Its participants get an abort."""
         unfinished = Unfinished(slot, False, others_of(item.homes, self.own))
         self.state.cross.decided(tx, unfinished)
         self.state.cross.coordinate(tx, slot)
@@ -162,7 +163,7 @@ class TwoPhase:
     def decide(
         self, slot: Slot, index: int, ballot: Ballot, entry: Decide
     ) -> tuple[dict[SessionId, CrossAnswer], Decided]:
-        """Apply C or A at the coordinator. The first decision of a prepared transaction counts."""
+        """Apply C or A at the coordinator. Only the first decision for a transaction counts."""
         answers: dict[SessionId, CrossAnswer] = {}
         result = Decided([], [])
         freed = result.freed.extend

@@ -23,12 +23,12 @@ def yes_vote(prepared: Prepared) -> VoteRow:
 
 
 def no_vote(row: PrepareRow, status: int) -> VoteRow:
-    """A no vote without a log entry."""
+    """A "no" vote, which needs no log entry."""
     return VoteRow(row.session, row.number, row.attempt_slot, status, 0, 0, BALLOT_NONE, ())
 
 
 def moved_vote(state: BankState, row: PrepareRow) -> VoteRow:
-    """The vote if an account is migrating or has left.
+    """The vote to send if an account is migrating or has left this cluster.
 
     Its ``legs`` field holds the new owners, as flat (account, cluster, epoch) triples.
     """
@@ -42,10 +42,10 @@ def moved_vote(state: BankState, row: PrepareRow) -> VoteRow:
 
 
 def same_part(prepared: Prepared, coordinator: ClusterId, row: PrepareRow) -> bool:
-    """Whether the prepared attempt also answers ``row``, a later attempt at the same transaction.
+    """Whether the prepared attempt's vote also holds for ``row``, a later attempt at the same transaction.
 
-    It does not if accounts have migrated in between: another cluster may coordinate now, or this cluster's
-    legs may differ. Then the earlier attempt is about to end, and the later one is cancelled.
+    It does not hold if accounts have migrated between the attempts: another cluster may coordinate now, or
+    this cluster's legs may differ. Then the earlier attempt is about to end, and the later one is cancelled.
     """
     return prepared.coordinator == coordinator and prepared.legs == row.legs
 
@@ -55,7 +55,7 @@ def decision_row(tx: TxId, unfinished: Unfinished) -> DecisionRow:
 
 
 def local_part(item: CrossItem, own: ClusterId) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """Legs and conditions of ``item`` that lie in cluster ``own``."""
+    """Legs and conditions of ``item`` whose accounts belong to the cluster ``own``."""
     if len(item.homes) == 2 and not item.conditions and item.homes[0] != item.homes[1]:
         if item.homes[0] == own:
             return item.legs[:2], ()

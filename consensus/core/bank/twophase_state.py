@@ -1,11 +1,12 @@
 """State of two-phase commit: prepared transactions, locks, undo records, decisions.
 
-Every locked account has exactly one undo record. The lock names the prepared transaction, the undo record has
-the delta that it added to the balance. An abort subtracts the delta, so it cannot overwrite other changes.
+Every locked account has exactly one undo record. The lock identifies the prepared transaction, and the undo
+record holds the delta that this transaction added to the balance. An abort subtracts the delta, so it cannot
+overwrite other changes.
 
 An *attempt slot* identifies one attempt at a transaction: it is the slot of the prepare entry in the
-coordinator's log. A decision is *unfinished* until all participants have acknowledged it. ``finished_below``
-is the attempt slot below which a coordinator has finished everything.
+coordinator's log. A decision is *unfinished* until all participants have acknowledged it. A coordinator has
+finished all attempts with a slot less than its ``finished_below``.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot, TxId
 
 NUMBER_BYTES = 8
 
-OPEN_TIDIED_MIN: Final = 1_024
+HEAP_CLEANUP_SIZE_MIN: Final = 1_024
 """The heap of coordinated transactions is cleaned up when it has at least this many entries."""
 
 
 def tx_key(tx: TxId) -> bytes:
-    """Canonical bytes of a TxId, key of the tables about transactions."""
+    """The canonical bytes of a TxId, used as the key in tables of transactions."""
     return tx.session + tx.number.to_bytes(NUMBER_BYTES, "big")
 
 
@@ -99,7 +100,10 @@ class Changed(NamedTuple):
 
 
 class TwoPhaseState:
-    """Two-phase-commit state of one cluster. The ``…_changes`` track rows for the hash and the checkpoint."""
+    """Two-phase-commit state of one cluster.
+
+    The ``*_changes`` attributes record which rows the next hash and checkpoint must include.
+    """
 
     def __init__(self) -> None:
         self.prepared: dict[TxId, Prepared] = {}
@@ -113,12 +117,12 @@ class TwoPhaseState:
         self.finished_changes: Changes[TxId] = Changes()
         self.below_changes: Changes[ClusterId] = Changes()
         self._undo_changes: set[AccountId] = set()
-        """Accounts whose undo record was deleted, apart from those that ``prepared_changes`` implies."""
+        """Accounts whose undo record was deleted. Added undo records are found via ``prepared_changes``."""
         self._finished_heaps: dict[ClusterId, list[tuple[Slot, TxId]]] = {}
         """For each coordinator, a heap of the transactions in ``finished``, by attempt slot."""
         self._coordinating: list[tuple[Slot, TxId]] = []
         """Heap of the transactions coordinated here, by attempt slot. Finished ones are removed lazily."""
-        self._cleanup_size = OPEN_TIDIED_MIN
+        self._cleanup_size = HEAP_CLEANUP_SIZE_MIN
 
     # --- prepared ------------------------------------------------------------------
 
@@ -162,7 +166,7 @@ class TwoPhaseState:
             # Only a leader calls own_finished_below, which prunes the heap, so followers must prune it here.
             open_txs[:] = [entry for entry in open_txs if self._is_open(entry[1])]
             heapify(open_txs)
-            self._cleanup_size = max(OPEN_TIDIED_MIN, 2 * len(open_txs))
+            self._cleanup_size = max(HEAP_CLEANUP_SIZE_MIN, 2 * len(open_txs))
 
     def _is_open(self, tx: TxId) -> bool:
         return tx in self.unfinished or tx in self.prepared
@@ -183,9 +187,9 @@ class TwoPhaseState:
     def is_over(self, tx: TxId, coordinator: ClusterId, attempt_slot: Slot) -> bool:
         """Whether this attempt, or a later one by the same coordinator, was decided here.
 
-        A commit ends every attempt, even an attempt by another coordinator, or one with a higher slot from a
-        deposed leader. A transaction can have several coordinators, since its payer may migrate, and their
-        slots cannot be compared.
+        A transaction can have several coordinators over time, since its paying account may migrate. Slots of
+        different coordinators cannot be compared. A commit ends all attempts, including those of other
+        coordinators and those to which a deposed leader gave a higher slot.
         """
         finished = self.finished.get(tx)
         if finished is None:
@@ -203,7 +207,7 @@ class TwoPhaseState:
         heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
 
     def pass_below(self, coordinator: ClusterId, below: Slot) -> None:
-        """Drop the coordinator's decisions with attempt slots lower than ``below``, which it has finished."""
+        """Drop the decisions with attempt slots less than ``below``; their coordinator has finished them."""
         if below <= self.finished_below.get(coordinator, 0):
             return
         self.finished_below[coordinator] = below

@@ -1,8 +1,9 @@
 """Migration at the leader of the destination cluster: logs the source's messages and reports progress.
 
 A *batch* is a group of accounts that migrates together. The destination reserves it, then installs a copy,
-which arrives in chunks. The source decides what happens next: its *flip* makes the destination the owner, and
-its rollback drops the copy. The destination queries the source when the decision is overdue.
+which arrives in chunks. The source then decides. If it hands over ownership (the *flip*), the destination
+activates the copy. If it rolls back, the destination drops the copy. The destination queries the source when
+the decision is overdue.
 """
 
 from __future__ import annotations
@@ -37,7 +38,10 @@ OPEN_STEPS: Final = (Step.RESERVED, Step.INSTALLED)
 
 
 class Destination:
-    """Incoming batches of one leadership. ``propose`` queues an entry, or returns False if it cannot."""
+    """The incoming batches during one leader's term.
+
+    ``propose`` queues a log entry, or returns False if it cannot.
+    """
 
     def __init__(
         self,
@@ -54,7 +58,7 @@ class Destination:
         self._propose = propose
         self._doubt_us = int(ctx.topology.timings.twopc_ms * 1000)
         self._in_log: dict[BatchId, int] = {}
-        """Batches with an entry queued or in flight, and the chunk in it."""
+        """For each batch with a log entry queued or in flight, the chunk number in that entry."""
         self._early_chunks: dict[BatchId, int] = {}
         """The number of each batch's first chunk, if it was queued while the MoveReserve was in flight."""
         self._doubts: dict[BatchId, int] = {}
@@ -77,7 +81,8 @@ class Destination:
         if step == Step.RESERVED:
             self._propose_entry(batch, entry, message.chunk)
         elif step == Step.UNKNOWN and batch in self._in_log:
-            # The MoveReserve is in flight. Without it this entry has no effect.
+            # The MoveReserve is in flight. Queuing the chunk now is safe: if the MoveReserve is lost, the
+            # chunk has no effect.
             if batch not in self._early_chunks and self._propose(entry):
                 self._early_chunks[batch] = message.chunk
         else:

@@ -38,7 +38,7 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot
 
 ACCOUNTS_MAX: Final = 64
-"""Maximum accounts per batch: all are unavailable while they migrate, and must fit into one entry."""
+"""Maximum accounts per batch. They are all unavailable while they migrate, and must fit in one log entry."""
 UNAVAILABLE_KEPT: Final = 1_024
 OPEN_MAX: Final = 64
 """Maximum number of batches that a source migrates at the same time."""
@@ -49,7 +49,7 @@ FLIP_WITHIN_US: Final = 300_000
 Chunk = tuple[list[MovedAccount], list[MovedSession]]
 CHUNKS: Final = 1 << 12
 NODES: Final = 1 << 16
-"""Bounds on chunks per batch and on node ids, used to make chunk numbers unique across leaderships."""
+"""Upper bounds on chunks per batch and on node ids. They make chunk numbers unique across leaders' terms."""
 
 
 class OutgoingBatch:
@@ -76,13 +76,16 @@ class OutgoingBatch:
         self.reserved = False
         self.chunks: list[Chunk] = []
         self.sessions_slot = 0
-        """The chunks hold sessions as they were after this slot."""
+        """The slot at which the sessions in ``chunks`` were copied."""
         self.chunk = 0
         self.sent_us = 0
 
 
 class Source:
-    """Outgoing batches of one leadership. ``propose`` queues an entry, or returns False if it cannot."""
+    """The outgoing batches during one leader's term.
+
+    ``propose`` queues a log entry, or returns False if it cannot.
+    """
 
     def __init__(
         self,
@@ -101,7 +104,7 @@ class Source:
         self._outgoing: dict[int, OutgoingBatch] = {}
         self._first_chunk = 0
         self._sessions_sent: dict[ClusterId, Slot] = {}
-        """Slot up to which each destination has the ``settled_below`` of this cluster's sessions."""
+        """For each destination, the slot at which the last sessions that it installed were copied."""
         self._migrating_since_us: dict[int, int] = {}
         self.unavailable_ms: dict[int, float] = {}
         """How long the accounts of the last batches were unavailable, until activation or rollback."""
@@ -121,7 +124,7 @@ class Source:
     def request(
         self, plan: bytes, part: int, destination: ClusterId, accounts: tuple[AccountId, ...]
     ) -> None:
-        """Start a part of a plan, once. Its progress appears in the applied state (``moves.parts``)."""
+        """Start a part of a plan, unless it was started before. Its progress appears in ``moves.parts``."""
         if self._is_known((plan, part)) or self.refusal(plan, part, destination, len(accounts)) is not None:
             return
         if self._propose(MovePrepare(plan, part, destination, accounts)):
@@ -240,9 +243,9 @@ class Source:
     def on_resolve(self, message: MoveResolve) -> None:
         """Answer a destination that asks for the decision on batches.
 
-        A batch that has already finished here gets a rollback. If this log has no such batch yet, this leader
-        is deposed and its successor has started the batch. The batch may be flipped already, so only the
-        successor may answer.
+        If a batch has already finished here, the answer is a rollback. If the batch is not in this node's log
+        yet, there is no answer: this node has been deposed, and its successor has started the batch and may
+        have flipped it.
         """
         moves = self._state().moves
         for number in message.numbers:

@@ -4,8 +4,8 @@ It follows Lamport, Paxos Made Simple (2001), 2.2 and 3. The *watermark* is the 
 complete and chosen. A *learner* is a node that may have lost its disk and does not vote yet. Two rules make
 the acceptor safe:
 
-* After promising ballot b it accepts nothing below b. The promises of a majority thus show the leader of b
-  every value that can ever be chosen below b.
+* After promising ballot b it accepts nothing below b. So from the promises of a majority, the leader of b
+  learns every value that can ever be chosen in a lower ballot.
 * A promise or an acceptance is synced to disk before its message is sent, so a crash cannot lose a vote that
   another node has counted.
 """
@@ -25,7 +25,7 @@ from consensus.protocol.types import KEPT_PREFIX, Ballot, NodeId, Position, Slot
 AHEAD_SLOTS_MAX = 4_096
 """How far above its watermark an acceptor accepts values. It fetches later slots once they are chosen."""
 WATERMARK_RECORD_SLOTS = 256
-"""The watermark gets a journal record once it has moved this far since it was last recorded."""
+"""The watermark is written to the journal each time it has advanced by this many slots."""
 
 
 class Acceptor:
@@ -39,9 +39,9 @@ class Acceptor:
         self.leader: NodeId = 0
         """The leader that this node follows; 0 if there is none."""
         self.proposed: dict[Slot, tuple[Ballot, bytes]] = {}
-        """Values proposed to a learner, which must not accept them but learns them once they are chosen."""
+        """Values proposed to this node while it is a learner. It stores them in the log only once chosen."""
         self.durable_watermark: Slot = log.watermark
-        """The watermark for journal records. It does not advance while :attr:`installing` is set."""
+        """The watermark to write to the journal. It does not advance while :attr:`installing` is set."""
         self.installing = False
         """Whether a state received from another node is in use but not yet in a durable checkpoint."""
         self.no_promise_before_us = 0
@@ -113,16 +113,16 @@ class Acceptor:
                 size = 0
             size += len(entry.value) + 32  # allows for the other fields of a SlotValue
             groups[-1].append(SlotValue(slot, entry.ballot, entry.chosen, entry.value))
-        answer = self.ctx.draw() if len(groups) > 1 else 0
+        answer_id = self.ctx.draw() if len(groups) > 1 else 0
         return [
-            Promise(self.promised, part, len(groups), log.watermark, log.floor, entries, answer)
+            Promise(self.promised, part, len(groups), log.watermark, log.floor, entries, answer_id)
             for part, entries in enumerate(groups)
         ]
 
     # --- acceptances ---------------------------------------------------------
 
     def on_accept(self, sender: NodeId, message: Accept) -> bool:
-        """Phase 2b for another node's proposal. Returns whether its ballot is the promised one now."""
+        """Phase 2b for another node's proposal. Returns False if it is rejected for its low ballot."""
         ballot = message.ballot
         if ballot < self.promised:
             self.ctx.send((sender,), Nack(self.promised))
@@ -135,7 +135,8 @@ class Acceptor:
             return True
         if slot > log.watermark + AHEAD_SLOTS_MAX:
             if ballot > self.promised:
-                # This node will fetch values chosen in this ballot, so it must reject lower ballots.
+                # The slot is too far ahead to accept. Promise anyway: this node will fetch values chosen in
+                # this ballot, so it must reject lower ballots.
                 self.promise(ballot)
             return True
         if slot <= log.floor:
@@ -164,8 +165,10 @@ class Acceptor:
         self._recorded_watermark = self.durable_watermark
         if traced or self.ctx.traces_every_slot():
             self.traced.note(slot)
-            kept = (traced and KEPT_PREFIX in value) or None
-            self.ctx.event("paxos.accepted", s=slot, b=list(ballot), traced=traced or None, keep=kept)
+            always_traced = (traced and KEPT_PREFIX in value) or None
+            self.ctx.event(
+                "paxos.accepted", s=slot, b=list(ballot), traced=traced or None, keep=always_traced
+            )
         return self.ctx.persist(AcceptedValue(ballot, slot, value, self._recorded_watermark), slot)
 
     # --- chosen values ---------------------------------------------------------
@@ -173,8 +176,8 @@ class Acceptor:
     def on_watermark(self, ballot: Ballot, watermark: Slot) -> bool:
         """Handle the watermark of ``ballot``'s leader. Returns whether the log has every value up to it.
 
-        A value counts as chosen only if it was accepted in this ballot. A value from a lower ballot may
-        differ from the chosen value, if the later Accept was lost, so it must be fetched.
+        A value counts as chosen only if it was accepted in this ballot. A value from a lower ballot may not
+        be the chosen one, because this node may have missed a later Accept. Such a slot must be fetched.
         """
         log = self.log
         slot = log.watermark + 1

@@ -1,7 +1,7 @@
 """Catch-up: fetches missing chosen values from other members, and answers their fetches.
 
-Only chosen values are sent. An accepted value says nothing about the chosen one, except to a candidate that
-has the promises of a majority. The *watermark* is the slot up to which a log is complete and chosen.
+Only chosen values are sent. A value that is merely accepted may never be chosen. The *watermark* is the slot
+up to which a log is complete and chosen.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ FETCH_SLOTS_MAX = 1_024
 
 
 class Catchup:
-    """Sends one fetch at a time. An unanswered fetch is repeated to the next member."""
+    """Sends one fetch at a time. If there is no answer, it asks the next member."""
 
     def __init__(self, ctx: Context, acceptor: Acceptor) -> None:
         self.ctx = ctx

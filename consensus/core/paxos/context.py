@@ -1,7 +1,7 @@
 """The context that all parts of a replica share: clock, outputs, journal position, sampling, counters.
 
-It also decides which transactions are traced. A transaction is *kept*, which means always traced, if its
-session id starts with ``KEPT_PREFIX``. Other transactions are traced only if they are in the sample.
+It also decides which transactions are traced. A transaction whose session id starts with ``KEPT_PREFIX`` is
+always traced, and is called *kept*. Of the other transactions, only a sample is traced.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Context:
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.now_us = 0
         self.waited_us = 0
-        """How long the current message has waited here. Timeouts count from its arrival."""
+        """How long the current message was buffered before this step. Timeouts count from its arrival."""
         self.out = Outputs()
         self.position: Position = 0
         self.synced: Position = 0
@@ -73,7 +73,7 @@ class Context:
         sampled transactions.
         """
         self.sample_every = 1
-        """At trace level 1, every ``sample_every``-th transaction is traced, see :func:`in_sample`."""
+        """At trace level 1, one in this many transactions is traced; see :func:`in_sample`."""
         self.trace_all_slots = True
         """At trace level 1, trace every slot, not only those whose Accept is marked as traced."""
         self.outcomes_applied = 0
@@ -81,7 +81,7 @@ class Context:
         self.counters: dict[str, float] = dict.fromkeys(COUNTERS, 0)
         self._seed = seed & _MASK
         self.first_nonce = _mix(self._seed ^ 0x5851F42D4C957F2D) >> 2
-        """First nonce of this process. Processes of the same node use different ranges of nonces."""
+        """First nonce of this process. After a restart, a node uses a different range of nonces."""
         self._draws = 0
 
     def persist(self, record: Record, slot: Slot = 0) -> Position:

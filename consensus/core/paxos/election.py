@@ -1,8 +1,8 @@
 """Elections: pre-vote, prepare, and recovery of values that may have been chosen.
 
 A pre-vote (Ongaro, Raft dissertation, 9.6) asks the other members whether they would promise a ballot,
-without changing any promise. So a node that lost only its own connection to the leader does not depose it.
-The *watermark* is the slot up to which a node's log is complete and chosen.
+without changing any promise. So a node that has merely lost its own connection to the leader cannot depose
+that leader. The *watermark* is the slot up to which a node's log is complete and chosen.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ class Phase(Enum):
 class Elected(NamedTuple):
     """The result of a won election: a majority promised ``ballot``, and the candidate has caught up.
 
-    ``values`` has the value to propose again for each slot above the watermark that the quorum reported: the
-    chosen one, or the one accepted in the highest ballot.
+    ``values`` has the values to propose again, by slot. It covers the slots above the watermark for which a
+    promise contained a value. Each is the chosen value if known, or else the value with the highest ballot.
     """
 
     ballot: Ballot
@@ -53,10 +53,7 @@ class Election:
         """When the last valid message of another leader arrived."""
         self._last_leader: NodeId = 0
         self._silent_since_us = self.leader_seen_us
-        """Since when this node has had no sign of a leader, or when it stepped down.
-
-        Used only in the trace.
-        """
+        """When this node last heard from a leader, or stepped down. Used only in the trace."""
         self.target: Slot = 0
         """The watermark that a candidate must reach before it leads; ``source`` has every slot up to it."""
         self.source: NodeId = 0
@@ -65,7 +62,7 @@ class Election:
         self._votes: set[NodeId] = set()
         self._own_promise: Position = 0
         self._parts: dict[tuple[NodeId, int], dict[int, Promise]] = {}
-        """Parts received, by sender and answer: a node may have answered a repeated Prepare twice."""
+        """Parts of promises, by (sender, answer id). A node answers twice if its Prepare was resent."""
         self._promises: dict[NodeId, list[Promise]] = {}
 
     # --- timers --------------------------------------------------------------
@@ -206,8 +203,8 @@ class Election:
     def on_progress(self) -> Elected | None:
         """Complete the election once the log reaches the quorum's highest watermark.
 
-        No-ops fill gaps only above that watermark. So a candidate that is behind proposes none for slots that
-        others have chosen and truncated.
+        The new leader fills gaps with no-ops only above that watermark. Otherwise, a candidate that is behind
+        could propose a no-op for a slot that the others have already chosen and truncated.
         """
         if self.phase is not Phase.RECOVER:
             return None
@@ -235,7 +232,7 @@ class Election:
     def on_nack(self, message: Nack) -> None:
         """Give up the campaign if an acceptor has promised a higher ballot.
 
-        The next one uses a higher round.
+        The next campaign uses a higher round.
         """
         self._round_seen = max(self._round_seen, message.ballot.round)
         if self.phase is not Phase.IDLE and message.ballot > self._ballot:

@@ -1,11 +1,11 @@
 """An upper bound for the age of a follower's state, for bounded reads.
 
-The follower puts a sequence number, the *mark*, on each heartbeat acknowledgement, and notes when it sent it.
-The leader's heartbeats echo the newest mark that it has received. The bound follows in three steps:
+The follower puts a sequence number, the *mark*, on each heartbeat acknowledgement, and records when each mark
+was sent. The leader's heartbeats echo the newest mark that it has received. The bound follows in three steps:
 
 1. A heartbeat that echoes a mark left the leader after the follower sent that mark.
-2. Once a majority has acknowledged this heartbeat, or a later one of the same ballot, no other leader can
-   have had a value chosen before the heartbeat left.
+2. If a majority acknowledges this heartbeat, or a later one of the same ballot, then no newer leader had
+   committed anything when the heartbeat was sent.
 3. So if a client received an outcome before the mark was sent, that transaction is at or below the
    heartbeat's watermark (the leader's last chosen slot without gaps).
 
@@ -21,7 +21,7 @@ from consensus.core.paxos.context import Context
 from consensus.protocol.messages.paxos import Heartbeat
 from consensus.protocol.types import BALLOT_NONE, Slot
 
-NOTED_MAX: Final = 512
+HISTORY_MAX: Final = 512
 """Number of acknowledgements and heartbeats kept; older ones would only give weaker bounds."""
 
 
@@ -29,8 +29,8 @@ class Freshness:
     """Age bound of one follower's state. It is not persisted.
 
     Attributes:
-        since_us: a state at ``slot`` or later has every transaction whose outcome clients received before
-            this time by this node's clock. It is None until a bound is known.
+        since_us: a time on this node's clock; None until a bound is known. The state at ``slot`` includes
+            every transaction whose outcome reached a client before this time.
         slot: see ``since_us``.
     """
 
@@ -41,9 +41,9 @@ class Freshness:
         self._member_index = ctx.members.index(ctx.me)
         self._ballot = BALLOT_NONE
         self._next_mark = ctx.first_nonce + 1
-        self._sent: deque[int] = deque(maxlen=NOTED_MAX)
+        self._sent: deque[int] = deque(maxlen=HISTORY_MAX)
         """When the last marks were sent; the last element belongs to mark ``_next_mark - 1``."""
-        self._beats: deque[tuple[int, int, Slot]] = deque(maxlen=NOTED_MAX)
+        self._beats: deque[tuple[int, int, Slot]] = deque(maxlen=HISTORY_MAX)
         """Unconfirmed heartbeats, each as (round, time when the echoed mark was sent, watermark)."""
 
     def mark(self) -> int:
@@ -63,16 +63,16 @@ class Freshness:
             if sent_us is not None:
                 self._beats.append((beat.round, sent_us, beat.watermark))
         waiting: list[tuple[int, int, Slot]] = []
-        for noted in self._beats:
-            if noted[0] > beat.confirmed:
-                waiting.append(noted)
-            elif self.since_us is None or noted[1] >= self.since_us:
-                _, self.since_us, self.slot = noted
+        for entry in self._beats:
+            if entry[0] > beat.confirmed:
+                waiting.append(entry)
+            elif self.since_us is None or entry[1] >= self.since_us:
+                _, self.since_us, self.slot = entry
         if len(waiting) != len(self._beats):
-            self._beats = deque(waiting, maxlen=NOTED_MAX)
+            self._beats = deque(waiting, maxlen=HISTORY_MAX)
 
     def _sent_us(self, mark: int) -> int | None:
-        """When the mark was sent; None if another process sent it, or it is too old to be remembered."""
+        """When the mark was sent; None if it is from before a restart, or too old to be remembered."""
         at = len(self._sent) - (self._next_mark - mark)
         return self._sent[at] if 0 <= at < len(self._sent) else None
 

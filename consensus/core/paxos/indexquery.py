@@ -2,9 +2,10 @@
 
 The follower asks its leader for the *index*, the slot that it must have applied before it answers. The leader
 handles the query like a read (:mod:`consensus.core.paxos.readindex`), but answers with the slot instead of
-values. One query is outstanding at a time; reads that arrive after it was sent wait for the next one. A query
-is sent after its reads arrived, so any reply to it is recent enough for them, even a late or repeated one.
-Nonces are unique over all processes of the node, so replies to earlier queries do not match.
+values. One query is outstanding at a time; reads that arrive after it was sent wait for the next one. Since a
+query covers only reads that arrived before it was sent, even a late or duplicated reply is recent enough for
+them. Each query has a nonce that is unique across restarts, so a reply to an earlier query is never mistaken
+for the current one.
 """
 
 from __future__ import annotations

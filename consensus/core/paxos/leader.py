@@ -1,10 +1,10 @@
 """The leader of one ballot: proposes values, counts acceptances, announces the chosen watermark.
 
-Each slot of a ballot gets one value: only :meth:`Leader.propose` assigns slots, and a leader's ballot never
-changes (another ballot is another :class:`Leader`). A slot is chosen when a majority of the *configured*
-members have synced its acceptance. The leader's own acceptance counts once it is synced, too. The *watermark*
-is the slot up to which the log is complete and chosen. Each heartbeat starts a numbered *round*, which is
-*confirmed* when a majority has acknowledged it.
+A ballot never proposes two values for one slot, because each ballot has its own :class:`Leader` object and
+only :meth:`Leader.propose` assigns slots. A slot is chosen when a majority of the *configured* members have
+synced its acceptance. The leader's own acceptance counts once it is synced, too. The *watermark* is the slot
+up to which the log is complete and chosen. Each heartbeat starts a numbered *round*, which is *confirmed*
+when a majority has acknowledged it.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ from consensus.protocol.messages.paxos import Accept, Accepted, Commit, Heartbea
 from consensus.protocol.types import Ballot, NodeId, Position, Slot
 
 ASK_EVERY: Final = 3
-"""One in this many heartbeats requests acknowledgements, which saves much of the idle cost. If no majority
-has responded for that long, every heartbeat requests them.
+"""Only one in this many heartbeats requests acknowledgements, which makes an idle cluster much cheaper.
+
+If no majority has responded for this many heartbeat intervals, every heartbeat requests them.
 """
-ROUNDS_NOTED_MAX: Final = 512
+UNCONFIRMED_ROUNDS_MAX: Final = 512
 """Maximum unconfirmed rounds kept; a leader without a majority steps down long before reaching it."""
 
 
@@ -53,7 +54,7 @@ class Peer:
 
 
 class Leader:
-    """One leadership: created when a majority has promised ``ballot``, dropped at step-down."""
+    """One term of a leader: created when a majority has promised ``ballot``, and dropped at step-down."""
 
     def __init__(self, ctx: Context, acceptor: Acceptor, ballot: Ballot) -> None:
         assert ballot.node == ctx.me and ballot == acceptor.promised
@@ -76,10 +77,10 @@ class Leader:
         self.commit_us = 0
         """When to send the watermark to followers; 0 if they have it."""
         self.view_slot: Slot = 0
-        """The slot of this leader's NEW-VIEW entry. The leader serves requests once it is applied."""
+        """The slot of the NEW-VIEW entry that opens this term. Requests are served once it is applied."""
         self._own: deque[tuple[Position, Slot, int]] = deque()
         """This node's unsynced acceptances, each as (journal position, slot, time of the proposal)."""
-        self._rounds: deque[tuple[int, int, Slot]] = deque(maxlen=ROUNDS_NOTED_MAX)
+        self._rounds: deque[tuple[int, int, Slot]] = deque(maxlen=UNCONFIRMED_ROUNDS_MAX)
         """Unconfirmed rounds, each as (number, time when it was sent, watermark at that time)."""
         self._ask_every_us = (1 if ctx.lease_us else ASK_EVERY) * ctx.heartbeat_us
         self._ask_us = ctx.now_us
@@ -90,7 +91,7 @@ class Leader:
     # --- proposing ---------------------------------------------------------------
 
     def announce(self, first: Slot, last: Slot) -> None:
-        """Announce this ballot, and that it proposes slots ``first..last`` again."""
+        """Tell the followers this ballot, and that the slots ``first..last`` will be proposed again."""
         notice = NewViewNotice(self.ballot, self.acceptor.log.watermark, first, last)
         self.ctx.send(self.ctx.others, notice)
 
@@ -117,7 +118,7 @@ class Leader:
         return slot
 
     def pop_proposal(self, slot: Slot) -> Proposal | None:
-        """Remove and return the proposal of a slot that is applied now; None if it is another leader's."""
+        """Remove and return the proposal for a slot being applied; None if another leader proposed it."""
         return self.in_flight.pop(slot, None)
 
     # --- counting ----------------------------------------------------------------
@@ -239,8 +240,8 @@ class Leader:
     def lease_until_us(self) -> int:
         """The end of the lease by this node's clock, or 0. No other leader can be elected before then.
 
-        A majority acknowledged a heartbeat, and gives no promise for the minimum election timeout after that.
-        The lease is shorter, and counts from the earlier time at which the heartbeat was sent.
+        After acknowledging a heartbeat, a follower gives no promise for the minimum election timeout. The
+        lease ends before that: it is shorter, and it starts earlier, when the heartbeat was sent.
         """
         if not self.ctx.lease_us or self.confirmed_us is None:
             return 0

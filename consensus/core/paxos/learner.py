@@ -3,17 +3,17 @@
 The danger is that it sent a promise or an acceptance, forgot it, and now casts a conflicting vote. So it runs
 as a *learner*, which follows the log but does not vote until three conditions hold:
 
-1. *Every* other member has answered its query, the members with intact disks are a majority of the cluster,
-   and it has adopted the highest promise among the answers. If a candidate can still count a promise that
-   this node forgot, that candidate has promised the same ballot and reports it in its answer. (In a cluster
-   of five, answers from a majority are not enough, because the candidate's answer may be missing.)
-2. A leader at or above that promise has had a heartbeat acknowledged by a majority without this node, and
-   sent that heartbeat after the leader answered this node's query.
+1. The node has queried *every* other member and adopted the highest promise among the answers. The members
+   with intact disks must be a majority of the cluster. Suppose that a candidate still holds a promise that
+   this node has forgotten. The candidate has promised that ballot itself, so its answer reports it. (In a
+   cluster of five, answers from a majority are not enough: the candidate might not be among them.)
+2. A leader with at least that ballot has answered the query and then sent a heartbeat. A majority that does
+   not include this node has acknowledged the heartbeat.
 3. The node has every chosen value up to the highest slot that this leader had proposed by then. This slot is
-   the *goal*. Anything that the node accepted before the loss lies at or below that slot, and is decided. (A
-   heartbeat from before the loss could name a lower slot.)
+   the *goal*. Anything that the node accepted before the loss is at or below the goal, and so is decided.
+   (This is why the heartbeat must follow the answer: an older heartbeat could report too low a slot.)
 
-Each process picks a new random nonce for its queries, so answers to an earlier process do not count.
+Queries carry a random nonce that changes at each restart, so answers to an earlier process are ignored.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 
 
 class Learner:
-    """Turns a learner into a voter. Idle in a node that votes."""
+    """Turns a learner into a voter. It does nothing in a node that already votes."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class Learner:
         self._adopted = False
         self._goal: Slot | None = None
         self.checkpoint_damaged = checkpoint_damaged
-        """Whether the checkpoint on disk is damaged. A new one at or after the goal will replace it."""
+        """Whether the checkpoint on disk is damaged. It is replaced once the node reaches the goal."""
 
     def start(self) -> None:
         """Start the recovery; called once, when the process starts."""
@@ -98,7 +98,7 @@ class Learner:
         self._answers[sender] = message
         damaged = sum([answer.learner for answer in self._answers.values()])
         if len(self.ctx.others) - damaged < self.ctx.majority:
-            self.reason = "too many members lost their disks: those with intact disks are no majority"
+            self.reason = "too many members lost their disks: those with intact disks are not a majority"
             return
         silent = [f"n{node}" for node in self.ctx.others if node not in self._answers]
         if silent:
@@ -126,7 +126,7 @@ class Learner:
         return self._goal is not None and slot >= self._goal
 
     def check(self) -> None:
-        """Vote again once the log has every slot up to the goal and a restart would recover them."""
+        """Resume voting once the log has every slot up to the goal, and these would survive a restart."""
         acceptor = self.acceptor
         if not acceptor.learner or acceptor.installing or self.checkpoint_damaged:
             return

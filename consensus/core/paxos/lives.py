@@ -1,10 +1,10 @@
 """Member lives (generation numbers), which fence off the old process after a member is replaced.
 
-A machine that is lost for good gets a replacement: an empty node with the same id and a higher *life*, which
-joins as a learner. The old process may still run, or return later with its disk, and its votes must
-not count in addition to those of the replacement. So a node records the life durably before it answers the
-learner, and from then on ignores messages of lower lives. A learner votes only after every other member has
-answered it (see ``learner``), so none of them counts the old process by then.
+A permanently lost machine is replaced by an empty node with the same id and a higher *life*. The replacement
+joins as a non-voting *learner*. The old process may still run, or return later with its disk, and its votes
+must not count in addition to those of the replacement. So each member writes the new life to disk before it
+answers the learner, and from then on ignores messages with a lower life. A learner votes only after every
+other member has answered it (see ``learner``), so none of them counts the old process by then.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from consensus.protocol.types import Ballot, Slot
 
 
 class LogEntry:
-    """A value. ``ballot`` is the highest one in which this node accepted it."""
+    """The value of one slot. ``ballot`` is the highest ballot in which this node accepted it."""
 
     __slots__ = ("ballot", "chosen", "value")
 
@@ -87,7 +87,7 @@ class Log:
         self.floor = max(self.floor, floor)
 
     def retained_from(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
-        """The floor that retains at most ``slots_max`` slots and ``bytes_max`` bytes, ending at ``slot``."""
+        """The new floor that leaves at most ``slots_max`` slots and ``bytes_max`` bytes up to ``slot``."""
         floor = slot
         size = 0
         while floor > self.floor and slot - floor < slots_max:
@@ -99,7 +99,7 @@ class Log:
         return floor
 
     def jump(self, slot: Slot) -> None:
-        """Continue after ``slot``, whose state was received from another node."""
+        """Skip ahead to ``slot``, because this node has received the state at that slot from another node."""
         assert slot > self.watermark, f"state of slot {slot} is older than the watermark {self.watermark}"
         self.truncate(slot)
         self.watermark = slot

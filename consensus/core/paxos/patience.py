@@ -1,8 +1,8 @@
 """Adaptive timeouts, which grow while the machine is busy. *Patience* is the extra time.
 
-A follower expects a message from the leader every heartbeat interval. Any lateness shows the current delay
-caused by the machine or the network. Timeouts grow by twice the longest delay of the last minute, so a leader
-that is only waiting for CPU time is not replaced. On a quiet machine they stay as configured.
+A follower expects a message from the leader every heartbeat interval. How late these messages are shows how
+slow the machine or the network currently is. Timeouts grow by twice the longest delay of the last minute, so
+a leader that is only waiting for CPU time is not replaced. On a quiet machine they stay as configured.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ from typing import Final
 FACTOR: Final = 2
 SPAN_US: Final = 30_000_000
 """Length of a measurement window. A delay affects the current window and the next one."""
-MOST: Final = 3
-"""Cap on the extension, in maximum election timeouts. Longer delays are outages and are ignored."""
+EXTENSION_TIMEOUTS_MAX: Final = 3
+"""Cap on the extra time, as a multiple of the maximum election timeout. A longer delay is an outage, and is
+ignored.
+"""
 
 
 class Patience:
@@ -22,7 +24,7 @@ class Patience:
     __slots__ = ("_before_us", "_extra_us", "_latest_us", "_max_extra_us", "_until_us")
 
     def __init__(self, election_max_us: int) -> None:
-        self._max_extra_us = MOST * election_max_us
+        self._max_extra_us = EXTENSION_TIMEOUTS_MAX * election_max_us
         self._latest_us = 0
         """Longest delay in the current window; ``_before_us`` is the longest in the previous one."""
         self._before_us = 0

@@ -13,7 +13,7 @@ from consensus.core.paxos.context import Context
 from consensus.protocol.types import NodeId
 
 ELECTIONS: Final = 3
-"""A majority counts as missing after this many maximum election timeouts."""
+"""Time after which the majority counts as lost, as a multiple of the maximum election timeout."""
 
 
 class QuorumCheck:
@@ -44,7 +44,7 @@ class QuorumCheck:
 
     @property
     def minority(self) -> tuple[NodeId, ...]:
-        """The reachable members and this node, if they have been a minority for longer than an election."""
+        """This node and the members it reaches, if they have been a minority for long enough; else empty."""
         if self._since_us is None or not self._members:
             return ()
         lasted_us = self._ctx.now_us - self._since_us

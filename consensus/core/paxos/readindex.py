@@ -15,7 +15,7 @@ from consensus.protocol.types import Slot
 
 
 class ReadIndex:
-    """Waiting reads of one leadership, in arrival order."""
+    """The reads that wait at the leader, in arrival order."""
 
     def __init__(self) -> None:
         self.waiting: list[tuple[Slot, Any]] = []

@@ -1,4 +1,4 @@
-"""The slots that are traced from acceptance to application."""
+"""Remembers which slots produce trace events, from when they are accepted until they are applied."""
 
 from __future__ import annotations
 

@@ -68,7 +68,7 @@ class ItemWait:
 
 
 class Admission:
-    """Open requests of one leadership; cleared when it ends."""
+    """The leader's open requests. They are cleared when it steps down."""
 
     def __init__(self, ctx: Context, queue: ProposalQueue, waiting: Waiting, shards: ShardMap) -> None:
         self.ctx = ctx
@@ -97,8 +97,8 @@ class Admission:
         with_outcome: list[int] = []
         refused: dict[Refusal, list[int]] = {}
         foreign: list[AccountId] = []
-        # Transactions of an unknown session are proposed: only the log can show that it does not exist. This
-        # node may have been deposed unnoticed, and another leader may have opened the session.
+        # Propose transactions even if their session is unknown here. This node may have been deposed without
+        # noticing, and the new leader may have opened the session. Only the log can tell.
         session = state.sessions.get(message.session)
         outcomes = session.outcomes if session is not None else {}
         below = max(message.settled_below, session.settled_below if session is not None else 0)
@@ -119,7 +119,7 @@ class Admission:
                 and (prepared_tx := prepared.get(TxId(message.session, number)))
                 and prepared_tx.coordinates
             ):
-                # An earlier leader prepared it: the reply follows from its decision, without a new entry.
+                # An earlier leader prepared it. The client is answered when it is decided; propose nothing.
                 open_numbers.add(number)
             elif (
                 unlocked
@@ -183,7 +183,7 @@ class Admission:
             cross = CrossItem(item.number, age_us, item.legs, homes, item.conditions)
             accounts = tuple([a for a, home in zip(accounts, homes, strict=False) if home == own])
             if not state.moves.migrating.keys().isdisjoint(accounts):
-                # The log would refuse its prepare entry, but only after participants had prepared.
+                # Refuse now. Applying the entry would refuse it too, but after the participants had prepared.
                 return Refusal.MIGRATING
             self._trace_if_sampled(message.session, item)
         wait = ItemWait(item, cross, message.settled_below, self.ctx.now_us)
@@ -202,7 +202,7 @@ class Admission:
         return None if self.waiting.enter(waiter) else Refusal.OVERLOADED
 
     def _homes(self, state: BankState, item: Item) -> tuple[int, ...]:
-        """Cluster of each leg. An unknown account counts as local, so applying the entry reports it."""
+        """The cluster of each leg. An unknown account counts as local; applying the entry then aborts."""
         own = self.ctx.cluster.id
         homes: list[int] = []
         for account in item.legs[::2]:
@@ -270,7 +270,11 @@ class Admission:
             self._refuse(connection, message.session, [], Refusal.OVERLOADED)
 
     def resolve(self, state: BankState, connection: int, message: ResolveRequest) -> None:
-        """Reply with stored outcomes, refuse open transactions as ``in_doubt``, log aborts for the rest."""
+        """Make the outcomes of the client's transactions final.
+
+        Stored outcomes are returned. Open transactions are refused as ``in_doubt``. For all others, an abort
+        is logged.
+        """
         if len(message.session) != SESSION_BYTES:
             self._refuse(connection, message.session, message.numbers, Refusal.UNSUPPORTED)
             return
@@ -308,7 +312,7 @@ class Admission:
             self._trace(session, item)
 
     def _trace(self, session: SessionId, item: Item) -> None:
-        """Report a submitted transaction: its first payer, its first payee, and the sum of all debits."""
+        """Trace a submitted transaction: its first payer, its first payee, and the sum of all debits."""
         pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
         payer = next((account for account, delta in pairs if delta < 0), None)
         payee = next((account for account, delta in pairs if delta > 0), None)

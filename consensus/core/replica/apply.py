@@ -19,7 +19,7 @@ APPLY_SLOTS_MAX: Final = 64
 
 
 class Work(NamedTuple):
-    """A leader's proposal, kept until it is applied to avoid decoding it and to time its transactions."""
+    """A leader's proposal in decoded form, with arrival times. It is kept until its slot is applied."""
 
     batch: Batch
     groups: list[Group]
@@ -40,7 +40,7 @@ class Applier:
         """Slot of the last state that was installed from another node."""
 
     def run(self) -> None:
-        """Apply chosen slots in order, at most :data:`APPLY_SLOTS_MAX`. There must be at least one."""
+        """Apply chosen slots in order, at most :data:`APPLY_SLOTS_MAX`. Call it only if one is waiting."""
         replica = self._replica
         log = self._log
         machine = replica.machine
@@ -83,8 +83,8 @@ class Applier:
     def renew(self) -> None:
         """Replace a damaged checkpoint by a full one once the node has caught up.
 
-        A checkpoint taken earlier would not be complete: the journal may begin after slots that only the
-        damaged checkpoint covered.
+        A checkpoint taken earlier could be incomplete, because some slots may have existed only in the
+        damaged checkpoint and not in the journal.
         """
         replica = self._replica
         if not replica.learner.checkpoint_damaged or self._checkpointing or replica.acceptor.installing:
@@ -111,7 +111,7 @@ class Applier:
         self._bytes_since = 0
 
     def checkpoint_done(self, slot: Slot) -> None:
-        """Truncate the log below a newly durable checkpoint, except for slots that followers may lack."""
+        """Called when a checkpoint is durable. Truncates the log, but keeps recent slots for followers."""
         replica = self._replica
         assert slot == self._checkpointing, f"checkpoint of slot {slot} done, {self._checkpointing} was begun"
         self._checkpointing = 0

@@ -1,7 +1,8 @@
 """Routes messages from other nodes to the parts of the replica.
 
 The *watermark* is the slot up to which a log is complete and chosen. A *learner* is a node that may have lost
-its disk and does not vote yet. A leader is *established* once it has applied its NEW-VIEW entry.
+its disk and does not vote yet. A leader is *established* once it has applied NEW-VIEW, the log entry that
+opens its term.
 """
 
 from __future__ import annotations
@@ -150,7 +151,7 @@ class Dispatch:
             self._watermark(sender, message.ballot, message.watermark)
 
     def _adopt(self, sender: NodeId, ballot: Ballot) -> bool:
-        """Follow the leader of ``ballot``, or send a Nack if a higher one is promised. True if following."""
+        """Follow the leader of ``ballot`` and return True, or send a Nack if a higher ballot is promised."""
         r = self._r
         if ballot.node != sender:
             return False
@@ -359,7 +360,7 @@ class TwoPhaseDispatch(GroupDispatch):
             self._r.coordinator.on_acks(message)
 
     def on_pending(self, sender: NodeId, message: TxPending) -> None:
-        """Note only the sender as leader. The participant asks for the decision again on its timer."""
+        """Only record that the sender leads its cluster. The participant's timer will repeat the query."""
         if self._r.established:
             self._r.groups.note_leader(message.coordinator, sender)
 

@@ -20,7 +20,7 @@ ENDS_MAX: Final = 500
 
 
 def status(replica: Replica) -> dict[str, Any]:
-    """The status document; docs/protocol.md, "Status", describes its keys."""
+    """The node's status. The section "Status" of docs/protocol.md describes the keys."""
     acceptor = replica.acceptor
     log = acceptor.log
     leader = replica.leader

@@ -1,7 +1,7 @@
 """Read-only views of a replica's migrations, as JSON-like data.
 
-Each *part* of a redistribution plan becomes a *batch* of accounts that migrate together. A batch is *taken*
-while it migrates, and *flipped* once the source has handed over ownership.
+Each *part* of a redistribution plan becomes a *batch* of accounts that migrate together. A batch's phase is
+``taken`` while it migrates, and ``flipped`` once the source has handed over ownership.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ MAP_MAX: Final = 2_000
 def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
     """Progress of one part of a plan at this source, according to the applied state.
 
-    ``phase`` is "unknown" before its entry is applied. ``over`` is whether the destination has activated or
+    ``phase`` is "unknown" before its entry is applied. ``over`` says whether the destination has activated or
     dropped the batch. ``out_ms`` is how long its accounts were unavailable, or None if another leader started
     the batch.
     """
@@ -80,7 +80,7 @@ def batches(replica: Replica) -> dict[str, Any]:
 def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
     """A page of this node's shard map as (account, cluster, epoch) rows.
 
-    Pass ``next`` as ``after`` for more.
+    To get the next page, pass the result's ``next`` as ``after``.
     """
     rows = replica.shards.rows(after, limit)
     next_after = rows[-1][0] if len(rows) == limit else None

@@ -1,7 +1,7 @@
 """The leadership of a replica, from election to step-down, and its replies to clients.
 
-A new leader proposes the recovered values again, followed by a NEW-VIEW entry. Once that entry is applied,
-its term (*view*) is *established*, and it serves requests.
+A new leader proposes the recovered values again, followed by a NEW-VIEW entry that marks the start of its
+term (its *view*). Once that entry is applied, the view is *established* and the leader serves requests.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ class Leadership(Parts):
         self.reads.clear(self.ctx.me)
         leader = self.leader = Leader(self.ctx, self.acceptor, ballot)
         self.election.deadline_us = FAR_US
-        # A state transfer would replace the log below the slots that are proposed again.
+        # Stop any state transfer: it could truncate the slots that this leader is about to propose again.
         self.transfer.stop()
         self.catchup.stop()
         watermark = self.acceptor.log.watermark
@@ -146,7 +146,7 @@ class Leadership(Parts):
     # --- proposing -------------------------------------------------------------------------
 
     def _flush(self) -> None:
-        """Propose queued entries as the batching rule allows; start a heartbeat round for waiting reads."""
+        """Propose the queued entries that are due, and start a heartbeat round for waiting reads."""
         leader = self.leader
         assert leader is not None
         if not self.leads:

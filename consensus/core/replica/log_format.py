@@ -1,6 +1,7 @@
-"""Log entries as REST and the shell print them.
+"""Converts log entries to the form that the REST API and the shell show.
 
-Programs rely on these names, so they must not change when classes and attributes are renamed.
+Programs rely on the printed names, so these are listed here and stay the same when classes and attributes are
+renamed.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     migration.MovedAccount: ("MovedAccount", ("id", "balance", "version", "epoch")),
     migration.MovedSession: ("MovedSession", ("id", "settled_below", "outcomes")),
 }
-"""Printed name of each entry and row, and of its fields in the order of the class."""
+"""For each class of entry or row: its printed name, and its printed field names in declaration order."""
 
 
 def document(entry: Struct) -> dict[str, Any]:

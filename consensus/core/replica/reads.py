@@ -4,17 +4,17 @@
   (``paxos.readindex``). A follower answers once it has applied the slot that the leader gives it
   (``paxos.indexquery``).
 * lease: The leader answers immediately while its lease holds. Otherwise the read is linearizable.
-* bounded: Any replica answers whose state is provably recent enough (``paxos.freshness``).
-* ryw (read your writes): Any replica answers whose versions are at least those that the client has seen.
+* bounded: Any replica answers, if its state is provably recent enough (``paxos.freshness``).
+* ryw (read your writes): Any replica answers, if it has the account versions that the client has seen.
 * eventual: Any replica answers immediately.
 
-A leader that cannot meet a weaker level treats the read as linearizable. If a version that a ryw read
-requires is missing even then, the bank has lost it, because it was restored from an older backup.
+A leader that cannot meet a weaker level treats the read as linearizable. If the version that a ryw read
+requires is still missing then, it is lost: the bank was restored from an older backup.
 
-Every level returns committed balances only. An account is *in doubt* while another coordinator's transaction
-has it locked. A linearizable read of such an account waits for the decision, since that coordinator's client
-may already have the outcome. At the leader, lease and bounded reads wait as well. A follower refuses a
-bounded read, and the client then asks the leader.
+Every level returns committed balances only. An account is *in doubt* while it is locked by a transaction that
+another cluster coordinates. A linearizable read of such an account waits for the decision, since the
+coordinator may already have told its client the outcome. At the leader, lease and bounded reads wait as well.
+A follower refuses a bounded read, and the client then asks the leader.
 """
 
 from __future__ import annotations
@@ -176,7 +176,7 @@ class Reads:
         return not self._in_doubt(state, item)
 
     def _in_doubt(self, state: BankState, item: ReadItem) -> bool:
-        """Whether another coordinator's transaction holds one of the accounts."""
+        """Whether one of the accounts is locked by a transaction that another cluster coordinates."""
         cross = state.cross
         if not cross.locks:
             return False

@@ -36,7 +36,7 @@ class Rebuilt(NamedTuple):
 
 
 def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebuilt:
-    """Read the journal into the log, above the checkpoint's state. The replica applies the slots later."""
+    """Restore the checkpoint, and read the later slots from the journal. The replica applies them later."""
     damage = ""
     learner = recovered.learner
     try:
@@ -86,9 +86,9 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
 def mark_chosen(log: Log, watermark: int) -> None:
     """Mark slots up to the recorded watermark as chosen, as long as none is missing.
 
-    A watermark is recorded only while every slot up to it is in the log or in a durable checkpoint, and a
-    later acceptance for such a slot has the same value. This does not hold if that checkpoint is lost: a
-    value below the watermark may then have been accepted but never chosen.
+    This is safe because a watermark is recorded only when every slot up to it is in the log or in a durable
+    checkpoint, and any later acceptance for such a slot has the same value. It is not safe if that checkpoint
+    was lost: the journal may then hold a value below the watermark that was accepted but never chosen.
     """
     slot = log.watermark + 1
     while slot <= watermark and (entry := log.get(slot)) is not None:

@@ -1,4 +1,8 @@
-"""The leader's follow-up to applied entries: replies, votes, decisions, acknowledgements, freed locks."""
+"""What the leader does after it has applied an entry.
+
+It replies to clients, sends votes, decisions and acknowledgements, and resumes transactions that were waiting
+for locks.
+"""
 
 from __future__ import annotations
 

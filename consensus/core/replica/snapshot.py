@@ -1,10 +1,10 @@
 """The state of this cluster just before an audit cut, for a backup of the whole bank.
 
-An audit *cut* is a numbered marker in every cluster's log. States of several clusters are consistent if none
-contains an effect whose cause another one lacks. Messages between clusters carry the sender's last audit cut,
-and a cluster logs that cut before it handles the message (``core/bank/audit.py``). So the states just before
-the slots of the same cut are consistent. Messages in flight are not in the backup; after a restore they are
-resent, as if the network had lost them.
+An audit *cut* is a numbered marker in every cluster's log. The states of several clusters are consistent if
+together they never contain an effect without its cause. Messages between clusters carry the sender's last
+audit cut, and a cluster logs that cut before it handles the message (``core/bank/audit.py``). So if every
+cluster captures its state just before the same cut, these states are consistent. Messages in flight are not
+in the backup; after a restore they are resent, as if the network had lost them.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from consensus.protocol.messages.entries import Audit, Batch
 from consensus.protocol.messages.paxos import StateChunk
 
 IDLE_US: Final = 60_000_000
-"""An unfinished backup that reads nothing for this long is abandoned. Until then it costs memory."""
+"""If a backup reads nothing for this long, its capture is dropped to free the memory."""
 
 
 class Snapshot:
@@ -46,7 +46,7 @@ class Snapshot:
             self._drop()
 
     def chunk(self, index: int, now_us: int) -> StateChunk | None:
-        """Chunk ``index``, which must be the next or the last one read.
+        """Chunk ``index``, which must be the next chunk or a repeat of the previous one.
 
         Returns None if it is not available.
         """

@@ -1,6 +1,6 @@
 """Trace events of applied slots and their transactions.
 
-A transaction is traced if it is in the sample, or if it is *kept*, which its session id marks.
+A transaction is traced if it is in the sample, or if its session id marks it as *kept* (always traced).
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def _trace_result(replica: Parts, slot: Slot, result: Result) -> None:
 
 
 def _trace_outcomes(replica: Parts, slot: Slot, applied: Applied) -> None:
-    """Report transactions of the sample and every abort. The worker limits how many aborts it sends."""
+    """Trace the sampled transactions and every abort. The node's telemetry limits the aborts it sends."""
     numbers, outcomes = applied.numbers, applied.outcomes
     sampled = replica.ctx.sampled(applied.session, numbers)
     aborted = [i for i, outcome in enumerate(outcomes) if outcome.status]

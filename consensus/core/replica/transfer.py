@@ -1,8 +1,8 @@
-"""State transfer: a node whose missing slots are truncated everywhere receives a whole state, in chunks.
+"""State transfer: a node receives the whole state, in chunks, if its peers have truncated the slots it needs.
 
 The sender captures its applied state and encodes it as a stream of blocks (u32 length, rows), cut into chunks
-of bounded size. The receiver checks the state's hash before it installs the state. Promises are not part of a
-state, so a transfer never lowers one.
+of bounded size. The receiver checks the state's hash before it installs the state. The state does not include
+the Paxos promise, so a transfer never lowers the receiver's promise.
 """
 
 from __future__ import annotations

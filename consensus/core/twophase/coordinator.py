@@ -1,8 +1,8 @@
 """Two-phase commit at the leader of the coordinating cluster: prepares, votes, decisions.
 
 This state is volatile; the log has the durable part (P for prepare, then C for commit or A for abort). A new
-leader rebuilds it from the applied state: it resends unacknowledged decisions, and the prepares of undecided
-transactions with a new deadline.
+leader rebuilds it from the applied state: it resends unacknowledged decisions, and it restarts the vote on
+undecided transactions with a new deadline.
 
 The *attempt slot*, which is the slot of the P entry, identifies one attempt at a transaction.
 """
@@ -69,7 +69,7 @@ class Unacked:
 
 
 class Coordinator:
-    """Open transactions of one leadership.
+    """The transactions that this leader is coordinating.
 
     ``decide`` queues a decision for the log. ``finish`` queues the record that all participants have
     acknowledged a decision.
@@ -96,7 +96,7 @@ class Coordinator:
         self._due_us = 0
         """No retransmission or abort is due before this time."""
         self._prepares: dict[tuple[ClusterId, bool], list[PrepareRow]] = {}
-        """Rows for :meth:`flush`, by (cluster, whether to send to all members). So is ``_decisions``."""
+        """Rows for :meth:`flush`. Here and in ``_decisions``, the key is (cluster, send to all members?)."""
         self._decisions: dict[tuple[ClusterId, bool], list[DecisionRow]] = {}
 
     def is_open(self, tx: TxId) -> bool:
@@ -128,7 +128,7 @@ class Coordinator:
         self._maybe_decide(tx, open_)
 
     def drop(self, tx: TxId) -> None:
-        """Forget a transaction that is not prepared after its P was applied."""
+        """Forget a transaction whose P entry was applied but did not prepare it."""
         self._open.pop(tx, None)
 
     def cancel(self, tx: TxId, item: CrossItem) -> None:
@@ -245,7 +245,7 @@ class Coordinator:
         if now < self._due_us:
             return
         resend_us = self._ctx.resend_us
-        # A transaction that starts after now is not due before this time.
+        # Any transaction that starts later will be due after this time.
         due_us = now + resend_us
         timed_out: list[TxId] = []
         for tx, open_ in self._open.items():

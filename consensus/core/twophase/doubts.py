@@ -1,13 +1,13 @@
 """Answers participants that are *in doubt*: they have prepared a transaction and lack its decision.
 
-An attempt at a transaction is identified by the slot of the coordinator's prepare entry, and only that slot
-can prepare it. Once the log is applied up to that slot, the state shows one of three cases: the transaction
-is still prepared, it has a decision that is not fully acknowledged, or the attempt is over.
+An attempt at a transaction is identified by the slot of the coordinator's prepare entry. No entry in another
+slot can prepare that attempt. Once the log is applied up to that slot, the state shows one of three cases:
+the transaction is still prepared, it has a decision that is not fully acknowledged, or the attempt is over.
 
-If a participant asks about an attempt that is over, either its prepare was late (delayed, or sent by a
-deposed leader), or the prepare entry had no effect. The participant then aborts its part. Even a leader that
-has been deposed without noticing answers this correctly, since applied entries are final. The *transaction*
-may still commit in a later attempt.
+If a participant asks about an attempt that is over, either its prepare message was stale (delayed, or sent by
+a deposed leader), or the coordinator's prepare entry had no effect. The participant is then told to abort.
+This answer is correct even from a leader that has been deposed without noticing, since applied entries are
+final. The *transaction* may still commit in a later attempt.
 """
 
 from __future__ import annotations

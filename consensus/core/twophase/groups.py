@@ -8,7 +8,7 @@ from consensus.protocol.types import ClusterId, NodeId
 
 
 class Groups:
-    """The last known leader of each cluster (Paxos group). Callers send retries to all members instead."""
+    """The last known leader of each cluster (Paxos group). Retries go to all members instead."""
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx

@@ -47,7 +47,7 @@ class PartWait:
 
 
 class Participant:
-    """Transactions that other clusters coordinate, in one leadership of this cluster."""
+    """This leader's part in the transactions that other clusters coordinate."""
 
     def __init__(
         self,
@@ -222,8 +222,8 @@ class Participant:
     def on_decided(self, result: PartDecided) -> None:
         """Acknowledge decisions that have just been applied.
 
-        A transaction that is still prepared belongs to another coordinator's attempt, since its payer has
-        moved. It stays in doubt.
+        A transaction may still be prepared afterwards, if its paying account has moved and another
+        coordinator has started a new attempt. It then stays in doubt.
         """
         prepared = self._state().cross.prepared
         for row in result.acks:
@@ -250,7 +250,7 @@ class Participant:
         if now < self._due_us:
             return
         prepared = self._state().cross.prepared
-        # A transaction that is prepared or adopted after now is not due before this time.
+        # Any transaction that is prepared or adopted later will be due after this time.
         due_us = now + min(self._ctx.resend_us, self._doubt_us)
         for tx, ask_us in self._doubts.items():
             if now < ask_us:

@@ -1,8 +1,9 @@
 """The leader's queue of entries to propose, and the batches made from it.
 
-A batch holds decisions first (they free locks), then transactions of this cluster in arrival order, prepares,
-and control entries. A share of each batch is reserved for entries after the transactions: a waiting prepare
-has claimed locks, so it must not wait behind a stream of transactions.
+A batch is filled in this order: two-phase-commit decisions (they release locks), single-cluster transactions,
+two-phase-commit prepares, and all other entries (*control* entries). Part of each batch is reserved for the
+last two kinds. A queued prepare has already claimed its locks, so it must not be starved by a stream of
+transactions.
 """
 
 from __future__ import annotations
@@ -37,8 +38,8 @@ CONTROL_MAX: Final = 4_096
 ROW_BYTES: Final = 32
 INTEGER_BYTES: Final = 9
 """Upper bounds of the encoded size of a row, and of each of its integers."""
-LATER_SHARE: Final = 4
-"""1/LATER_SHARE of a batch is reserved for prepares and control entries, if any are waiting."""
+RESERVE_DIVISOR: Final = 4
+"""1/RESERVE_DIVISOR of a batch is reserved for prepares and control entries, if any are waiting."""
 
 
 def resolve_numbers_max(batch_bytes: int) -> int:
@@ -79,9 +80,9 @@ class Room:
     def set_aside(self, integers: int, limits: Limits) -> Room:
         """Reserve a share of the batch that fits a row with ``integers`` integers, and return it."""
         reserved = Room(limits)
-        reserved.rows = min(self.rows // 2, max(1, limits.batch_transactions // LATER_SHARE))
+        reserved.rows = min(self.rows // 2, max(1, limits.batch_transactions // RESERVE_DIVISOR))
         reserved.bytes = min(
-            self.bytes, max(ROW_BYTES + INTEGER_BYTES * integers, limits.batch_bytes // LATER_SHARE)
+            self.bytes, max(ROW_BYTES + INTEGER_BYTES * integers, limits.batch_bytes // RESERVE_DIVISOR)
         )
         self.rows -= reserved.rows
         self.bytes -= reserved.bytes
@@ -89,7 +90,7 @@ class Room:
 
 
 class ProposalQueue:
-    """Queued entries of one leadership, by kind."""
+    """The entries that the leader has queued, by kind."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -103,7 +104,7 @@ class ProposalQueue:
         self._part_decides: deque[tuple[ClusterId, DecisionRow]] = deque()
         self._finishes: deque[TxRow] = deque()
         self._control: dict[bytes, Entry] = {}
-        """Control entries by their encoding, in arrival order. So equal entries are queued once."""
+        """Control entries in arrival order. They are keyed by their encoding, so that duplicates collapse."""
         self._finished_below: dict[ClusterId, Slot] = {}
         self._audit = 0
 
@@ -140,7 +141,7 @@ class ProposalQueue:
         self._part_decides.append((coordinator, row))
 
     def add_finish(self, row: TxRow) -> None:
-        """Queue a finished transaction. It joins the next batch, but does not cause one."""
+        """Queue a fully acknowledged transaction. It joins the next batch, but never triggers one."""
         self._finishes.append(row)
 
     def add_control(self, entry: Entry) -> bool:
@@ -161,7 +162,7 @@ class ProposalQueue:
         return codec.encode(entry) in self._control
 
     def note_finished_below(self, coordinator: ClusterId, finished_below: Slot) -> None:
-        """Note a coordinator's ``finished_below``, for the entries about its transactions."""
+        """Remember a coordinator's ``finished_below``, to be copied into later entries for it."""
         if finished_below > self._finished_below.get(coordinator, 0):
             self._finished_below[coordinator] = finished_below
 

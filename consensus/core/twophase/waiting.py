@@ -4,10 +4,10 @@ An account is locked by a prepared transaction (replicated state), or claimed by
 leader has queued or proposed (``claims``). Other transactions wait in a queue per account until all their
 accounts are free and they are first in each queue, or until the lock wait expires.
 
-Queues are ordered by age: the arrival of a transaction's first attempt. A transaction from another
-coordinator holds locks in that cluster while it waits here. To avoid deadlock, it *gives way* (aborts) if it
-is behind an older transaction, which might later wait for it (wait-die; Rosenkrantz, Stearns and Lewis,
-System Level Concurrency Control for Distributed Database Systems, 1978).
+Queues are ordered by age: the arrival of a transaction's first attempt. A transaction that another cluster
+coordinates holds locks there while it waits here. To avoid deadlock, it *gives way* (aborts) if it is behind
+an older transaction, which might later wait for it (wait-die; Rosenkrantz, Stearns and Lewis, System Level
+Concurrency Control for Distributed Database Systems, 1978).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _place = attrgetter("place")
 class Waiter:
     """A transaction that waits for locks.
 
-    ``age`` is None for a single-cluster transaction, which holds no locks while it waits. ``holds`` is
+    ``age`` is None for a single-cluster transaction, which holds no locks while it waits. ``holds`` says
     whether the transaction holds locks in another cluster. ``place`` is its sort key in the queues.
     """
 
@@ -61,7 +61,7 @@ class Waiter:
 
 
 class Waiting:
-    """Lock queues of one leadership. ``locks`` returns the held locks of the applied state.
+    """The leader's lock queues. ``locks`` returns the held locks of the applied state.
 
     ``on_give_way`` is called with each waiter that leaves because an older transaction got its lock.
     """
@@ -124,7 +124,7 @@ class Waiting:
     def next_runnable(self, accounts: Iterable[AccountId]) -> Waiter | None:
         """Remove and return a waiter that can continue now that ``accounts`` may have become free.
 
-        It returns one at a time, since the admission of each claims locks that the next must respect.
+        Waiters are returned one at a time, because admitting one may claim locks that the next one needs.
         """
         locks = self._locks()
         for account in accounts:

@@ -59,7 +59,7 @@ class Outcome(Message):
     * ``slot``, ``index``, ``ballot``: the transaction's slot, its position in that slot, and the ballot in
       which the slot's value was first proposed. Across clusters, they refer to the coordinator's decision.
     * ``legs``: version and balance of each leg's account, flattened in leg order. These are the new values
-      for a commit, and the unchanged ones for an abort. It is empty if an account is unknown.
+      for a commit, and the unchanged ones for an abort. The tuple is empty if an account is unknown.
     * ``parts``: the position of each participant's prepare entry, flattened as cluster, slot, index, ballot
       round, ballot node.
     * ``payer``: the account of the first debited leg, or 0 if unknown. Its owner stores the outcome, which
@@ -107,7 +107,7 @@ class Replies(Message, tag=83):
 
 
 class Refused(Message, tag=84):
-    """The node refused transactions ``numbers``; if empty, all open ones of the session.
+    """The node refused these transactions. Empty ``numbers`` means all open transactions of the session.
 
     ``owners`` holds flat (account, cluster, epoch) triples for moved accounts, from the node's shard map.
     """

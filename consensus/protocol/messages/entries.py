@@ -5,7 +5,7 @@ number is fixed forever (docs/protocol.md, "Log entries"): a changed entry gets 
 
 The ``Move…`` entries migrate a numbered *batch* of accounts, which is unrelated to :class:`Batch`. The
 destination reserves and installs it, the source *flips* it to hand over ownership, and the destination
-activates it. In these entries, the source has finished all its batches numbered lower than ``below``.
+activates it. The field ``below`` means that the source has finished all its batches with lower numbers.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class OpenSession(Message, tag=1):
 
 
 class Transact(Message, tag=2):
-    """Transactions of one session whose legs all lie in this cluster, in order."""
+    """Transactions of one session that touch only this cluster, in order."""
 
     session: SessionId
     settled_below: int
@@ -71,7 +71,7 @@ class ViewSlot(Message):
 
 
 class NewView(Message, tag=4):
-    """First entry of a new leader, which lists the slots that it took over.
+    """The first entry of a new leader. It lists the slots that the leader took over.
 
     It is stored for the site's page of views and for the course's ``PrintView`` command.
     """

@@ -48,8 +48,8 @@ class Promise(Message, tag=4):
     * ``entries``: all values above the acceptor's ``watermark``. It also has the chosen values between the
       candidate's watermark and the acceptor's, as far as the log still holds them.
     * ``checkpoint``: the slot up to which the acceptor's log is truncated.
-    * ``answer``: identifies the parts that belong together. A repeated Prepare may get a second answer with
-      other slots.
+    * ``answer``: identifies the parts that belong together. A repeated Prepare may get a second answer, whose
+      parts must not be mixed with those of the first.
     """
 
     ballot: Ballot
@@ -130,8 +130,8 @@ class Heartbeat(Message, tag=10):
 class HeartbeatAck(Message, tag=11):
     """Acknowledges ``round``. ``watermark`` and ``applied`` are the follower's.
 
-    ``mark`` is a sequence number that the leader echoes, from which the follower bounds the age of its state.
-    It is unique among all acknowledgements of the node, including those of its earlier processes.
+    ``mark`` is a sequence number that the leader echoes in later heartbeats. The follower uses the echo to
+    bound the age of its state. A node never reuses a mark, even after a restart.
     """
 
     ballot: Ballot

@@ -34,7 +34,7 @@ class Promised(Message, tag=2):
 class AcceptedValue(Message, tag=3):
     """The acceptor has accepted ``value`` for ``slot`` in ``ballot``, and so promised that ballot.
 
-    ``watermark`` is its watermark at that time, which saves separate records under load.
+    ``watermark`` is the node's watermark at that time. Including it here saves most Watermark records.
     """
 
     ballot: Ballot

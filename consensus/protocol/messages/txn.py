@@ -17,7 +17,8 @@ from consensus.protocol.types import Ballot, ClusterId, SessionId, Slot
 class PrepareRow(Message):
     """The legs and conditions of a transaction that concern the addressed cluster.
 
-    ``age_us`` is when the transaction first arrived at a coordinator. The older one wins a lock conflict.
+    ``age_us`` is when the transaction first arrived at a coordinator. The older transaction wins a lock
+    conflict.
     """
 
     session: SessionId

@@ -260,7 +260,7 @@ def test_finish_forgets_the_decision_but_not_the_outcome() -> None:
 
 def test_what_ended_is_forgotten_although_nobody_asks(monkeypatch: pytest.MonkeyPatch) -> None:
     """A follower is never asked for the lowest open transaction."""
-    monkeypatch.setattr("consensus.core.bank.twophase_state.OPEN_TIDIED_MIN", 8)
+    monkeypatch.setattr("consensus.core.bank.twophase_state.HEAP_CLEANUP_SIZE_MIN", 8)
     machine = machine_of()
     apply(machine, cross(0, pay(1, 11, 5)))  # prepared in slot 2, and open until the end
     apply(machine, cross(1, pay(3, 11, 5)))  # prepared in slot 3, decided, and not acknowledged until the end

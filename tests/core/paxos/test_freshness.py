@@ -68,7 +68,7 @@ def test_an_older_mark_never_replaces_a_newer_one() -> None:
 def test_what_is_remembered_is_bounded() -> None:
     _, fresh = follower()
     first = fresh.mark()
-    for number in range(freshness.NOTED_MAX):
+    for number in range(freshness.HISTORY_MAX):
         fresh.on_heartbeat(beat(number, 0, 1, fresh.mark()))
     fresh.on_heartbeat(beat(9_999, 9_999, 1, first))
-    assert len(fresh._sent) == freshness.NOTED_MAX and not fresh._beats
+    assert len(fresh._sent) == freshness.HISTORY_MAX and not fresh._beats

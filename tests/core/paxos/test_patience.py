@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from consensus.core.paxos.patience import FACTOR, MOST, SPAN_US, Patience
+from consensus.core.paxos.patience import EXTENSION_TIMEOUTS_MAX, FACTOR, SPAN_US, Patience
 
 ELECTION_US = 200_000
 
@@ -37,7 +37,7 @@ def test_a_delay_is_forgotten_over_a_long_silence() -> None:
 
 def test_an_outage_does_not_count_and_the_sum_is_bounded() -> None:
     patience = Patience(ELECTION_US)
-    patience.note(0, MOST * ELECTION_US + 1)
+    patience.note(0, EXTENSION_TIMEOUTS_MAX * ELECTION_US + 1)
     assert patience.extra_us(1) == 0
-    patience.note(2, MOST * ELECTION_US)
-    assert patience.extra_us(3) == MOST * ELECTION_US
+    patience.note(2, EXTENSION_TIMEOUTS_MAX * ELECTION_US)
+    assert patience.extra_us(3) == EXTENSION_TIMEOUTS_MAX * ELECTION_US
