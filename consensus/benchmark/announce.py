@@ -11,7 +11,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.workloads import WORKLOADS
 
 COMMUNITIES: Final = "communities"
-ACCOUNTS: Final = {
+DISTRIBUTION_SENTENCES: Final = {
     ZIPF: "A few accounts are used often, and most are used rarely.",
     HOTSPOT: "Four fifths of the operations use one tenth of the accounts.",
 }
@@ -23,7 +23,7 @@ def announced(load: BenchOptions) -> str:
     sentences = [f"{_pace(load)}, {_duration(load)}.", _operation_mix(load)]
     if load.population == COMMUNITIES:
         sentences.append("Each account pays a few others again and again.")
-    return " ".join([*sentences, *filter(None, [ACCOUNTS.get(load.distribution)])])
+    return " ".join([*sentences, *filter(None, [DISTRIBUTION_SENTENCES.get(load.distribution)])])
 
 
 def _pace(load: BenchOptions) -> str:

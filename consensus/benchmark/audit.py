@@ -26,11 +26,11 @@ async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict
         findings for each cluster.
 
     Raises:
-        OperatorError: a node refused.
+        OperatorError: a node refused a request.
     """
     topology = fleet.topology
     expected = topology.accounts * topology.initial_balance
-    money = await _money(fleet, timeout_s)
+    money = await _count_money(fleet, timeout_s)
     clusters = await _compare(fleet, timeout_s)
     return {
         "conserved": money.get("total") == expected,
@@ -42,8 +42,8 @@ async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict
 async def _compare(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]:
     """Compare the nodes of each cluster at a common slot. Returns an empty list on timeout.
 
-    Leaders keep logging finished transactions for a while, so a slot may be applied between two queries. The
-    nodes are queried again until all answers refer to the same slots.
+    After a load, leaders still append entries for finished transactions for a while, so a slot may be applied
+    between two queries. The nodes are queried again until all answers refer to the same slots.
     """
     topology = fleet.topology
     nodes = list(topology.nodes)
@@ -53,7 +53,7 @@ async def _compare(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]
             while True:
                 await fleet.wait(nodes, lambda statuses: at_rest(topology, statuses), timeout_s)
                 before = await fleet.ask(nodes, "hash", slot=0)
-                clusters = [await _cluster(fleet, cluster, before) for cluster in topology.clusters]
+                clusters = [await _cluster_state(fleet, cluster, before) for cluster in topology.clusters]
                 if before == await fleet.ask(nodes, "hash", slot=0) and all(
                     entry["slot"] is not None for entry in clusters
                 ):
@@ -64,7 +64,7 @@ async def _compare(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]
         return clusters
 
 
-async def _cluster(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, Any]) -> dict[str, Any]:
+async def _cluster_state(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, Any]) -> dict[str, Any]:
     """The state of one cluster; ``slot`` is None while its members are at different slots."""
     members = cluster.members
     summaries = await fleet.ask(members, "summary", **{"from": 1, "to": fleet.topology.accounts})
@@ -80,7 +80,7 @@ async def _cluster(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, An
     }
 
 
-async def _money(fleet: AdminClient, timeout_s: float) -> dict[str, Any]:
+async def _count_money(fleet: AdminClient, timeout_s: float) -> dict[str, Any]:
     try:
         cut = await take_cut(
             fleet.topology, fleet.ask_one, lambda cluster: cluster.members, timeout_s=timeout_s
@@ -96,7 +96,8 @@ def at_rest(topology: Topology, statuses: dict[NodeId, Status]) -> bool:
         return False
     for cluster in topology.clusters:
         reached = {(statuses[node]["applied"], statuses[node]["watermark"]) for node in cluster.members}
-        # All members must report the same pair, and in that pair "applied" must equal "watermark".
+        # "watermark" is the slot up to which a node knows that every slot is chosen. All members must report
+        # the same pair, and its two values must be equal.
         if len(reached) != 1 or len(set(reached.pop())) != 1:
             return False
     return True

@@ -4,8 +4,8 @@
 * ``zipf``: each account has a random rank, and is picked with a frequency of 1 / rank^s.
 * ``planted``: communities of equal size, scattered over the accounts; most transfers stay inside one.
 * ``planted-zipf``: the same with Zipf activity inside the communities.
-* ``lfr``: power-law community sizes, Zipf activity, some transfers outside (after Lancichinetti, Fortunato
-  and Radicchi 2008).
+* ``lfr``: power-law community sizes, Zipf activity, some transfers between communities (based on
+  Lancichinetti, Fortunato and Radicchi 2008).
 * ``multi``: like ``planted``, but each transaction has one payer and 1 to 7 payees.
 
 :meth:`Traffic.drift` lets some accounts change their community, as happens over months.
@@ -32,9 +32,12 @@ LFR_SIZES: Final = (10, 300)
 LFR_EXPONENT: Final = 1.5
 ZIPF: Final = 0.99
 ACTIVITY: Final = 0.6
-"""Zipf exponent of the activity inside communities; a higher one would put all load on a few accounts."""
+"""Zipf exponent for how often an account is used inside its community.
+
+A higher exponent would put all load on a few accounts.
+"""
 PAYEES_MAX: Final = 7
-SEEDS: Final = 2**64
+SEED_MODULUS: Final = 2**64
 """Seeds are taken modulo this number, because NumPy does not accept negative seeds."""
 
 
@@ -70,7 +73,7 @@ class Traffic:
             raise LoadError(f"{accounts} accounts; a transfer needs two")
         self.kind = kind
         self.accounts = accounts
-        self._rng = np.random.default_rng([seed % SEEDS, KINDS.index(kind)])
+        self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(kind)])
         self._inside = inside if inside is not None else LFR_INSIDE if kind == "lfr" else INSIDE
         self.community: NDArray[np.int32] = self._settle()
         exponent = ZIPF if kind == "zipf" else ACTIVITY if kind in ("lfr", "planted-zipf") else 0.0
@@ -80,7 +83,7 @@ class Traffic:
 
     def reseed(self, seed: int) -> None:
         """Draw all further transfers from ``seed``; the communities stay the same."""
-        self._rng = np.random.default_rng([seed % SEEDS, KINDS.index(self.kind), 1])
+        self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(self.kind), 1])
 
     def transfers(self, count: int) -> Transfers:
         """The next ``count`` transactions."""
@@ -140,7 +143,7 @@ class Traffic:
         return chosen
 
     def _neighbours(self, payers: NDArray[np.int32]) -> NDArray[np.int32]:
-        """Draw another member of each payer's community by activity; draw again if it is the payer."""
+        """For each payer, pick another member of its community, weighted by activity."""
         chosen = payers.copy()
         again = np.arange(len(payers))
         for _try in range(8):

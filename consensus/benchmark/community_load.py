@@ -15,10 +15,10 @@ from consensus.benchmark.communities import Traffic
 from consensus.benchmark.generator import Mix
 from consensus.protocol.types import AccountId, ClusterId
 
-DRAWN_AT_ONCE: Final = 4_096
+BATCH_SIZE: Final = 4_096
 """The number of transfers that are sampled in one batch."""
-WAITING_MAX: Final = 2 * DRAWN_AT_ONCE
-"""Queue limit per cluster. Above it, the senders of other clusters take transfers from that queue."""
+WAITING_MAX: Final = 2 * BATCH_SIZE
+"""If a cluster's queue grows longer than this, the streams of other clusters also take from it."""
 Home = Callable[[AccountId], ClusterId | None]
 """Returns the cluster that currently owns an account."""
 
@@ -47,7 +47,7 @@ class Crowd:
             longest = max(self._waiting.values(), key=len)
             if len(longest) > WAITING_MAX:
                 return longest.popleft()
-            for pair in self._traffic.transfers(DRAWN_AT_ONCE).accounts.reshape(-1, 2).tolist():
+            for pair in self._traffic.transfers(BATCH_SIZE).accounts.reshape(-1, 2).tolist():
                 if pair[0] != pair[1]:
                     self._waiting[home(pair[0] + 1)].append(pair)
         return waiting.popleft()
@@ -74,13 +74,13 @@ class CommunityGenerator:
         self._crowd = crowd
         self._cluster = cluster
         self._home = home
-        self._draw = random.Random(seed).random
+        self._random = random.Random(seed).random
         self._read_share = mix.read_pct / 100
         self._amount_max = mix.amount_max
 
     def is_read(self) -> bool:
         """Whether the next operation is a read."""
-        return self._read_share > 0 and self._draw() < self._read_share
+        return self._read_share > 0 and self._random() < self._read_share
 
     def account(self) -> AccountId:
         """An account to read."""
@@ -89,5 +89,5 @@ class CommunityGenerator:
     def legs(self) -> tuple[int, int, int, int]:
         """A transfer: sender, -amount, receiver, amount."""
         payer, payee = self._crowd.pair(self._cluster, self._home)
-        amount = 1 + int(self._draw() * self._amount_max)
+        amount = 1 + int(self._random() * self._amount_max)
         return (payer + 1, -amount, payee + 1, amount)

@@ -1,8 +1,8 @@
-"""Measures the processor time of a transfer: all replicas of a bank in one process, without sockets and disk.
+"""Measures the CPU time of a transfer by running all replicas in one process, without sockets or disk.
 
-Time is virtual and advances in rounds, which process every queue once. So every run does the same work, and
-two versions of the code can be compared on a busy machine. The other costs (threads, sockets, the kernel,
-waiting) are measured by :mod:`consensus.benchmark.floor`.
+Time is virtual and advances in rounds; each round processes every queue once. Every run therefore does the
+same work, and two versions of the code can be compared on a busy machine. The other costs (threads, sockets,
+the kernel, waiting) are measured by :mod:`consensus.benchmark.floor`.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Bench:
         self.spent_ns: dict[NodeId, int] = defaultdict(int)
         self._cross = cross_pct / 100
         self._clients = clients
-        self._draw = random.Random(seed)
+        self._rng = random.Random(seed)
         self._inbox: dict[NodeId, list[tuple[NodeId, bytes]]] = defaultdict(list)
         self._requests: dict[NodeId, list[Message]] = defaultdict(list)
         self._awaiting_sync: dict[NodeId, list[tuple[int, tuple[NodeId, ...], bytes]]] = defaultdict(list)
@@ -210,7 +210,7 @@ class Bench:
     def _submit(self) -> None:
         if not all(session.opened for session in self._sessions.values()):
             return
-        rng = self._draw
+        rng = self._rng
         clusters = self.topology.clusters
         new_items: dict[ClusterId, list[Item]] = defaultdict(list)
         in_flight = sum(len(session.open) for session in self._sessions.values())

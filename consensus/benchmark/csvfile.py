@@ -20,7 +20,7 @@ PLAIN = (
 """The top-level fields of a result that hold a single value. Each becomes one row."""
 
 
-FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
+FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 """Spreadsheets treat a cell that starts with one of these characters as a formula."""
 
 
@@ -57,7 +57,7 @@ def text(result: dict[str, Any]) -> str:
 
 def _escape_formula(cell: Any) -> Any:
     """The text, with an apostrophe before it if a spreadsheet would read it as a formula."""
-    return f"'{cell}" if isinstance(cell, str) and cell.startswith(FORMULA) else cell
+    return f"'{cell}" if isinstance(cell, str) and cell.startswith(FORMULA_PREFIXES) else cell
 
 
 def write_csv(path: str, result: dict[str, Any]) -> None:

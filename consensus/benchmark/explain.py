@@ -1,7 +1,8 @@
 """Explains a benchmark result in sentences derived from the run's own measurements.
 
 The first sentence compares the requested load with what the bank achieved. The others describe factors that
-affected the results. The tables ``FIRST`` and ``FURTHER`` pair each sentence with the condition for using it.
+affected the results. The tables ``FIRST`` (for the first sentence) and ``FURTHER`` (for the others) pair each
+sentence with the condition for using it.
 """
 
 from __future__ import annotations
@@ -13,18 +14,18 @@ from typing import Any, Final, NamedTuple
 
 from consensus.trace.narrate import SENTENCES
 
-BEHIND: Final = 0.05
+SHORTFALL_MAX: Final = 0.05
 """The bank counts as overloaded if it misses the requested rate by more than this share."""
-ABORTED: Final = 0.01
+ABORT_SHARE_MIN: Final = 0.01
 """The smallest share of aborts that is reported."""
-BUSY: Final = 0.9
+SATURATED_SHARE: Final = 0.9
 """The machine limits a run if its cores are busy for more than this share of the time."""
 PAUSE_S: Final = 0.5
 """The shortest period without a success that is reported as a pause."""
 PAUSE_OPERATIONS: Final = 10
 """A period without a success counts as a pause if at least this many operations were expected in it."""
 SHORT_S: Final = 1.0
-FEW: Final = 100
+OPERATIONS_MIN: Final = 100
 """A run with fewer operations than this, or shorter than ``SHORT_S``, is reported as unreliable."""
 
 
@@ -63,7 +64,7 @@ class Figures:
         """Whether the achieved rate is below the requested rate by more than random variation."""
         # Three standard deviations of a Poisson count, relative to the count.
         noise = 3 / math.sqrt(max(1, self.answered))
-        return self.asked > 0 and self.done < self.asked * (1 - max(BEHIND, noise))
+        return self.asked > 0 and self.done < self.asked * (1 - max(SHORTFALL_MAX, noise))
 
     @property
     def planned_s(self) -> float:
@@ -107,7 +108,7 @@ class Figures:
         """The result for the highest rate that the bank sustained in a sweep (runs at rising rates)."""
         best = None
         for row in self.result.get("sweep") or ():
-            if row["throughput_tps"] < row["rate"] * (1 - 2 * BEHIND):
+            if row["throughput_tps"] < row["rate"] * (1 - 2 * SHORTFALL_MAX):
                 break
             best = row
         return best
@@ -161,27 +162,27 @@ class Sentence(NamedTuple):
 FIRST: Final = (
     Sentence(
         lambda run: not run.sound,
-        "The check afterwards failed: money was not conserved, or replicas differ. Its figures do not count.",
+        "The final check failed: money was not conserved, or replicas differ. This run is not valid.",
     ),
     Sentence(
         lambda run: run.result.get("balances_right") is False,
-        "The check afterwards failed: balances do not follow from the answers. Its figures do not count.",
+        "The final check failed: the balances do not match the answers. This run is not valid.",
     ),
-    Sentence(lambda run: not run.answered, "Nothing was carried out in {duration}."),
+    Sentence(lambda run: not run.answered, "No operation completed in {duration}."),
     Sentence(
         lambda run: run.replayed and run.late,
-        "The {transfers} transfers of the file were to begin within {planned}, but took {duration}: "
-        "the queue grew, so the waiting time is mostly the queue's.",
+        "The {transfers} transfers of the file were scheduled over {planned}, but took {duration}: "
+        "the queue grew, so most of the latency is time spent in the queue.",
     ),
     Sentence(
         lambda run: run.replayed,
-        "The {transfers} transfers of the file began at their own times: "
+        "The {transfers} transfers of the file began on schedule: "
         "half of them took {p50} or less, 99 of 100 at most {p99}.",
     ),
     Sentence(
         lambda run: run.behind,
         "{asked} {operations} a second were asked for, {done} were answered: the queue grew, "
-        "so the waiting time is mostly the queue's. One by itself took about {itself}.",
+        "so most of the latency is time spent in the queue. Without queueing, one took about {itself}.",
     ),
     Sentence(
         lambda run: run.asked > 0,
@@ -198,7 +199,7 @@ FIRST: Final = (
 
 FURTHER: Final = (
     Sentence(
-        lambda run: run.aborted >= ABORTED * max(1, run.committed + run.aborted),
+        lambda run: run.aborted >= ABORT_SHARE_MIN * max(1, run.committed + run.aborted),
         "{aborted} transfers ({aborted_share}) moved no money: {aborts}.",
     ),
     Sentence(lambda run: run.refused > 0, "{refused} were refused: {refusals}."),
@@ -210,20 +211,20 @@ FURTHER: Final = (
     Sentence(
         lambda run: run.paused,
         "Nothing succeeded for {pause}, {pause_at} after the load began: "
-        "the usual causes are a failed leader and a machine that stood still.",
+        "the usual causes are a failed leader and a machine that stalled.",
     ),
     Sentence(
         lambda run: run.bottleneck,
         "The load generator used {generator} of a core: the bank may be able to do more than it was sent.",
     ),
     Sentence(
-        lambda run: run.busy >= BUSY,
+        lambda run: run.busy >= SATURATED_SHARE,
         "The machine was saturated ({busy} of its processor time was used): "
         "on a faster one, or without other programs, the figures are better.",
     ),
     Sentence(
-        lambda run: run.ended > 0 and (run.duration_s < SHORT_S or run.ended < FEW),
-        "{ended} operations in {duration} are few: a longer run gives figures to rely on.",
+        lambda run: run.ended > 0 and (run.duration_s < SHORT_S or run.ended < OPERATIONS_MIN),
+        "{ended} operations in {duration} are too few for reliable figures. Run the load for longer.",
     ),
     Sentence(
         lambda run: run.kept_up is not None,

@@ -33,7 +33,7 @@ class Backlog(Pace):
     def __init__(self, taken: Callable[[], None]) -> None:
         super().__init__(())
         self._waiting: deque[Due] = deque()
-        self._taken = taken
+        self._on_take = taken
 
     @property
     def next(self) -> Due | None:
@@ -41,7 +41,7 @@ class Backlog(Pace):
 
     def take(self) -> Due:
         due = self._waiting.popleft()
-        self._taken()
+        self._on_take()
         return due
 
     def add(self, due: Due) -> None:

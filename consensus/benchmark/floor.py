@@ -5,7 +5,7 @@ but no elections, locks, sessions, recovery, telemetry or validation. A *group* 
 one cluster.
 
 Report the bank's throughput as a share of the floor's, and alternate the two measurements on the same
-machine. Absolute figures vary by a factor of two with the machine's other work.
+machine. Absolute figures can vary by a factor of two, depending on what else the machine is running.
 
 ``python -m consensus.benchmark.floor --clients N`` keeps N operations in flight and prints one JSON line.
 """
@@ -171,8 +171,9 @@ async def run_floor(options: FloorOptions) -> FloorResult:
     with tempfile.TemporaryDirectory(prefix="floor-", dir=options.folder or None) as folder:
         nodes: list[asyncio.subprocess.Process] = []
         try:
+            # Append one by one, so that "finally" kills the started nodes if a later one fails.
             for node in range(1, count + 1):
-                nodes.append(await _start_node(options, node, ports, folder))  # noqa: PERF401  (see finally)
+                nodes.append(await _start_node(options, node, ports, folder))  # noqa: PERF401
             await _wait_ready(nodes)
             latencies = await _load(options, connections, ports)
         finally:

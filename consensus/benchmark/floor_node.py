@@ -34,6 +34,7 @@ WINDOW_CROSS: Final = 2
 """Replaces ``WINDOW`` if the load has transfers across groups. A smaller window makes larger batches."""
 
 LOCAL, PREPARED, VOTED, DECIDED, APPLIED = range(5)
+# The message types: with clients, within a group (M_BEAT is a heartbeat), and between leaders.
 M_TRANSFERS, M_READS, M_ANSWERS = "T", "B", "R"
 M_ACCEPT, M_ACCEPTED, M_COMMIT, M_BEAT, M_BEAT_ACK = "A", "K", "C", "H", "h"
 M_PREPARE, M_VOTE, M_DECISION, M_FINISHED = "P", "V", "D", "F"
@@ -201,7 +202,10 @@ class FloorNode:
             follower.send((M_COMMIT, self.applied))
 
     def beat_received(self, number: int) -> None:
-        """Count an acknowledgement of a heartbeat round. Answer the round's reads at a majority."""
+        """Count an acknowledgement of a heartbeat round.
+
+        Once a majority has acknowledged it, answer the reads that were waiting for it.
+        """
         waiting = self.rounds.get(number)
         if waiting is None:
             return
@@ -213,7 +217,7 @@ class FloorNode:
     beat_heard = beat_received  # deprecated alias
 
     def voted(self, number: int) -> None:
-        """Count a vote for the cross-group transfer ``number``, and log the decision after the second."""
+        """Count a vote for the cross-group transfer ``number``; log the decision once both groups voted."""
         crossing = self.crossing[number]
         crossing[1] += 1
         if crossing[1] == 2:  # this group's prepare and the other group's vote

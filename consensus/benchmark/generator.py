@@ -12,7 +12,7 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 REDRAWS_MAX: Final = 8
-"""Maximum retries to pick a receiver other than the sender; after that, the next account is used."""
+"""Maximum retries to pick a receiver other than the sender. The fallback is the sender's number plus one."""
 
 
 class LoadError(ValueError):
@@ -27,7 +27,7 @@ class Mix(msgspec.Struct, frozen=True):
         cross_pct: percent of transfers whose receiver lies in another cluster.
         distribution, skewness: how accounts are picked in each cluster (see :func:`distribution.picker`).
         amount_max: transfers move 1 to this many units.
-        modify_pct: percent of changes that read the account first, in the ``ycsb`` workload.
+        modify_pct: percent of writes that are read-modify-write; only for the ``ycsb`` workload.
     """
 
     read_pct: float = 0.0

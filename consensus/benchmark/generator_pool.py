@@ -1,4 +1,4 @@
-"""Runs several load generator processes that begin at the same moment, and adds up their counts.
+"""Runs several load generator processes in parallel, starts them together and adds up their counts.
 
 Each process runs :mod:`consensus.benchmark.generator_process` with a share of the clients, the connections,
 the rate and the transactions. It reads its job from standard input and exits when standard input is closed,
@@ -23,11 +23,11 @@ from consensus.benchmark.options import BenchOptions
 from consensus.protocol.topology import Topology
 
 LINE_BYTES_MAX: Final = 64 << 20
-SAID_LINES_MAX: Final = 20
+STDERR_LINES_MAX: Final = 20
 """The number of lines of a process's stderr that are buffered."""
-BEGIN_S: Final = 0.1
+START_DELAY_S: Final = 0.1
 """Delay between the start command and the common start time, so that every process receives it in time."""
-END_S: Final = 5.0
+EXIT_TIMEOUT_S: Final = 5.0
 """How long a process may take to exit before it is killed."""
 
 
@@ -36,7 +36,7 @@ class GeneratorError(Exception):
 
 
 class Job(msgspec.Struct, frozen=True):
-    """The first message to a process."""
+    """The first message to a generator process: which bank to load, and its share of the load."""
 
     topology: Topology
     secret: str
@@ -121,7 +121,7 @@ class GeneratorPool:
         Raises:
             GeneratorError: a process failed.
         """
-        begin = Begin(time.monotonic() + BEGIN_S)
+        begin = Begin(time.monotonic() + START_DELAY_S)
         for process in self._processes:
             await _write(process, begin)
         async with asyncio.TaskGroup() as group:
@@ -134,7 +134,7 @@ class GeneratorPool:
         return min(self._until_s)
 
     async def _window(self, number: int) -> Window:
-        """Add up the counts of a process until it reports its window."""
+        """Add up the counts of a process until its last report; returns the period that it measured."""
         while True:
             report = await self._next_report(number)
             if report.counts is not None:
@@ -158,7 +158,7 @@ class GeneratorPool:
             process.stdin.close()
         for process in self._processes:
             try:
-                await asyncio.wait_for(process.wait(), END_S)
+                await asyncio.wait_for(process.wait(), EXIT_TIMEOUT_S)
             except TimeoutError:
                 process.kill()
                 await process.wait()
@@ -178,7 +178,7 @@ async def _write(process: Process, message: Job | Begin) -> None:
 async def _last_stderr_line(process: Process) -> str:
     """The last line that a process wrote to stderr."""
     assert process.stderr is not None
-    lines: deque[str] = deque(maxlen=SAID_LINES_MAX)
+    lines: deque[str] = deque(maxlen=STDERR_LINES_MAX)
     async for line in process.stderr:
         if text := line.decode("utf-8", "replace").strip():
             lines.append(text)

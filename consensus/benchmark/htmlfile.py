@@ -38,7 +38,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
     """The file's content.
 
     Args:
-        result: the document of ``bench --json``.
+        result: the output of ``bench --json``.
         title: the name of the run.
         about: a dict with the keys ``began``, ``commit`` and ``machine``. It defaults to ``result["about"]``.
     """

@@ -97,7 +97,7 @@ class Load:
         dial: Dial | None = None,
     ) -> None:
         self.options = options
-        self._dial = dial or (lambda name, clients: BankClient(topology, secret, name=name))
+        self._new_client = dial or (lambda name, clients: BankClient(topology, secret, name=name))
         self.share = share
         self.tally = RunMetrics()
         self.measuring = False
@@ -200,7 +200,7 @@ class Load:
         return previous
 
     async def close(self) -> None:
-        """Close every connection; an interrupted load begins no further operation."""
+        """Close every connection. If the load is still running, it starts no more operations."""
         self.stopping = True
         await asyncio.gather(*(stream.client.close() for stream in self._streams))
 
@@ -228,7 +228,7 @@ class Load:
             seed = options.seed * 1_000_003 + number
             streams.append(
                 Stream(
-                    self._dial(f"bench-{number + 1}", len(range(i, clients, count))),
+                    self._new_client(f"bench-{number + 1}", len(range(i, clients, count))),
                     cluster,
                     self,
                     population.new_client(cluster, seed),

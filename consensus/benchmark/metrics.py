@@ -84,7 +84,7 @@ class Latencies:
         return self.percentiles([100 * share])[0] if self.count else None
 
     def percentiles(self, wanted: Sequence[float]) -> list[float]:
-        """The percentiles ``wanted`` (in ascending order), in milliseconds.
+        """Return the latency in ms at each percentile in ``wanted``, which must be in ascending order.
 
         Each result is an observed latency, so none exceeds the maximum. A histogram would give the upper
         bound of a bucket instead, which may lie above every latency in it.
@@ -205,7 +205,7 @@ class RunMetrics:
         kind = self.cross if len(result.clusters) > 1 else self.intra
         if outcome == COMMITTED:
             kind.succeeded += 1
-            self._success()
+            self._count_in_timeline()
         elif outcome == ABORTED:
             self.aborted[str(result.reason)] += 1
         elif outcome == UNKNOWN:
@@ -224,7 +224,7 @@ class RunMetrics:
             return
         self.reads.succeeded += 1
         self.reads.latency.add(latency_ms)
-        self._success()
+        self._count_in_timeline()
 
     def operation(self, kind: str, succeeded: bool, latency_ms: float) -> None:
         """Count an operation of a mixed workload by kind. Callers also count it as a read or transfer."""
@@ -276,7 +276,7 @@ class RunMetrics:
     def _kinds(self) -> dict[str, Kind]:
         return {"intra": self.intra, "cross": self.cross, "read": self.reads}
 
-    def _success(self) -> None:
+    def _count_in_timeline(self) -> None:
         self.bins[int((time.monotonic() - self.started_s) / BIN_S)] += 1
 
     def latency(self) -> dict[str, float | None]:

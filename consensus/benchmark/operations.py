@@ -3,9 +3,9 @@
 An operation reads accounts, runs a transaction, or does both. If it does both, the transaction is computed
 from the balances that were read, and commits only if they are unchanged.
 
-The accounts of a cluster form a *branch*. Most belong to customers. The last few are *vaults*, which hold the
-cash of the branch's tellers. A deposit moves money from a vault to a customer, and a withdrawal moves it
-back, so no operation changes the bank's total.
+The accounts of a cluster form a *branch*. Most belong to customers. The last few are *vaults*, each of which
+stands for the cash of one bank teller. A deposit moves money from a vault to a customer, and a withdrawal
+moves it back, so no operation changes the bank's total.
 """
 
 from __future__ import annotations
@@ -66,10 +66,10 @@ class Operations(Protocol):
 
 
 class Branch(NamedTuple):
-    """The customers and tellers of one cluster.
+    """The customer accounts and vault accounts of one cluster.
 
     Attributes:
-        first: first account of the first customer; the other customers' accounts follow.
+        first: the number of the first customer account; the others follow consecutively.
         customers: the number of customers.
         pick: returns the index of a random customer.
         vault: the first vault account.
@@ -116,7 +116,7 @@ def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[Cluste
 
 
 def unchanged(accounts: Sequence[AccountId], seen: Sequence[Seen]) -> tuple[int, ...]:
-    """The conditions that ``accounts`` are unchanged since they were ``seen``."""
+    """Build transaction conditions that require ``accounts`` to still have the versions in ``seen``."""
     conditions: list[int] = []
     for account, (version, _) in zip(accounts, seen, strict=True):
         conditions += (account, Condition.VERSION_EQUALS, version)

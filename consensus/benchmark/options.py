@@ -33,6 +33,7 @@ LOAD: Final = {one.field: one for one in PARAMETERS if one.field}
 SIZES: Final = {one.name: one.default for one in PARAMETERS if one.group == BANK}
 """The default size of the temporary bank that a benchmark starts for itself."""
 ANYBODY: Final = POPULATIONS[0]
+"""The default population, in which any account may pay any other."""
 
 SWEEP_SHARES: Final = (0.1, 0.25, 0.5, 0.7, 0.8, 0.9)
 """The rates of a sweep (a series of runs at rising rates), as shares of the maximum throughput."""
@@ -95,8 +96,8 @@ class BenchOptions(msgspec.Struct, frozen=True):
         reads = self.read_pct if self.mix != ycsb.ANY else 0
         if self.mix != TRANSFERS and (reads or self.replay or self.population != ANYBODY):
             raise LoadError(
-                f"mix: {self.mix} decides itself who reads and who pays; leave out read-only, the replay and "
-                "the preset communities"
+                f"mix: {self.mix} chooses its own reads and transfers; it cannot be combined with "
+                "--read-only, a replay or the preset communities"
             )
 
     def sockets(self, clusters: int) -> int:

@@ -1,4 +1,4 @@
-"""Schedules the operations of an open loop: a load that runs at a set rate, however fast the bank answers."""
+"""Schedules the operations of an open loop: a load that keeps its rate even if the bank falls behind."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ def arrivals(rate: float, kind: str, seed: str) -> Iterator[Due]:
 def read_replay(path: str) -> list[Due]:
     """Transfers of a file, in order of time; the first begins at 0.
 
-    The file has a header ``time,from,to,amount`` (any order, more columns are ignored) with ``time`` in
-    seconds, or is a trace in another format: see :mod:`consensus.benchmark.replay`.
+    The file has a header ``time,from,to,amount`` with ``time`` in seconds. The columns may be in any order,
+    and extra columns are ignored. For the other accepted formats, see :mod:`consensus.benchmark.replay`.
 
     Raises:
         LoadError: the file cannot be read, or a row is invalid; the message names the line.

@@ -37,7 +37,8 @@ class Parameter(NamedTuple):
     """One parameter of a benchmark.
 
     Attributes:
-        name: its name in REST and in the form; with hyphens, it is the ``manage.py bench`` option.
+        name: its name in REST and in the form. The ``manage.py bench`` option has the same name, with hyphens
+            for underscores.
         kind: ``int``, ``float`` or ``str``.
         default: used where neither the user nor a preset gives a value.
         label: the label of its form field, and of its column when runs are compared.
@@ -49,7 +50,7 @@ class Parameter(NamedTuple):
         group: ``load`` (how much is sent), ``drawn`` (how operations are chosen), ``bank`` (the size of a
             private bank) or ``file`` (how a file of transfers is read). It is empty for ``preset`` and
             ``engine``.
-        at_site: whether the Django site offers it as well as the command.
+        at_site: whether the Django site offers it. The command offers every parameter.
     """
 
     name: str
@@ -240,7 +241,7 @@ PARAMETERS: Final = (
         int,
         10,
         "Greatest amount",
-        "a transfer moves 1 to this much",
+        "each transfer moves a random amount from 1 to this value",
         least=1,
         most=10**9,
         field="amount_max",
@@ -286,7 +287,7 @@ PARAMETERS: Final = (
         str,
         "",
         "Its times are",
-        "how the replayed file writes its times",
+        "the format of the times in the replayed file",
         choices=times.FORMATS,
         zero="recognised",
         group=FILE,

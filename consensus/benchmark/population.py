@@ -51,11 +51,11 @@ class Population:
             operations = self._workload.operations(self._branches, cluster, self._mix, str(seed))
             return lambda stream: StepClient(stream, operations)
         if self._options.population == "communities":
-            return self._in_communities(cluster, seed)
+            return self._community_client_factory(cluster, seed)
         generator = Generator(self._accounts, cluster, self._mix, str(seed))
         return lambda stream: Client(stream, generator)
 
-    def _in_communities(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
+    def _community_client_factory(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
         # Imported here, since other loads do not need NumPy.
         from consensus.benchmark.community_load import CommunityGenerator, Crowd
 

@@ -29,4 +29,4 @@ PRESETS: Final[dict[str, dict[str, Any]]] = {
     },
     "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
 }  # fmt: skip
-"""The first four presets also exist in the reference implementation of the university course project."""
+"""The first four presets match those of the reference solution to the original university assignment."""

@@ -12,7 +12,7 @@ import psutil
 
 NODE: Final = "consensus.node"
 """The command line of every node contains this."""
-_STEPS: Final = 200_000
+_CALCULATION_STEPS: Final = 200_000
 _REPETITIONS: Final = 5
 
 
@@ -81,7 +81,7 @@ def calculation_ms() -> float:
 def _calculate() -> float:
     began = time.thread_time()
     value = 1
-    for step in range(_STEPS):
+    for step in range(_CALCULATION_STEPS):
         value = (value * 31 + step) & 0xFFFF_FFFF
     assert value
     return time.thread_time() - began

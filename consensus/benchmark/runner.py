@@ -36,7 +36,7 @@ class Engine(NamedTuple):
         dial: creates a client for the system.
         audit: checks the system after the load.
         about: describes the system in the result.
-        ended: a future that fails if the system can no longer answer, which aborts the run.
+        ended: a future that raises an exception if the system stops answering. The run is then aborted.
     """
 
     dial: Dial
@@ -57,7 +57,7 @@ async def run_bench(
     If ``engine`` is given, that system is measured instead of the bank.
 
     Returns:
-        The document of ``bench --json``, without ``parameters``.
+        The output of ``bench --json``, without ``parameters``.
 
     Raises:
         LoadError: an option is invalid.
@@ -67,7 +67,7 @@ async def run_bench(
     options.check()
     if engine is not None:
         measuring = _in_this_process(topology, secret, options, progress, engine.dial)
-        metrics, windows = await _unless_ended(measuring, engine.ended)
+        metrics, windows = await _run_unless_engine_fails(measuring, engine.ended)
     else:
         measure = _in_this_process if options.generators == 1 else _in_processes
         metrics, windows = await measure(topology, secret, options, progress)
@@ -102,7 +102,9 @@ def machine_busy(windows: Sequence[Window]) -> float:
     return min(1.0, round(max(shares), 3))
 
 
-async def _unless_ended(work: Coroutine[Any, Any, Result], ended: asyncio.Future[None] | None) -> Result:
+async def _run_unless_engine_fails(
+    work: Coroutine[Any, Any, Result], ended: asyncio.Future[None] | None
+) -> Result:
     """Await ``work``; if ``ended`` fails first, cancel ``work`` and raise that exception."""
     if ended is None:
         return await work

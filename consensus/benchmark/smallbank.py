@@ -3,10 +3,11 @@
 It follows Alomari, Cahill, Fekete and Röhm, "The Cost of Serializability on Platforms That Use Snapshot
 Isolation" (ICDE 2008), with the operation shares of the H-Store version. Two rules differ:
 
-* The bank never creates money. So a deposit or cheque has a counterpart, a *vault* account in the customer's
+* The bank never creates money, so deposits come from, and cheques go to, a *vault* account in the customer's
   cluster.
 * No balance may be negative. So a cheque that exceeds the checking account takes the rest from savings. A
-  cheque that exceeds both accounts is not paid, and costs the penalty if the customer can pay it.
+  cheque that exceeds both accounts is not paid, and the customer is charged ``PENALTY`` if they can afford
+  it.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ SHARES: Final = {
     "write_check": 15,
     "send_payment": 25,
 }
-"""Percent of the operations."""
+"""The share of each kind of transaction, in percent."""
 PENALTY: Final = 1
 
 
@@ -49,17 +50,17 @@ class SmallBank:
     def __init__(self, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str) -> None:
         self._own = everywhere[cluster]
         self._others = [branch for other, branch in everywhere.items() if other != cluster]
-        self._draw = random.Random(f"{seed}/{cluster}").random
+        self._random = random.Random(f"{seed}/{cluster}").random
         self._cross_share = mix.cross_pct / 100
         self._amount_max = mix.amount_max
-        self._sums = list(accumulate(SHARES.values()))
+        self._cumulative_shares = list(accumulate(SHARES.values()))
         self._kinds = (
             self._balance, self._deposit, self._savings, self._amalgamate, self._cheque, self._payment,
         )  # fmt: skip
 
     def operation(self) -> Operation:
         """The next operation."""
-        at = bisect_right(self._sums, self._draw() * self._sums[-1])
+        at = bisect_right(self._cumulative_shares, self._random() * self._cumulative_shares[-1])
         return self._kinds[at]()
 
     def _balance(self) -> Operation:
@@ -75,7 +76,7 @@ class SmallBank:
         amount = self._amount()
         savings = self._checking(self._own) + 1
         vault = self._vault()
-        deposited = self._draw() < 0.5
+        deposited = self._random() < 0.5
         legs = (vault, -amount, savings, amount) if deposited else (savings, -amount, vault, amount)
         return Operation("transact_savings", legs=legs)
 
@@ -108,19 +109,19 @@ class SmallBank:
     # --- drawing -----------------------------------------------------------------------
 
     def _amount(self) -> int:
-        return 1 + int(self._draw() * self._amount_max)
+        return 1 + int(self._random() * self._amount_max)
 
     def _vault(self) -> AccountId:
-        return self._own.vault + int(self._draw() * self._own.vaults)
+        return self._own.vault + int(self._random() * self._own.vaults)
 
     def _checking(self, branch: Branch) -> AccountId:
-        return branch.first + WIDTH * branch.pick(self._draw)
+        return branch.first + WIDTH * branch.pick(self._random)
 
     def _two_customers(self) -> tuple[AccountId, AccountId]:
         """Checking accounts of two different customers."""
         first = self._checking(self._own)
-        if self._cross_share and self._draw() < self._cross_share:
-            return first, self._checking(self._others[int(self._draw() * len(self._others))])
+        if self._cross_share and self._random() < self._cross_share:
+            return first, self._checking(self._others[int(self._random() * len(self._others))])
         for _ in range(REDRAWS_MAX):
             second = self._checking(self._own)
             if second != first:
@@ -132,8 +133,8 @@ class SmallBank:
 def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[Seen]) -> Write:
     """Pay ``amount`` to ``vault`` from checking, the rest from savings; ``seen`` has both balances.
 
-    A cheque that exceeds both costs the penalty. If the customer has no money at all, the transaction aborts
-    with ``insufficient_funds``, and the log records it.
+    If the amount exceeds both balances together, only ``PENALTY`` is charged. If the customer has no money at
+    all, the transaction aborts with ``insufficient_funds``, and the log records it.
     """
     (_, current), (_, saved) = seen
     due = amount if current + saved >= amount else PENALTY

@@ -1,8 +1,8 @@
 """The clients of a load: their operations in flight, retries and back-off.
 
-A *client* has one operation in flight at a time. A *stream* is a group of clients that share a connection and
-whose senders are in one cluster. In an open loop (a load with a set rate), the stream's *pace* schedules the
-operations.
+A *client* has one operation in flight at a time. A *stream* is a group of clients that share a connection.
+All transfers of a stream are paid from accounts in the same cluster. In an open loop (a load with a set
+rate), the stream's *pace* schedules the operations.
 
 A transfer that aborts with lock_conflict or lock_timeout is retried, up to a limit. The retry has a new TxId
 but keeps the age of the first attempt, which gives it priority in lock conflicts. The transfer counts once,
@@ -59,11 +59,11 @@ class Run(Protocol):
 
 
 class Stream:
-    """All clients on one connection, with senders in one cluster.
+    """The clients that share one connection. Their transfers are paid from accounts in one cluster.
 
     Args:
         client: the connection.
-        cluster: the cluster of the senders.
+        cluster: the cluster of the paying accounts.
         run: the counters that all streams share.
         new_client: creates a client with its generator.
         clients: the maximum number of operations in flight.
@@ -222,7 +222,7 @@ class Client:
         if retryable and self._attempts <= stream.retries and not run.stopping:
             if run.measuring:
                 run.tally.retry(result)
-            self._try_later(result)
+            self._schedule_retry(result)
             return
         now_s = time.monotonic()
         if run.measuring:
@@ -237,7 +237,7 @@ class Client:
     def _count_transfer(self, result: TxResult, latency_ms: float) -> None:
         self._stream.run.tally.transfer(result, latency_ms)
 
-    def _try_later(self, result: TxResult) -> None:
+    def _schedule_retry(self, result: TxResult) -> None:
         stream = self._stream
         if not self._age_us:
             self._age_us = age_now_us() - int(result.latency_ms * 1e3)

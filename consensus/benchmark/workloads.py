@@ -24,8 +24,9 @@ class Workload(NamedTuple):
         operations: creates the operation generator for one cluster. Its arguments are the customer and vault
             accounts of every cluster, the cluster's id, the operation shares and a seed.
         width: the number of accounts per customer.
-        sentence: describes the operations to the user. It follows a sentence about them, so it calls them
-            "they". If it is empty, a description is built from the shares.
+        sentence: describes the operations to the user, as in "Half of them read a balance". The preceding
+            sentence has introduced the operations. If ``sentence`` is empty, a description is built from the
+            shares.
     """
 
     operations: Callable[[dict[ClusterId, Branch], ClusterId, Mix, str], Operations]

@@ -3,7 +3,7 @@
 They follow workloads A, B, C and F of Cooper, Silberstein, Tam, Ramakrishnan and Sears, "Benchmarking Cloud
 Serving Systems with YCSB" (SoCC 2010), with a Zipf exponent of 0.99. The bank never creates money, so an
 update is a deposit from, or a withdrawal to, one of the bank's own *vault* accounts. A read-modify-write
-reads the account and then changes it, on the condition that it is unchanged.
+reads the account and then changes it, on the condition that its version is still the one that was read.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Ycsb:
     ) -> None:
         self._own = everywhere[cluster]
         self._others = [branch for other, branch in everywhere.items() if other != cluster]
-        self._draw = random.Random(f"{seed}/{cluster}").random
+        self._random = random.Random(f"{seed}/{cluster}").random
         self._read_share = READ_SHARE.get(name, mix.read_pct / 100)
         self._modify_share = mix.modify_pct / 100 if name == ANY else float(name in MODIFIES)
         self._cross_share = mix.cross_pct / 100
@@ -52,14 +52,14 @@ class Ycsb:
 
     def operation(self) -> Operation:
         """The next operation."""
-        account = self._own.first + self._own.pick(self._draw)
-        if self._draw() < self._read_share:
+        account = self._own.first + self._own.pick(self._random)
+        if self._random() < self._read_share:
             return Operation("read", (account,))
-        amount = 1 + int(self._draw() * self._amount_max)
+        amount = 1 + int(self._random() * self._amount_max)
         vault = self._vault()
         share = self._modify_share
-        if not share or (share < 1 and self._draw() >= share):
-            paid_in = self._draw() < 0.5
+        if not share or (share < 1 and self._random() >= share):
+            paid_in = self._random() < 0.5
             legs = (vault, -amount, account, amount) if paid_in else (account, -amount, vault, amount)
             return Operation("update", legs=legs)
 
@@ -73,6 +73,6 @@ class Ycsb:
 
     def _vault(self) -> AccountId:
         branch = self._own
-        if self._cross_share and self._draw() < self._cross_share:
-            branch = self._others[int(self._draw() * len(self._others))]
-        return branch.vault + int(self._draw() * branch.vaults)
+        if self._cross_share and self._random() < self._cross_share:
+            branch = self._others[int(self._random() * len(self._others))]
+        return branch.vault + int(self._random() * branch.vaults)

@@ -37,8 +37,8 @@ IMPOSSIBLE: Final = {
     "scanproportion": "the bank has no scans",
 }
 """Kinds of operation that a bank does not have, and why."""
-SIGNS: Final = ("recordcount", "operationcount")
-"""Names that, like the keys of ``SHARES``, identify a property file."""
+IDENTIFYING_PROPERTIES: Final = ("recordcount", "operationcount")
+"""A text is recognised as a YCSB property file if it has one of these properties or one from ``SHARES``."""
 DISTRIBUTION: Final = "requestdistribution"
 _LINE: Final = re.compile(r"\s*([^\s:=#!]+)\s*(?:[=:]\s*|\s)(.*)")
 
@@ -48,7 +48,8 @@ class PropertyFile(NamedTuple):
 
     Attributes:
         options: the options of ``manage.py bench`` for this load.
-        impossible: properties that the bank does not support, each with the reason; not in ``options``.
+        impossible: the properties that the bank does not support, each with the reason. They are left out of
+            ``options``.
         ignored: properties without a meaning here, like the length of a record.
     """
 
@@ -98,7 +99,7 @@ def _opened(path: str) -> PropertyFile:
 
 def is_workload(text: str) -> bool:
     """Whether a text is a YCSB property file, as opposed to a table of transfers."""
-    return len(text) <= FILE_CHARS_MAX and bool(_properties(text).keys() & {*SHARES, *SIGNS})
+    return len(text) <= FILE_CHARS_MAX and bool(_properties(text).keys() & {*SHARES, *IDENTIFYING_PROPERTIES})
 
 
 def parse_workload(text: str) -> PropertyFile:
@@ -111,7 +112,7 @@ def parse_workload(text: str) -> PropertyFile:
         raise LoadError(f"it is longer than {FILE_CHARS_MAX:,} characters, which is the limit")
     properties = _properties(text)
     if not properties.keys() & {*NUMBERS, *SHARES}:
-        raise LoadError("it has no property of YCSB like recordcount=1000 or readproportion=0.5")
+        raise LoadError("it has no YCSB property such as recordcount=1000 or readproportion=0.5")
     ignored = [name for name in properties if name not in {*NUMBERS, *SHARES, DISTRIBUTION, "workload"}]
     options: dict[str, Any] = {"mix": ANY}
     for name, option in NUMBERS.items():
@@ -163,5 +164,5 @@ def _number(properties: dict[str, str], name: str, default: float) -> float:
     except RowError:
         value = None
     if value is None or value < 0 or (name in NUMBERS and value != int(value)):
-        raise LoadError(f"{name}={shown(text)}: must be a number from 0")
+        raise LoadError(f"{name}={shown(text)}: must be a number, 0 or more")
     return float(value)

@@ -1,7 +1,7 @@
 """``make bench``: compares throughput and latency of the bank with the floor's, under the same load.
 
 The *floor* (:mod:`consensus.benchmark.floor`) is a stripped-down imitation of the bank. It has the same
-messages and disk writes but no protocol logic, so it shows what the machine allows.
+messages and disk writes but no protocol logic, so it shows the best performance that this machine allows.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.supervisor.temporary_bank import to_stderr
 
 SAVE_HELP: Final = "Save the state of a running bank in one file. The bank keeps serving transfers."
-RESTORE_HELP: Final = "Replace the state of a running bank by a backup. Everything since then is lost."
+RESTORE_HELP: Final = "Replace a running bank's state with a backup. All changes since the backup are lost."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -60,6 +60,6 @@ async def _restore(options: dict[str, Any]) -> int:
         sys.stderr.write(f"restore: the bank has {cut.total:,}, the backup had {summary.total:,}\n")
         return command.EXIT_FAILED
     sys.stdout.write(
-        f"the bank has its state of {summary.made_at} again: {summary.total:,} in all accounts\n"
+        f"the bank is restored to its state of {summary.made_at}: {summary.total:,} in all accounts\n"
     )
     return 0

@@ -50,8 +50,8 @@ from consensus.supervisor.temporary_bank import private_bank, to_stderr, topolog
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
-SWEEP_CLIENTS: Final = 4
-"""The fixed-rate runs of a sweep use this many times the clients of its first run."""
+SWEEP_CLIENT_FACTOR: Final = 4
+"""In a sweep, the number of clients is multiplied by this factor for the fixed-rate runs."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -84,15 +84,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _add_files(parser: argparse.ArgumentParser) -> None:
     """Options that name a file to read or to write."""
     parser.add_argument(
-        "--replay", metavar="FILE", default="", help="run the transfers of a file at the times in it"
+        "--replay", metavar="FILE", default="", help="replay the transfers of a file at their recorded times"
     )
     parser.add_argument(
-        "--workload", metavar="FILE", default="", help="run a property file of YCSB (workloada …)"
+        "--workload", metavar="FILE", default="", help="run a YCSB property file (workloada …)"
     )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
     parser.add_argument("--csv", metavar="FILE", default="", help="write the figures and the timeline as CSV")
     parser.add_argument(
-        "--html", metavar="FILE", default="", help="write a report with charts, complete in one file"
+        "--html", metavar="FILE", default="", help="write a self-contained HTML report with charts"
     )
 
 
@@ -130,7 +130,7 @@ async def _main(options: dict[str, Any]) -> int:
     if options["engine"] != PAXOS:
         bench_engines.check(options, bench)
     if options["site"]:
-        return await _at_site(options)
+        return await _measure_via_site(options)
     running = running_bank(options["bank"]) if options["bank"] else None
     with bench_replay.prepared(options, running[0].accounts if running else options["accounts"]) as trace:
         return await _measure_locally(options, bench, trace, running)
@@ -156,7 +156,7 @@ async def _measure_locally(
     else:
         shape = {**{name: options[name] for name in SIZES}, **bench_replay.sizes(options, trace)}
         topology = topology_of(**bench_engines.shape(options["engine"], shape))
-        result = await _started(options, topology, load, on_progress)
+        result = await _start_and_measure(options, topology, load, on_progress)
     sizes = {
         "clusters": len(topology.clusters),
         "nodes": len(topology.clusters[0].members),
@@ -178,7 +178,7 @@ async def _measure_locally(
     return delivered(options, result)
 
 
-async def _started(
+async def _start_and_measure(
     options: dict[str, Any], topology: Topology, bench: BenchOptions, on_progress: Progress
 ) -> dict[str, Any]:
     """Start a private bank or another engine for this load only, and measure it."""
@@ -212,7 +212,7 @@ def with_workload(options: dict[str, Any]) -> dict[str, Any]:
 
     Raises:
         LoadError: it is not a property file, or has operations that the bank does not offer.
-        UsageError: another option decides the load, too.
+        UsageError: another option also defines the load.
     """
     if not options["workload"]:
         return options
@@ -244,7 +244,7 @@ def bench_options(options: dict[str, Any]) -> BenchOptions:
     return bench
 
 
-async def _at_site(options: dict[str, Any]) -> int:
+async def _measure_via_site(options: dict[str, Any]) -> int:
     """Let the site run the benchmark on its live bank, so that its pages show the load."""
     if options["bank"]:
         raise UsageError("--bank: the site loads its own bank; leave out --bank or --site")
@@ -256,7 +256,7 @@ async def _at_site(options: dict[str, Any]) -> int:
     request = {name: value for name, value in request.items() if value not in (None, "")}
     for name in request:
         if not BY_NAME[name].at_site:
-            raise UsageError(f"{BY_NAME[name].flag}: a site has no such parameter; leave it out, or --site")
+            raise UsageError(f"{BY_NAME[name].flag}: cannot be combined with --site; leave out one of them")
     request |= bench_replay.request_fields(options) | ({"sweep": True} if options["sweep"] else {})
     try:
         site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
@@ -303,7 +303,7 @@ async def measured(
         rate = max(1.0, round(share * result["throughput_tps"]))
         next_step(on_progress, step_number, steps, rate)
         paced = msgspec.structs.replace(
-            bench, rate=rate, transactions=0, clients=bench.clients * SWEEP_CLIENTS
+            bench, rate=rate, transactions=0, clients=bench.clients * SWEEP_CLIENT_FACTOR
         )
         step = await run_bench(topology, secret, paced, on_progress, engine)
         latency = step["latency_ms"]

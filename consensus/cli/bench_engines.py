@@ -62,7 +62,7 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
     with_program = f"--engine {COMMAND}…"
     if bench.clients > OUTSTANDING_MAX:
         raise UsageError(
-            f"--clients: a program is asked at most {OUTSTANDING_MAX} things at the same time, "
+            f"--clients: a program is sent at most {OUTSTANDING_MAX} requests at a time, "
             f"not {bench.clients:,}; add --clients {OUTSTANDING_MAX}"
         )
     for name in ("connections", "consistency", "max_age_ms"):
@@ -70,8 +70,8 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
             raise UsageError(f"--{name.replace('_', '-')}: {with_program} has no such choice; leave it out")
     if bench.mix in CONDITIONAL or (bench.mix == ANY and bench.modify_pct):
         raise UsageError(
-            f"--mix: {bench.mix} changes accounts on the condition that they are unchanged, for which "
-            f"{with_program} cannot be asked; --mix {TRANSFERS}, ycsb-a, ycsb-b and ycsb-c can run"
+            f"--mix: {bench.mix} needs conditional transfers, which {with_program} does not support; "
+            f"use --mix {TRANSFERS}, ycsb-a, ycsb-b or ycsb-c"
         )
     try:
         command_of(options["engine"].removeprefix(COMMAND))
@@ -90,7 +90,7 @@ def shape(engine: str, sizes: dict[str, int]) -> dict[str, int]:
 
 
 def connections(engine: str, topology: Topology, bench: BenchOptions) -> int:
-    """The number of connections that the load uses; a program has one standard input."""
+    """The number of connections that the load uses; it is 1 for a user's program, which reads stdin."""
     return 1 if engine.startswith(COMMAND) else bench.sockets(len(topology.clusters))
 
 

@@ -26,15 +26,15 @@ class Documents:
 
     def __init__(self) -> None:
         self.step: dict[str, float] = {}
-        self._before: dict[int, int] = {}
+        self._previous_counts: dict[int, int] = {}
 
     def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
         latencies = tally.every()
-        if latencies.count < sum(self._before.values()):
-            self._before = {}  # another run began: the next step of a sweep
+        if latencies.count < sum(self._previous_counts.values()):
+            self._previous_counts = {}  # another run began: the next step of a sweep
         recent = Latencies()
-        recent.merge({us: n - self._before.get(us, 0) for us, n in latencies.counts.items()})
-        self._before = dict(latencies.counts)
+        recent.merge({us: n - self._previous_counts.get(us, 0) for us, n in latencies.counts.items()})
+        self._previous_counts = dict(latencies.counts)
         document = {
             "seconds": round(seconds, 2),
             "ended": tally.ended,

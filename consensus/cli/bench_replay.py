@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
 SITE_BYTES_MAX: Final = 4 << 20
 """Maximum size of a request body sent to a site."""
-OTHER_FIELDS: Final = 8 << 10
+OTHER_FIELDS_BYTES: Final = 8 << 10
 """The bytes of the request body that are reserved for fields other than the trace."""
 FIELDS: Final = ("from", "to", "amount", "time")
-FRACTIONS: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}
+UNIT_NAMES: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}
 """The name of the unit of amounts, by its number of decimal places."""
 
 
@@ -87,7 +87,7 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
         return {}
     with open_text(options["replay"]) as file:
         text = printable(file.read(SITE_BYTES_MAX))
-    if len(json.dumps(text)) >= SITE_BYTES_MAX - OTHER_FIELDS:
+    if len(json.dumps(text)) >= SITE_BYTES_MAX - OTHER_FIELDS_BYTES:
         raise UsageError(
             f"--replay: a site takes files of up to {SITE_BYTES_MAX >> 20} MB; replay a part of this one, or "
             "all of it with --bank FOLDER in place of --site, on the machine of the site"
@@ -146,7 +146,7 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
 def about(trace: Trace, speed: float) -> list[str]:
     """Lines that describe a trace: its columns, formats, first transfers and length."""
     columns = trace.columns
-    unit = FRACTIONS.get(trace.power, f"units of 1e{-trace.power}")
+    unit = UNIT_NAMES.get(trace.power, f"units of 1e{-trace.power}")
     lines = [
         f"{trace.source}: {trace.transfers:,} transfers",
         f"  columns: {', '.join(trace.names)}",

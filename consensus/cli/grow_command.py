@@ -23,7 +23,7 @@ HELP: Final = "Add a cluster to a bank on several hosts. The bank stays availabl
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
     parser.add_argument(
-        "--hosts", required=True, metavar="D,E,F", help="where the nodes of the new cluster run, one on each"
+        "--hosts", required=True, metavar="D,E,F", help="the hosts of the new cluster; each runs one node"
     )
 
 

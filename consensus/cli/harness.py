@@ -21,11 +21,11 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 ROUNDS_MAX: Final = 100
 MORE: Final = 5
-"""A group may run up to this many times its planned rounds if a median is too close to its target."""
+"""If a median is too close to its target to call, a group runs up to this multiple of its planned rounds."""
 MEDIAN_ERROR: Final = math.sqrt(math.pi / 2)
 """Ratio of the median's standard error to the mean's, for normally distributed values."""
-CERTAIN: Final = 2.0
-"""A median this many standard errors from its target meets or misses it with 95 % confidence."""
+STANDARD_ERRORS_95: Final = 2.0
+"""The margin of error of a median at 95 % confidence, in standard errors."""
 
 
 class Figure(NamedTuple):
@@ -78,8 +78,8 @@ class Row:
 
     @property
     def is_open(self) -> bool:
-        """Whether the target is within the median's margin of error, so another run may decide otherwise."""
-        return self.target is not None and abs(self.value - self.target) < CERTAIN * self.error
+        """Whether the target is within the median's margin of error, so the verdict is uncertain."""
+        return self.target is not None and abs(self.value - self.target) < STANDARD_ERRORS_95 * self.error
 
     def document(self) -> dict[str, Any]:
         ratio = round(self.value / self.target, 4) if self.target else None
@@ -101,8 +101,9 @@ class Report:
     async def measure(self, group: Group, rounds: int) -> None:
         """Add the rows of ``group``.
 
-        The group takes ``rounds`` rounds, and more while a median is too close to its target, up to ``MORE``
-        times ``rounds``. A single round gives no error estimate, so it is never extended.
+        The group is measured ``rounds`` times. While a target is within the margin of error of its median,
+        more rounds are added, up to ``MORE * rounds`` in all. A single round gives no error
+        estimate, so it is never extended.
         """
         max_rounds = rounds if rounds == 1 else min(MORE * rounds, ROUNDS_MAX)
         figures_by_round: list[list[Figure]] = []
@@ -168,7 +169,7 @@ class Report:
         console.print(table)
         if any(row.is_open for row in self.rows):
             console.print(
-                "close: the target lies within the spread (±, twice), so another run may judge otherwise"
+                "close: the target is within twice the error (±), so another run may give another verdict"
             )
         console.print(f"targets missed: {self.missed}")
         console.print(f"conserved: {yes(self.conserved)}, replicas agree: {yes(self.replicas_agree)}")

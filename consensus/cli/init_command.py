@@ -15,7 +15,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 
 NAME: Final = "init"
-HELP: Final = "Form a bank over several hosts, once. Every node must run and be empty."
+HELP: Final = "Bootstrap a multi-host bank. Run it once, when every node is running and has no data."
 LEADERS_S: Final = 30.0
 """How long to wait for every cluster to elect a leader."""
 

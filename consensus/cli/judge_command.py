@@ -55,7 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="GB",
         help="limit for all its processes (three quarters of what is free)",
     )
-    parser.add_argument("--minutes", type=float, default=60.0, help="start no set after this time (60)")
+    parser.add_argument("--minutes", type=float, default=60.0, help="start no more sets after this time (60)")
     parser.add_argument("--lines", action="store_true", help="print each line sent and received on stderr")
     parser.add_argument(
         "--results",
@@ -151,7 +151,7 @@ def _plan(options: dict[str, Any]) -> Plan:
     bank = Bank(size, options["accounts"], options["balance"])
 
     def again(program: str, test_set: TestSet) -> str:
-        return _again(options, program, test_set.number)
+        return _rerun_command(options, program, test_set.number)
 
     return Plan(_sets(options, bank), bank, again, memory_gb, options["minutes"])
 
@@ -188,7 +188,7 @@ def _sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
     return chosen
 
 
-def _again(options: dict[str, Any], program: str, number: int) -> str:
+def _rerun_command(options: dict[str, Any], program: str, number: int) -> str:
     """The command that judges one set again and prints every line."""
     script = Path(sys.argv[0]).name
     arguments = ["python", script] if script.endswith(".py") else [script]

@@ -12,7 +12,7 @@ from consensus.course.judge.recording import SetRecording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
 WritePage = Callable[[Path, Path], None]
-"""Writes the web page of a recording, given the two files."""
+"""Called as ``write_page(recording, page)`` with two paths; renders the recording as a web page."""
 PAGE_SUFFIX: Final = ".html"
 
 

@@ -1,8 +1,8 @@
 """``make bench-laptop``: measures start-up time, CPU use and responsiveness, as a laptop user sees them.
 
-Each row of the report runs on a temporary bank, while the machine does its other work. CPU time is user plus
-system time. Each row also shows how long a fixed calculation took before and after it. This indicates the
-machine's current speed, on which CPU times and start-up times depend.
+Each row of the report runs on a temporary bank, and the machine does not need to be idle. CPU time is user
+plus system time. Each row also shows how long a fixed calculation took before and after it. This indicates
+the machine's current speed, on which CPU times and start-up times depend.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ SETTLE_S: Final = 5.0
 """Delay before measuring, so that a bank and its site can finish their start-up work."""
 PAGE_S: Final = 30.0
 """The timeout for loading a page."""
-IMPORTS: Final = 3
+TIMED_IMPORTS: Final = 3
 """The number of timed imports in the ``import`` row."""
 RATE: Final = 100.0
 """Transfers per second in the ``transfer`` row."""
@@ -133,7 +133,7 @@ async def _import(seconds: float) -> list[Figure]:
     wall_s: list[float] = []
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as home:
         env = {**clean_environment(), "PAXOS_BANK_DATA": home}
-        for _ in range(IMPORTS + 1):  # the first import creates the folder and the bytecode
+        for _ in range(TIMED_IMPORTS + 1):  # the first import creates the folder and the bytecode
             ended_s, began_s = ended_children_s(), time.monotonic()
             await _run("-c", "import bankweb.asgi", env=env)
             cpu_s.append(ended_children_s() - ended_s)
@@ -338,7 +338,7 @@ ROWS: Final[dict[str, Row]] = {
     "failover": Row("killed leaders", 0, _failover),
     "browser": Row("an open page", 600, _browser),
     "rest": Row("REST", 8, _rest),
-    "watchers": Row("a class that watches", 4, _watchers),
+    "watchers": Row("many open pages", 4, _watchers),
 }
 
 

@@ -1,4 +1,4 @@
-"""``make bench-live``: measures how much throughput a reader of the site's websocket ``/ws/live/`` costs.
+"""``make bench-live``: measures how much throughput the bank loses when a client reads ``/ws/live/``.
 
 A temporary bank runs with its Django site, which records the bank's events. The reader is a separate process
 that receives and acknowledges frames as a page does, but renders nothing. A real browser on the same cores

@@ -45,7 +45,7 @@ class Counts:
         self.bytes = 0
         self._ages: list[float] = []
         self._decoder = msgspec.json.Decoder(_Frame)
-        self._times: dict[int, float] = {}
+        self._frame_timestamps: dict[int, float] = {}
         """Median event timestamp by frame number; all connections receive the same frames."""
 
     def add(self, data: bytes) -> int:
@@ -57,11 +57,11 @@ class Counts:
         if not rest:
             return -1
         number = int(rest.split(b",", 1)[0])
-        if number not in self._times:
+        if number not in self._frame_timestamps:
             events = self._decoder.decode(data).events
-            self._times[number] = median(event.ts for event in events) if events else 0.0
-        if self._times[number]:
-            self._ages.append(time.time_ns() / 1e6 - self._times[number] / 1e3)
+            self._frame_timestamps[number] = median(event.ts for event in events) if events else 0.0
+        if self._frame_timestamps[number]:
+            self._ages.append(time.time_ns() / 1e6 - self._frame_timestamps[number] / 1e3)
         return number
 
     @property
@@ -91,7 +91,7 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
             if level > 1:
                 await socket.send(json.dumps({"type": "watch", "level": level}))
             opened.set()
-            await _take(socket, counts)
+            await _receive_frames(socket, counts)
 
     async with asyncio.TaskGroup() as group:
         events = [asyncio.Event() for _ in range(sockets)]
@@ -105,7 +105,7 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
     return counts
 
 
-async def _take(socket: ClientConnection, counts: Counts) -> None:
+async def _receive_frames(socket: ClientConnection, counts: Counts) -> None:
     """Receive and count frames forever, and acknowledge every ``ACK_EVERY``-th one."""
     received = 0
     while True:

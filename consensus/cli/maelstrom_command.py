@@ -41,7 +41,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "program", help="the program of a node, or a command in quotes ('java -jar node.jar')"
     )
     parser.add_argument("--node-count", type=int, default=5, metavar="N", help="nodes (5)")
-    parser.add_argument("--time-limit", type=float, default=10.0, metavar="SECONDS", help="time of load (10)")
+    parser.add_argument(
+        "--time-limit", type=float, default=10.0, metavar="SECONDS", help="load duration (10)"
+    )
     parser.add_argument("--rate", type=float, default=5.0, help="requests per second of all clients (5)")
     parser.add_argument(
         "--concurrency", default="1n", metavar="N", help="clients; 2n is two for each node (1n)"
@@ -58,7 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--loss", type=float, default=0.0, metavar="SHARE", help="message loss between nodes, 0 to 1 (0)"
     )
-    parser.add_argument("--nemesis", choices=(PARTITION,), help="partition the nodes again and again")
+    parser.add_argument("--nemesis", choices=(PARTITION,), help="partition the network repeatedly")
     parser.add_argument(
         "--nemesis-interval",
         type=float,
@@ -70,7 +72,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--topology", choices=TOPOLOGIES, default="grid", help="layout suggested to broadcast nodes (grid)"
     )
     parser.add_argument(
-        "--availability", metavar="SHARE", help="requests that must succeed: 0 to 1, or total (any share)"
+        "--availability",
+        metavar="SHARE",
+        help="share of requests that must succeed: 0 to 1, or 'total' for all (default: not checked)",
     )
     parser.add_argument(
         "--consistency-models",
@@ -220,7 +224,7 @@ def _within(name: str, value: Any, least: float, most: float) -> Any:
 def _clients(text: str, nodes: int) -> int:
     match = _CONCURRENCY.fullmatch(text)
     if match is None:
-        raise UsageError(f"--concurrency: {text} is neither a number nor one like 2n")
+        raise UsageError(f"--concurrency: {text} is neither a number nor a per-node count such as 2n")
     clients: int = _within("--concurrency", int(match[1]) * (nodes if match[2] else 1), 1, CLIENTS_MAX)
     return clients
 

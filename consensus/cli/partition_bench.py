@@ -36,7 +36,7 @@ from consensus.redistribution.partitioner.window import Window, cross_shard_pct,
 ROOT: Final = Path(__file__).parents[2]
 NETLIST_RUNS: Final = 8
 NETLIST_EPSILON: Final = 0.04
-"""Imbalance for which the literature lists the best known 2-way cuts."""
+"""The imbalance allowed for a netlist (a circuit's hypergraph). Published best 2-way cuts use this value."""
 ACCOUNTS: Final = 9_000
 TRANSFERS: Final = 50_000
 SEEDS: Final = 3
@@ -155,7 +155,7 @@ def hubs() -> Iterator[Figure]:
 
 
 def plans() -> Iterator[Figure]:
-    """Compare the predicted effects of plans with the observed ones, also for traffic without structure."""
+    """Compare the predicted and observed effects of plans; check that a useless plan moves nothing."""
     current = ranges(ACCOUNTS, 3)
     for kind, target in (("planted", 7.1), ("lfr", 11.6)):
         traffic = Traffic(kind, ACCOUNTS, 1)
@@ -174,7 +174,7 @@ def plans() -> Iterator[Figure]:
 
 
 def drift() -> Iterator[Figure]:
-    """Measure plans with 5 % of the accounts changing community in each epoch, and with no drift."""
+    """Measure a series of plans, first with 5 % of accounts changing community each time, then with none."""
     traffic = Traffic("planted", ACCOUNTS, 1)
     first = plan(draw(traffic, TRANSFERS), ranges(ACCOUNTS, 3), Options(3))
     settled = placement_after(ranges(ACCOUNTS, 3), first)

@@ -1,7 +1,7 @@
 """``manage.py partition FILE.hgr``: partitions a hypergraph into k blocks, and prints the costs.
 
-``cut`` is the total weight of the nets that span several blocks. ``km1`` counts each such net once for every
-block beyond its first. The output file has one line per vertex, with the number of its block.
+``cut`` is the total weight of the nets (hyperedges) that span several blocks. ``km1`` counts each such net
+once for every block beyond its first. The output file has one line per vertex, with the number of its block.
 """
 
 from __future__ import annotations

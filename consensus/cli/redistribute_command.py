@@ -1,4 +1,4 @@
-"""``manage.py redistribute``: has a running site move accounts so that fewer transfers cross clusters."""
+"""``manage.py redistribute``: asks a running site to move accounts so that fewer transfers cross clusters."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
 from consensus.supervisor.temporary_bank import to_stderr
 
-SHOWN = 20
+MOVES_PRINTED_MAX = 20
 """Maximum number of moves printed; ``--json`` lists all of them."""
 
 
@@ -66,8 +66,8 @@ async def _main(options: dict[str, Any]) -> int:
         for name in ("before", "predicted", "observed"):
             if body[name]:
                 console.print(f"{name}: {body[name]['cross_shard_pct']:.1f} % across clusters")
-        for account, source, target in body["moves"][:SHOWN]:
+        for account, source, target in body["moves"][:MOVES_PRINTED_MAX]:
             console.print(f"({account}, c{source}, c{target})")
-        if len(body["moves"]) > SHOWN:
-            console.print(f"… {len(body['moves']) - SHOWN:,} more")
+        if len(body["moves"]) > MOVES_PRINTED_MAX:
+            console.print(f"… {len(body['moves']) - MOVES_PRINTED_MAX:,} more")
     return 0 if body["status"] in ("planned", "done") else EXIT_FAILED

@@ -38,12 +38,12 @@ BEFORE_S: Final = 15.0
 AFTER_S: Final = 12.0
 """How long throughput is measured after the moves."""
 MOVES_S: Final = 60.0
-"""The timeout for the moves. The load includes this time even if the moves finish sooner."""
+"""The timeout for the moves. The load always runs this long for them, even if they finish sooner."""
 SETTLE_S: Final = 2.0
-TURNS: Final = 3
+COMPARISON_ROUNDS: Final = 3
 """Rounds of the comparison between the redistributed bank and the fresh one."""
-TURN_S: Final = 5.0
-LEARN_S: Final = 5.0
+COMPARISON_S: Final = 5.0
+COMPARISON_WARMUP_S: Final = 5.0
 """The warm-up of each comparison round, in which clients learn the new owners of moved accounts."""
 HALF_LIFE_S: Final = 60.0
 LOAD: Final = "transfers among communities"
@@ -176,7 +176,7 @@ async def beside_fresh(report: Report, moved: LocalBank, communities: BenchOptio
 
     async with private_bank(topology) as bank:
         measurements = {MOVED: partial(take, moved, communities), FRESH: partial(take, bank, uniform)}
-        await report.measure(Group("After the redistribution", measurements, compared), TURNS)
+        await report.measure(Group("After the redistribution", measurements, compared), COMPARISON_ROUNDS)
 
 
 def _topology(accounts: int) -> Topology:
@@ -196,14 +196,14 @@ async def _once(report: Report, options: argparse.Namespace) -> None:
     moved: dict[str, Any] = {}
     async with private_bank(topology) as bank:
 
-        async def take(comparison_load: int) -> dict[str, Any]:
+        async def take(round_number: int) -> dict[str, Any]:
             clock = _Clock()
             running = asyncio.create_task(run_bench(topology, bank.secret, load, clock.on_progress))
             moved.update(await redistribution(bank, clock))
             return await running
 
         await report.measure(Group("During the redistribution", {LOAD: take}, partial(figures, moved)), 1)
-        comparison_load = msgspec.structs.replace(load, duration_s=TURN_S, warmup_s=LEARN_S)
+        comparison_load = msgspec.structs.replace(load, duration_s=COMPARISON_S, warmup_s=COMPARISON_WARMUP_S)
         await beside_fresh(report, bank, comparison_load, moved["observed_pct"])
 
 

@@ -26,8 +26,8 @@ HELP: Final = "Replace nodes whose machine or disk is lost. The bank stays avail
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("nodes", type=int, nargs="+", metavar="NODE", help="ids of the lost nodes")
     parser.add_argument("--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)")
-    parser.add_argument("--host", default="", help="where the replacement runs (the same host)")
-    parser.add_argument("--port", type=int, default=0, help="its port (the same port)")
+    parser.add_argument("--host", default="", help="host of the replacement (default: unchanged)")
+    parser.add_argument("--port", type=int, default=0, help="port of the replacement (default: unchanged)")
 
 
 def main(options: dict[str, Any]) -> int:

@@ -1,6 +1,7 @@
-"""``manage.py report``: runs and checks the fifteen test cases of the university course's report form.
+"""``manage.py report``: runs the fifteen test cases of a report form, and fills in the results.
 
-The completed form is written as HTML and as JSON.
+The form comes from the university course that this project is based on. The completed form is written as HTML
+and as JSON.
 """
 
 from __future__ import annotations
@@ -112,7 +113,7 @@ def _chosen_cases(text: str) -> list[Case]:
     except ValueError:
         numbers = set()
     if not numbers or not numbers <= {case.number for case in CASES}:
-        raise UsageError(f"--cases: expects numbers of 1 to {len(CASES)} like 1,4, not {text!r:.60}")
+        raise UsageError(f"--cases: expects numbers from 1 to {len(CASES)} like 1,4, not {text!r:.60}")
     return [case for case in CASES if case.number in numbers]
 
 
@@ -138,7 +139,7 @@ class Documents:
 
     def __init__(self, count: int) -> None:
         self._count = count
-        self._over: list[dict[str, Any]] = []
+        self._finished: list[dict[str, Any]] = []
         self._running: dict[int, dict[str, Any]] = {}
 
     def begins(self, case: Case) -> None:
@@ -147,10 +148,10 @@ class Documents:
 
     def ends(self, filled: Filled) -> None:
         self._running.pop(filled.case, None)
-        self._over.append({"case": filled.case, "ok": filled.ok, "seconds": filled.seconds})
+        self._finished.append({"case": filled.case, "ok": filled.ok, "seconds": filled.seconds})
         self._write(filled.case, filled.ok)
 
     def _write(self, case: int, ok: bool | None) -> None:
-        document: dict[str, Any] = {"case": case, "ok": ok, "done": len(self._over), "of": self._count}
-        document |= {"over": self._over, "running": list(self._running.values())}
+        document: dict[str, Any] = {"case": case, "ok": ok, "done": len(self._finished), "of": self._count}
+        document |= {"over": self._finished, "running": list(self._running.values())}
         to_stderr(json.dumps({"progress": document}))

@@ -1,4 +1,4 @@
-"""``make bench-rest``: measures transfers over REST, single ones and batches.
+"""``make bench-rest``: measures single and batched transfers over REST.
 
 A temporary bank runs with its Django site, which records the bank's events. Clients, site and bank share one
 machine. The open loop sends at a fixed rate. A closed loop sends each request when the last one is answered.
@@ -32,17 +32,20 @@ SINGLES: Final = "/api/transactions/"
 BATCHES: Final = "/api/transactions/batch/"
 RATE: Final = 300.0
 """Single transfers per second in the open loop."""
-CARRIED_OUT: Final = 0.99
-"""The target for committed transfers, as a share of ``RATE``. It is below 1 since the last replies lag."""
+COMMITTED_SHARE_MIN: Final = 0.99
+"""The target for committed transfers, as a share of ``RATE``.
+
+It is below 1 because waiting for the last replies lengthens the measured time.
+"""
 P95_MS: Final = 60.0
 BATCH_TPS: Final = 5_000.0
 CONNECTIONS: Final = 64
 """Maximum number of requests in flight in the open loop."""
 WARMUP_S: Final = 2.0
-"""Maximum warm-up time; a shorter load warms up for its own duration."""
+"""Maximum warm-up time; a load that is shorter than this warms up for as long as it runs."""
 LOADS: Final = ((16, 1), (64, 1), (1, 1_000), (2, 1_000), (1, 10_000))
 """Closed-loop loads: (requests in flight, transfers per request)."""
-CROSS: Final = 0.2
+CROSS_SHARE: Final = 0.2
 OK: Final = 200
 
 
@@ -58,14 +61,14 @@ class Transfers:
     """Generates random transfers, a fifth of them to another cluster."""
 
     def __init__(self, topology: Topology, seed: int) -> None:
-        self._draw = random.Random(seed)
+        self._rng = random.Random(seed)
         self._ranges = [(c.first_account, c.last_account) for c in topology.clusters]
 
     def next(self) -> dict[str, int]:
-        rng = self._draw
+        rng = self._rng
         sender_cluster = rng.randrange(len(self._ranges))
         receiver_cluster = sender_cluster
-        if len(self._ranges) > 1 and rng.random() < CROSS:
+        if len(self._ranges) > 1 and rng.random() < CROSS_SHARE:
             receiver_cluster = (sender_cluster + rng.randrange(1, len(self._ranges))) % len(self._ranges)
         sender, receiver = (
             rng.randint(*self._ranges[sender_cluster]),
@@ -173,7 +176,9 @@ def _paced_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     load = results["open loop"]
     details = {"per second": load.tps, **_details(load)}
     share = load.tps / RATE
-    yield Figure(f"committed, over {RATE:g} a second", share, CARRIED_OUT, least=True, details=details)
+    yield Figure(
+        f"committed, over {RATE:g} a second", share, COMMITTED_SHARE_MIN, least=True, details=details
+    )
     yield Figure(f"p95 at {RATE:g} a second, ms", load.latency["p95"], P95_MS)
 
 

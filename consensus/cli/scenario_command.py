@@ -61,7 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         const=math.inf,
         default=0.0,
         metavar="S",
-        help="wait for a line of standard input before each step, and ask its question; after S seconds "
+        help="before each step, show its quiz question and wait for a line of input; after S seconds "
         "without input, the remaining steps run without waiting",
     )
     parser.add_argument(
@@ -86,9 +86,9 @@ async def _main(options: dict[str, Any]) -> int:
         _list(options["json"])
         return 0
     if options["site"]:
-        report = await _at_site(name, options)
+        report = await _run_via_site(name, options)
     else:
-        scenario = known[name] if name in known else _own(Path(name), list(known))
+        scenario = known[name] if name in known else _read_scenario_file(Path(name), list(known))
         report = await _run_locally(name if name in known else Path(name).stem, scenario, options)
     if options["json"]:
         print_json(report.to_json())
@@ -97,7 +97,7 @@ async def _main(options: dict[str, Any]) -> int:
     return 0 if report.ok else EXIT_FAILED
 
 
-def _own(path: Path, known: list[str]) -> Scenario:
+def _read_scenario_file(path: Path, known: list[str]) -> Scenario:
     """Read a user's own scenario file."""
     if path.suffix not in SUFFIXES:
         raise UsageError(
@@ -186,7 +186,7 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
             )
 
 
-async def _at_site(name: str, options: dict[str, Any]) -> Report:
+async def _run_via_site(name: str, options: dict[str, Any]) -> Report:
     """Run the scenario over REST on the live bank of a site."""
     try:
         site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))

@@ -35,15 +35,15 @@ class Lines:
     """
 
     def __init__(self, patience_s: float | None, pause_s: float = 0.0, source: int = 0) -> None:
-        self._patience_s = patience_s
+        self._timeout_s = patience_s
         self._pause_s = pause_s
         self._source = source
-        self._rest = b""
-        self._over = False
+        self._buffer = b""
+        self._input_ended = False
 
     async def next(self) -> str:
         """Return the next line. After end of input or a timeout, pause and return an empty string."""
-        if self._over:
+        if self._input_ended:
             await asyncio.sleep(self._pause_s)
             return ""
         loop = asyncio.get_running_loop()
@@ -51,26 +51,26 @@ class Lines:
         # A daemon thread, so that a blocked read does not keep the process from exiting.
         threading.Thread(target=self._read, args=(loop, read), daemon=True).start()
         try:
-            line = await asyncio.wait_for(read, self._patience_s)
+            line = await asyncio.wait_for(read, self._timeout_s)
         except TimeoutError:
             line = None
-        self._over = line is None
+        self._input_ended = line is None
         return (line or b"").decode("utf-8", "replace").strip()
 
     def _read(self, loop: asyncio.AbstractEventLoop, read: asyncio.Future[bytes | None]) -> None:
         chunk = b"-"
-        while chunk and b"\n" not in self._rest and len(self._rest) < LINE_BYTES_MAX:
+        while chunk and b"\n" not in self._buffer and len(self._buffer) < LINE_BYTES_MAX:
             try:
                 chunk = os.read(self._source, CHUNK_BYTES)
             except OSError:
                 chunk = b""
-            self._rest += chunk
-        line, end, self._rest = self._rest.partition(b"\n")
+            self._buffer += chunk
+        line, end, self._buffer = self._buffer.partition(b"\n")
         with contextlib.suppress(RuntimeError):  # the event loop has already been closed
-            loop.call_soon_threadsafe(_answer, read, line if end or line else None)
+            loop.call_soon_threadsafe(_resolve, read, line if end or line else None)
 
 
-def _answer(read: asyncio.Future[bytes | None], line: bytes | None) -> None:
+def _resolve(read: asyncio.Future[bytes | None], line: bytes | None) -> None:
     if not read.done():
         read.set_result(line)
 

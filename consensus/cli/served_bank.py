@@ -59,7 +59,7 @@ def clean_environment() -> dict[str, str]:
 async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIterator[ServedBank]:
     """Run the bank of ``topology`` and its site; they are stopped and deleted at the end.
 
-    Settings of other banks in the environment have no effect on it. With ``ambient``, the site generates
+    ``PAXOS_BANK_*`` environment variables are not passed on to it. With ``ambient``, the site generates
     background transfers, as it does in normal use.
 
     Raises:
@@ -75,7 +75,7 @@ async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIter
     child = Child("runbank", command, env=clean_environment(), cwd=PROJECT, log_path=log_path)
     try:
         child.spawn()
-        url = await _announced(child, DataFolder(data))
+        url = await _wait_until_ready(child, DataFolder(data))
         assert child.pid is not None
         yield ServedBank(url, DataFolder(data).secret(), child.pid)
     finally:
@@ -83,7 +83,7 @@ async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIter
         shutil.rmtree(home, ignore_errors=True)
 
 
-async def _announced(child: Child, folder: DataFolder) -> str:
+async def _wait_until_ready(child: Child, folder: DataFolder) -> str:
     """Wait until each cluster has a leader with a majority; returns the URL."""
     # No timeout is needed: runbank exits if it fails to start.
     while child.running and not folder.url_path.exists():  # noqa: ASYNC110  (a file sends no event)

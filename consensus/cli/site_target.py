@@ -37,8 +37,8 @@ class SiteTarget:
         self.secret = secret
         self._site = site
         self._headers = {SCENARIO_HEADER: quote(title)} if title else {}
-        self._fleet = fleet
-        self._broken: dict[tuple[NodeId, NodeId], None] = {}
+        self._admin = fleet
+        self._faulty_links: dict[tuple[NodeId, NodeId], None] = {}
         self._killed: set[NodeId] = set()
 
     async def begin(self) -> None:
@@ -58,15 +58,15 @@ class SiteTarget:
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
         await self._site.order("links/", {"from": source, "to": target, **fault}, self._headers)
-        self._broken[source, target] = None
+        self._faulty_links[source, target] = None
 
     async def heal(self) -> None:
         """Clear the link faults. Failed and killed nodes stay down until a step brings them back."""
-        for source, target in self._broken:
+        for source, target in self._faulty_links:
             # A killed process has no faults after its restart, and a call to it would time out.
-            if source not in self._killed and await self._fleet.ask_one(source, "status") is not None:
+            if source not in self._killed and await self._admin.ask_one(source, "status") is not None:
                 await self._site.order("links/", {"from": source, "to": target}, self._headers)
-        self._broken.clear()
+        self._faulty_links.clear()
 
     async def wait_ready(self, timeout_s: float) -> None:
         async with asyncio.timeout(timeout_s):
@@ -79,7 +79,7 @@ class SiteTarget:
                     return
 
     async def reshard(self, on_progress: Callable[[str], None] = lambda text: None) -> Reshard:
-        return await reshard(self._fleet, on_progress=on_progress)
+        return await reshard(self._admin, on_progress=on_progress)
 
 
 @asynccontextmanager

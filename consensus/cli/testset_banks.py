@@ -23,7 +23,7 @@ class FittingBackend:
     All other methods of :class:`~consensus.cli.shell.backend.Backend` are forwarded to the current bank.
 
     Args:
-        chosen: the size to use for sets that fit it.
+        chosen: the size that the user chose. It is used for every set that fits it.
         accounts, balance: accounts of every bank, and their initial balance.
         deadline_s: the deadline of a test set's commands.
     """
@@ -32,7 +32,7 @@ class FittingBackend:
         self._chosen = chosen
         self._accounts_and_balance = (accounts, balance)
         self._deadline_s = deadline_s
-        self._held = AsyncExitStack()
+        self._exit_stack = AsyncExitStack()
         self._size: BankSize | None = None
         self._backend: LocalBackend
 
@@ -42,13 +42,13 @@ class FittingBackend:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._held.aclose()
+        await self._exit_stack.aclose()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._backend, name)
 
     async def prepare(self, test_set: TestSet) -> str:
-        """Make sure that a bank fitting the set is running; returns a remark if it is not the chosen size.
+        """Make sure that a bank fitting the set is running; returns a note if its size was adjusted.
 
         Raises:
             TopologyError: the sizes are out of range or do not fit together.
@@ -56,11 +56,11 @@ class FittingBackend:
         """
         size, remark = bank_for(test_set, self._chosen)
         if size != self._size:
-            await self._held.aclose()
+            await self._exit_stack.aclose()
             self._size = None
             topology = topology_of(*size, *self._accounts_and_balance)
-            bank = await self._held.enter_async_context(private_bank(topology))
-            self._backend = await self._held.enter_async_context(
+            bank = await self._exit_stack.enter_async_context(private_bank(topology))
+            self._backend = await self._exit_stack.enter_async_context(
                 local_backend(topology, bank.secret, self._deadline_s)
             )
             self._size = size

@@ -36,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_sizes(parser, balance=BALANCE)
     parser.add_argument("--deadline", type=float, default=DEADLINE_S, help="seconds per command (5)")
     parser.add_argument(
-        "--all", action="store_true", help="run all sets without a prompt before each, also at a terminal"
+        "--all", action="store_true", help="run all sets without prompting, even in a terminal"
     )
     parser.add_argument("--check", action="store_true", help="check the file without running it")
     parser.add_argument("--json", action="store_true", help="print one JSON document")
@@ -73,7 +73,7 @@ async def _main(options: dict[str, Any]) -> int:
     async with FittingBackend(size, options["accounts"], options["balance"], options["deadline"]) as backend:
         if not options["all"] and not options["json"] and sys.stdin.isatty() and sys.stdout.isatty():
             await backend.prepare(chosen[0])
-            return await _ask(chosen, backend, console)
+            return await _open_shell(chosen, backend, console)
         return await _run_all(chosen, backend, None if options["json"] else console)
 
 
@@ -95,7 +95,7 @@ async def _run_all(sets: list[TestSet], backend: FittingBackend, console: Consol
     return 0
 
 
-async def _ask(sets: list[TestSet], backend: FittingBackend, console: Console) -> int:
+async def _open_shell(sets: list[TestSet], backend: FittingBackend, console: Console) -> int:
     """Open the shell with these sets loaded, so that the user runs or skips them one by one."""
     shell = Shell(cast(Backend, backend), console)
     shell.use(sets)

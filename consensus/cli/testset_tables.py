@@ -16,7 +16,7 @@ from consensus.course.testset.report import CommandResult, SetReport
 STYLES = {"committed": "green", "ok": "green", "aborted": "yellow", "refused": "yellow", "unknown": "red"}
 BALANCES_SHOWN = 40
 COMMANDS_SHOWN = 40
-"""A set with more commands shows only its first ones, those that did not succeed, and a count."""
+"""If a set has more commands than this, the table lists only the first ones and those that failed."""
 
 
 def show_set(console: Console, report: SetReport) -> None:

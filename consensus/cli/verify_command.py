@@ -25,7 +25,7 @@ from consensus.verification.nemesis.run import break_bank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
 ACCOUNTS: Final = 360
-"""The bank needs this many because a REST client moves on to new accounts after each unanswered payment."""
+"""The number of accounts. A REST client needs fresh accounts after each unanswered payment."""
 BALANCE: Final = 1_000
 DURATION_MAX_S: Final = 3_600
 """The duration is limited because the history is kept in memory until it is checked."""

@@ -1,8 +1,9 @@
-"""Finds a placement of accounts for a fixed list of transactions, such as one of the course's test sets.
+"""Finds a placement of accounts for a fixed list of transactions, such as a test set (a scripted CSV file).
 
 The regular planner (:mod:`consensus.redistribution.partitioner.planner`) predicts future traffic from a
 sample, and refuses a sample that is too small. Here the list is the whole traffic, so it is used however
-short it is. The search minimises first the cross-cluster transactions, then the number of moved accounts.
+short it is. The search minimises the number of cross-cluster transactions, and breaks ties by moving fewer
+accounts.
 
 Run it as ``python -m consensus.redistribution.exact_partition``. It reads one
 :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin and writes one line of
@@ -29,7 +30,10 @@ from consensus.redistribution.partitioner.traffic import Sample
 EPSILON: Final = 0.1
 """The fraction by which a cluster's number of accounts may exceed the mean. Load is not balanced."""
 MOVE_PRICE: Final = 1
-"""The cost of moving one account. One cross-cluster transaction costs more than moving all accounts."""
+"""The cost of moving one account.
+
+Transactions are weighted so that one cross-cluster transaction costs more than moving all accounts.
+"""
 
 
 def answer(request: Request) -> dict[str, Any]:

@@ -31,7 +31,7 @@ START_SIZE: Final = 16
 TOGETHER: Final = 4
 """Maximum number of concurrent batches; each is between a different pair of clusters."""
 ATTEMPTS_MAX: Final = 60
-"""An account is given up after this many batches without success."""
+"""The mover gives up on an account after this many batches have failed to move it."""
 AGAIN_S: Final = 0.02
 AGAIN_MAX_S: Final = 1.0
 """The delay before retrying an account is ``AGAIN_S``, doubled for each failure, up to this maximum."""
@@ -43,7 +43,7 @@ CALM_S: Final = 2.0
 PAUSE_MIN_S: Final = 0.005
 PAUSE_MAX_S: Final = 1.0
 OUTLOOK_S: Final = 10.0
-"""The ETA is based on the rate of moves during this many seconds."""
+"""The ETA is based on the rate of moves in this many recent seconds."""
 
 RUNNING: Final = "running"
 PAUSED: Final = "paused"
@@ -66,8 +66,8 @@ class MoveBatch(msgspec.Struct):
         phase: empty until the batch is over. Then it is ``flipped`` (the target is the new owner),
             ``rolled_back``, or ``nothing_taken`` (none of the accounts could be locked).
         taken: those of ``accounts`` that the source cluster locked for the move.
-        took_ms: how long the accounts were unavailable, by the clock of the source's leader. If that leader
-            changed, it is the time from the request to the outcome, which is longer.
+        took_ms: how long the accounts were unavailable, by the clock of the source's leader. If the leader
+            changed during the batch, the mover uses an upper bound: the time from its request to the outcome.
     """
 
     number: int
@@ -85,7 +85,7 @@ class MoveBatch(msgspec.Struct):
 
 
 class Throttle:
-    """Sets the size of batches and the pause between them by the latency of transfers.
+    """Adjusts the size of batches and the pause between them, based on the latency of transfers.
 
     The 99th percentile of latency is compared with its value before the first batch. Above ``bound`` times
     that value, batches get smaller and pauses longer; below it, batches get larger and pauses shorter.
@@ -145,26 +145,26 @@ class Mover:
         self._ask = ask
         self._save = save
         self._throttle = Throttle(p99_ms)
-        self._open: list[MoveBatch] = []
-        self._next = 0
+        self._unfinished: list[MoveBatch] = []
+        self._next_batch_number = 0
         self.state = RUNNING
         self.moved: set[AccountId] = set()
         self.given_up: dict[AccountId, str] = {}
         """Accounts that could not be moved, and why."""
         self.total = len(steps)
         for part in parts:
-            self._next = max(self._next, part.number + 1)
+            self._next_batch_number = max(self._next_batch_number, part.number + 1)
             self.moved.update(part.moved)
             if not part.phase:
-                self._open.append(part)
-        resumed = {account for part in self._open for account in part.accounts}
+                self._unfinished.append(part)
+        resumed = {account for part in self._unfinished for account in part.accounts}
         done = self.moved | resumed
         self._waiting = deque([step for step in steps if step.account not in done])
         self._attempts: dict[AccountId, int] = {}
-        self._later: list[tuple[float, AccountMove]] = []
+        self._retries: list[tuple[float, AccountMove]] = []
         """A heap of moves to repeat, by the time of their next attempt."""
-        self._go = asyncio.Event()
-        self._go.set()
+        self._unpaused = asyncio.Event()
+        self._unpaused.set()
         self._rate: deque[tuple[float, int]] = deque(maxlen=1_000)
 
     # --- control -----------------------------------------------------------------------
@@ -173,17 +173,17 @@ class Mover:
         """Start no further batch. Batches that are in progress are completed."""
         if self.state == RUNNING:
             self.state = PAUSED
-            self._go.clear()
+            self._unpaused.clear()
 
     def resume(self) -> None:
         if self.state == PAUSED:
             self.state = RUNNING
-            self._go.set()
+            self._unpaused.set()
 
     def abort(self) -> None:
         """Stop permanently after the batches in progress. Moves that are complete are not undone."""
         self.state = ABORTED
-        self._go.set()
+        self._unpaused.set()
 
     @property
     def eta_s(self) -> float | None:
@@ -200,20 +200,20 @@ class Mover:
     # --- running -----------------------------------------------------------------------
 
     async def run(self) -> str:
-        """Run until all accounts are moved or given up, or until :meth:`abort`; returns the last state."""
-        resumed, self._open = self._open, []
+        """Run until every move succeeded or was given up, or until :meth:`abort`; returns ``state``."""
+        resumed, self._unfinished = self._unfinished, []
         if resumed:
             await self._run_batches(resumed)
-        if self._next:
+        if self._next_batch_number:
             # In a resumed run the latency without moves is not known yet.
             await asyncio.sleep(CALM_S)
             self._throttle.begin()
-        while self._waiting or self._later:
-            await self._go.wait()
+        while self._waiting or self._retries:
+            await self._unpaused.wait()
             if self.state == ABORTED:
                 return ABORTED
-            while self._later and self._later[0][0] <= time.monotonic():
-                self._waiting.append(heappop(self._later)[1])
+            while self._retries and self._retries[0][0] <= time.monotonic():
+                self._waiting.append(heappop(self._retries)[1])
             self._throttle.look()
             await self._run_batches(self._next_batches())
             await asyncio.sleep(self._pause_s())
@@ -223,9 +223,9 @@ class Mover:
 
     def _pause_s(self) -> float:
         """The pause before the next batches. If only retries are left, it lasts until the first is due."""
-        if self._waiting or not self._later:
+        if self._waiting or not self._retries:
             return self._throttle.pause_s
-        due_s = self._later[0][0] - time.monotonic()
+        due_s = self._retries[0][0] - time.monotonic()
         return max(self._throttle.pause_s, min(due_s, AGAIN_MAX_S))
 
     def _next_batches(self) -> list[MoveBatch]:
@@ -246,8 +246,8 @@ class Mover:
         self._waiting.extendleft(reversed(postponed))
         batches: list[MoveBatch] = []
         for (source, target), accounts in groups.items():
-            batches.append(MoveBatch(self._next, source, target, tuple(accounts)))
-            self._next += 1
+            batches.append(MoveBatch(self._next_batch_number, source, target, tuple(accounts)))
+            self._next_batch_number += 1
         return batches
 
     async def _run_batches(self, batches: list[MoveBatch]) -> None:
@@ -299,7 +299,7 @@ class Mover:
         attempts = self._attempts[move.account] = self._attempts.get(move.account, 0) + 1
         if attempts < ATTEMPTS_MAX:
             pause_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(attempts, 10))
-            heappush(self._later, (time.monotonic() + pause_s, move))
+            heappush(self._retries, (time.monotonic() + pause_s, move))
         else:
             reason = "locked or not there" if phase != "rolled_back" else "its batches were rolled back"
             self.given_up[move.account] = f"{reason}, {attempts} times"

@@ -36,7 +36,7 @@ EVENTS_MAX: Final = 5_000
 INTERPRETED_MAX: Final = 100
 """Up to this many transactions, interpreted code is faster: loading the compiled code takes longer."""
 ROUNDS_MAX: Final = 64
-"""Maximum answers read from one node in a call of :func:`gather`; the next call continues."""
+"""The maximum number of requests to one node per call of :func:`gather`. The next call reads the rest."""
 
 
 class PlanError(Exception):
@@ -120,7 +120,7 @@ async def is_warm() -> bool:
 
 
 async def warm() -> None:
-    """Compile the partitioner at the lowest priority, unless it is compiled, so that the first plan is quick.
+    """Compile the partitioner, if needed, at the lowest priority, so that the first plan is quick.
 
     If a plan is requested during the compilation, the compiling process is killed. The planning process then
     compiles the rest at normal priority.

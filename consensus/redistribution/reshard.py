@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 FOREVER_S = 1e9
 HALF_LIFE_S = 600.0
-"""Longer than a test set runs, so that all of its transactions count."""
+"""The half-life for sampling traffic by age. It is long, so that little of a short run is left out."""
 
 
 class Reshard(msgspec.Struct, frozen=True):
@@ -52,13 +52,14 @@ async def reshard(
     transactions: Iterable[Sequence[AccountId]] | None = None,
     on_progress: Callable[[str], None] = lambda text: None,
 ) -> Reshard:
-    """Redistribute the bank that ``fleet`` reaches.
+    """Redistribute the accounts of the bank that ``fleet`` is connected to.
 
     Args:
         fleet: the operator connections to the bank's nodes.
         max_moves: maximum number of accounts to move; ignored with ``transactions``.
-        transactions: the accounts of each transaction to plan for, however few. Without them the plan uses
-            the transactions that the nodes have counted, and is refused if these are too few.
+        transactions: the transactions to plan for, each as a list of accounts. There is no minimum number. If
+            it is None, the plan uses the transactions that the nodes have counted, and is refused if these
+            are too few.
         on_progress: called with a message for the user at each stage.
 
     Raises:
@@ -83,7 +84,7 @@ async def reshard(
 
 
 async def remembered(fleet: AdminClient) -> list[tuple[AccountId, ...]]:
-    """The accounts of each transaction since the last reset that the nodes still have.
+    """Return the accounts of each transaction in the nodes' access logs, since the last reset.
 
     A retried request is listed again, and transactions that did not commit are included.
     """
@@ -128,7 +129,7 @@ async def _move_accounts(
         reasons.append(f"{len(planned) - len(steps)} accounts stay: {names} has no majority")
 
     async def save(part: MoveBatch) -> None:
-        """Report progress. Nothing is stored: a redistribution in one call ends with its process."""
+        """Report progress. Nothing is stored, because this redistribution cannot be resumed."""
         if part.phase:
             on_progress(f"{len(mover.moved)} of {mover.total} accounts have moved.")
 

@@ -7,8 +7,8 @@ never counted twice, and open transactions continue after a restore.
 
 A restore first uploads the states to every node. Then it resets the bank, which starts a new *incarnation*
 (the period between two resets). Each node starts that incarnation with the uploaded state, even if it was
-down during the reset. The incarnation's number is a timestamp, so an ordinary reset never picks up the states
-that a failed restore has left behind.
+down during the reset. A restore uses a timestamp as the incarnation's number. An ordinary reset only adds one
+to the number, so it never picks up the states that a failed restore has left behind.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from consensus.protocol.types import NodeId
 from consensus.supervisor.consistent_cut import POLL_S, BankCut, take_cut
 
 FORMAT: Final = 1
-ABOUT: Final = "bank.json"
+METADATA_FILE: Final = "bank.json"
 CUT_TIMEOUT_S: Final = 30.0
 STORE_TIMEOUT_S: Final = 120.0
 """Timeout for the last chunk of a state, after which the node checks the whole state and writes it."""
@@ -86,8 +86,8 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
                 report(f"Cluster {cluster.id} sends its state ({number} of {len(topology.clusters)}).")
                 with archive.open(f"cluster-{cluster.id}", "w", force_zip64=True) as file:
                     await _download(fleet, sources[cluster.id], file)
-            metadata = _about(topology, cut)
-            archive.writestr(ABOUT, json.dumps({"format": FORMAT, **metadata._asdict()}, indent=1))
+            metadata = _metadata(topology, cut)
+            archive.writestr(METADATA_FILE, json.dumps({"format": FORMAT, **metadata._asdict()}, indent=1))
         with temporary.open("rb") as written:
             os.fsync(written.fileno())
         temporary.replace(path)
@@ -96,7 +96,7 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
     return metadata
 
 
-def _about(topology: Topology, cut: BankCut) -> Backup:
+def _metadata(topology: Topology, cut: BankCut) -> Backup:
     made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     return Backup(made_at, cut.total, topology.accounts, topology.initial_balance, _ranges(topology))
 
@@ -147,15 +147,15 @@ def read_about(path: Path) -> Backup:
     try:
         with ZipFile(path) as archive:
             damaged = archive.testzip()
-            metadata = json.loads(archive.read(ABOUT))
+            metadata = json.loads(archive.read(METADATA_FILE))
             names = set(archive.namelist())
         if damaged is None and metadata.pop("format") == FORMAT:
             backup = Backup(**metadata)
             if names >= {f"cluster-{cluster}" for cluster in backup.clusters}:
                 return backup
     except (BadZipFile, KeyError, ValueError, TypeError, AttributeError) as error:
-        raise BackupError(f"{path} is no backup of a bank: {error}") from error
-    raise BackupError(f"{path} is damaged, or of a later version of this program")
+        raise BackupError(f"{path} is not a backup of a bank: {error}") from error
+    raise BackupError(f"{path} is damaged, or was written by a later version of this program")
 
 
 async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
@@ -172,7 +172,7 @@ async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
     statuses = await fleet.statuses(timeout_s=CALL_TIMEOUT_S)
     unreachable = sorted(set(fleet.topology.nodes) - statuses.keys())
     if unreachable:
-        raise BackupError(f"nodes {unreachable} do not reply; start them, since every node needs its part")
+        raise BackupError(f"nodes {unreachable} do not reply; start them, since a restore needs every node")
     incarnation = max(1 + max(status["incarnation"] for status in statuses.values()), int(time.time()))
     with ZipFile(path) as archive:
         clusters = [cluster for cluster in fleet.topology.clusters if str(cluster.id) in metadata.clusters]

@@ -20,7 +20,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 CUT_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.01
 ATTEMPTS_MAX: Final = 5
-ROWS: Final = 2_500
+ROWS_PER_REQUEST: Final = 2_500
 """The number of accounts that are read from a node in one request."""
 
 
@@ -120,7 +120,9 @@ async def _attempt(
     message.
     """
     missing[:] = [cluster.id for cluster in clusters]
-    last_numbers = await asyncio.gather(*(_last(cluster, ask, nodes, missing) for cluster in clusters))
+    last_numbers = await asyncio.gather(
+        *(_last_cut_number(cluster, ask, nodes, missing) for cluster in clusters)
+    )
     number = 1 + max(last_numbers)
     if before is not None:
         await before(number)
@@ -143,7 +145,7 @@ async def _attempt(
     return BankCut(number, incarnation, *audit.total(reports), reports, rows)
 
 
-async def _last(
+async def _last_cut_number(
     cluster: Cluster, ask: Ask, nodes: Callable[[Cluster], Sequence[NodeId]], missing: list[ClusterId]
 ) -> int:
     """The number of the last cut that one of the cluster's nodes has applied."""
@@ -210,7 +212,7 @@ async def _rows(
     arriving: list[list[int]] = []
     after: int | None = 0
     while after is not None:
-        body = await ask(node_report.node, "cut_accounts", number=number, after=after, limit=ROWS)
+        body = await ask(node_report.node, "cut_accounts", number=number, after=after, limit=ROWS_PER_REQUEST)
         if body is None or body["accounts"] is None or body["incarnation"] != incarnation:
             raise _AttemptFailed
         rows += body["accounts"]

@@ -42,7 +42,7 @@ async def serve(path: Path, handler: Handler) -> asyncio.Server:
     path.unlink(missing_ok=True)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        with _short(path) as name:
+        with _short_path(path) as name:
             before = os.umask(0o177)  # the socket never exists with wider permissions
             try:
                 sock.bind(name)
@@ -66,7 +66,7 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
     request = {"op": op} if node is None else {"op": op, "node": node}
     try:
         async with asyncio.timeout(timeout_s):
-            with _short(path) as name:
+            with _short_path(path) as name:
                 reader, writer = await asyncio.open_unix_connection(name, limit=LINE_BYTES_MAX)
             try:
                 writer.write(json.dumps(request).encode() + b"\n")
@@ -111,7 +111,7 @@ def _answer(line: bytes, handler: Handler) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def _short(path: Path) -> Iterator[str]:
+def _short_path(path: Path) -> Iterator[str]:
     """Yield a path to the socket that fits into a socket address, through a temporary symlink if needed."""
     if len(os.fsencode(path)) <= _PATH_BYTES_MAX:
         yield str(path)

@@ -1,8 +1,8 @@
 """File locks that keep *experiments* (benchmarks, scenarios, redistributions) on one bank from overlapping.
 
-The site and the commands with ``--bank`` take them. There are two locks. A benchmark needs the one on the
-load, a redistribution needs the one on account placement, and every other experiment needs both. The lock
-files are in the bank's data folder. A lock is released when its process exits.
+There are two locks, ``load`` and ``placement``. They are taken by the site and by commands that are run with
+``--bank``. A benchmark needs ``load``, a redistribution needs ``placement``, and every other experiment needs
+both. The lock files are in the bank's data folder. A lock is released when its process exits.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def _holder(file: IO[str]) -> dict[str, Any]:
 
 @asynccontextmanager
 async def claimed(folder: Path, about: dict[str, Any], report: Callable[[str], None]) -> AsyncIterator[None]:
-    """Lock the bank for the block. If it is in use, wait, and report the holder once through ``report``."""
+    """Hold the lock within the ``with`` block. If the bank is in use, say so via ``report``, and wait."""
     if os.environ.get(HELD):
         yield
         return

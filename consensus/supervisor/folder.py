@@ -131,7 +131,8 @@ class DataFolder:
         stored = self.stored_topology()
         if stored is not None and self.created() and _identity(stored) != _identity(topology):
             raise FolderError(
-                f"the bank in {self.path} was created as {_size(stored)}, not {_size(topology)}; "
+                f"the bank in {self.path} was created as {_describe_size(stored)}, "
+                f"not {_describe_size(topology)}; "
                 "leave the sizes out to start it, or choose another data folder"
             )
         if stored != topology:
@@ -218,7 +219,7 @@ def _identity(topology: Topology) -> object:
     return topology.initial_balance, clusters
 
 
-def _size(topology: Topology) -> str:
+def _describe_size(topology: Topology) -> str:
     sizes = sorted({len(cluster.nodes) for cluster in topology.clusters})
     nodes = "/".join(map(str, sizes))
     return (

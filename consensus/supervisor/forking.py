@@ -71,7 +71,7 @@ class ForkServer:
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(readable.wait(), _POLL_READY_S)
                     return
-            raise self._lost(TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
+            raise self._stop_unresponsive(TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
         finally:
             loop.remove_reader(link)
 
@@ -90,7 +90,9 @@ class ForkServer:
             return start_program(child, log, theirs.fileno())
 
     def fork(self, child: Child, log: BinaryIO) -> Forked:
-        """Start a node, as a child of this process that dies with the main thread. This is thread-safe.
+        """Start a node. It becomes a child of this process, and is killed when the main thread exits.
+
+        This method is thread-safe.
 
         Raises:
             OSError: the system cannot create another process, or the server cannot run.
@@ -105,12 +107,12 @@ class ForkServer:
                     socket.send_fds(link, [msgspec.json.encode(child.command)], [log.fileno()])
                     number = _receive(link)
             except OSError as error:
-                raise self._lost(error) from error
+                raise self._stop_unresponsive(error) from error
         if number < 0:
             raise OSError(-number, os.strerror(-number))
         return Forked(number)
 
-    def _lost(self, error: OSError) -> OSError:
+    def _stop_unresponsive(self, error: OSError) -> OSError:
         """Stop a server that does not respond; returns an error with the end of its log."""
         self.close()
         end = f"the end of {self._child.log_path}:\n{self._child.tail()}"

@@ -67,7 +67,7 @@ def _serve(link: socket.socket, supervisor: int) -> list[str] | None:
                 _fork_again(link)
                 os.read(read_end, 1)  # returns when the intermediate process has exited
                 os.close(read_end)
-                _begin(link, supervisor, descriptors[0])
+                _set_up_node_process(link, supervisor, descriptors[0])
                 command: list[str] = msgspec.json.decode(request, type=list[str])
                 return command
             os.waitpid(intermediate, 0)
@@ -86,7 +86,7 @@ def _fork_again(link: socket.socket) -> None:
         os._exit(0)
 
 
-def _begin(link: socket.socket, supervisor: int, log: int) -> None:
+def _set_up_node_process(link: socket.socket, supervisor: int, log: int) -> None:
     """Set up the node's process as :meth:`~consensus.supervisor.process.Child.spawn` does."""
     end_with(supervisor)
     os.setsid()

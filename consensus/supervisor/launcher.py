@@ -141,8 +141,8 @@ class LocalBank:
     def note_created(self) -> set[NodeId]:
         """Record the nodes that have created their folder; returns the local nodes that have not.
 
-        A node gives its ``incarnation-*`` subfolder that name only after writing it completely and durably,
-        so the name proves that the node has data.
+        A node renames its data subfolder to ``incarnation-*`` only after writing it completely and durably. A
+        folder with that name therefore proves that the node has data.
         """
         local = {node.id for node in self.local_nodes()}
         for node_id in local:

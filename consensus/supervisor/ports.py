@@ -79,7 +79,7 @@ def claim(port: int) -> bool:
     """
     if port in _claims:
         return True
-    handle = _abstract_name(port) if sys.platform == "linux" else _locked_file(port)
+    handle = _bind_abstract_socket(port) if sys.platform == "linux" else _locked_file(port)
     if handle is None:
         return False
     _claims[port] = handle
@@ -88,8 +88,8 @@ def claim(port: int) -> bool:
     return True
 
 
-def _abstract_name(port: int) -> socket.socket | None:
-    """Bind a socket to the port's name in Linux's abstract namespace (freed on close); None if taken."""
+def _bind_abstract_socket(port: int) -> socket.socket | None:
+    """Bind a Linux abstract socket that is named after the port; returns None if the name is taken."""
     name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
         name.bind(f"\0paxos-bank-port-{port}")

@@ -18,7 +18,7 @@ from consensus.supervisor.folder import LOG_BYTES_MAX
 from consensus.supervisor.process_lifetime import ending_with_this
 
 TAIL_BYTES: Final = 4_096
-WORDS_LINES: Final = 50
+LAST_WORDS_LINES: Final = 50
 """The number of log lines that :meth:`Child.last_words` searches."""
 _POLL_S: Final = 0.1
 _REAP_S: Final = 10.0
@@ -198,7 +198,7 @@ class Child:
 
     def last_words(self) -> str:
         """The likely reason for the exit: the last log line that is not JSON, or that has error level."""
-        for line in reversed(self.tail(WORDS_LINES).splitlines()):
+        for line in reversed(self.tail(LAST_WORDS_LINES).splitlines()):
             try:
                 entry = msgspec.json.decode(line)
             except msgspec.DecodeError:
@@ -243,8 +243,9 @@ def start_program(child: Child, log: BinaryIO, stdin: int = subprocess.DEVNULL) 
         stderr=subprocess.STDOUT,
         env=child.env,
         cwd=child.cwd,
-        # A new session does not receive the terminal's Ctrl-C. In addition, Linux divides CPU time among
-        # sessions first: in one common session, all nodes together would get as much as a busy browser.
+        # A new session does not receive the terminal's Ctrl-C. Also, Linux shares CPU time equally among
+        # sessions. If the nodes shared one session, together they would get no more CPU time than one busy
+        # browser.
         start_new_session=True,
         preexec_fn=ending_with_this(),  # noqa: PLW1509  (it takes no lock)
     )

@@ -56,12 +56,12 @@ def end_with(parent: int) -> None:
 
 
 def ending_with_this() -> Callable[[], None]:
-    """A ``preexec_fn`` for a process that must be killed when this one exits.
+    """Return a ``preexec_fn`` that makes the child process die when this process exits.
 
     It takes no lock, so it is safe with other threads.
     """
     if _LIBC is None:
-        return partial(_announce, _guardian_input())
+        return partial(_register_with_guardian, _guardian_input())
     return partial(end_with, os.getpid())
 
 
@@ -78,7 +78,7 @@ def _guardian_input() -> int:
     return _guardian.stdin.fileno()
 
 
-def _announce(guardian: int) -> None:
+def _register_with_guardian(guardian: int) -> None:
     os.write(guardian, b"%d\n" % os.getpid())
 
 

@@ -7,14 +7,14 @@ from typing import Final
 
 from consensus.supervisor.process import Child
 
-LEAST_S: Final = 0.1
+PROGRESS_CPU_MIN_S: Final = 0.1
 """Minimum CPU time that counts as progress; a waiting process uses less."""
 BUSY_SHARE: Final = 0.5
 """A starting process needs a whole core. Getting less than this share means that the machine is busy."""
 
 
 class StartupProgress:
-    """Observes a starting process. It makes progress while it uses CPU time or its log grows."""
+    """Watches a starting process, which counts as making progress if it uses CPU time or its log grows."""
 
     def __init__(self, child: Child) -> None:
         self.used_s = 0.0
@@ -28,7 +28,7 @@ class StartupProgress:
         """The time since the last progress."""
         self.used_s = max(self.used_s, _cpu_time_s(self._child))
         logged = self._child.logged()
-        if self.used_s - self._last_used_s >= LEAST_S or logged != self._last_logged:
+        if self.used_s - self._last_used_s >= PROGRESS_CPU_MIN_S or logged != self._last_logged:
             self._last, self._last_used_s, self._last_logged = time.monotonic(), self.used_s, logged
         return time.monotonic() - self._last
 

@@ -24,15 +24,15 @@ from consensus.supervisor.supervised_process import CONFIG_ERROR, SupervisedProc
 DISK_FAILURE: Final = 3
 """The exit status of a node whose disk has failed."""
 _POLL_S: Final = 0.1
-_NOTE_S: Final = 0.5
+_FOLDER_POLL_S: Final = 0.5
 """The polling interval for node folders that have not been created yet."""
-_FRESH_TRIES: Final = 2
+_NEW_NODE_RESTARTS_MAX: Final = 2
 """The start of the bank fails if a new node still exits after this many restarts."""
 _STOP_SITE_S: Final = 5.0
 _LINE_EVERY_S: Final = 5.0
 SITE_PROCESSOR_MAX_S: Final = 300.0
 """CPU time after which the start of the site fails. It normally needs about three seconds."""
-_HANGS: Final = (
+_HANG_MESSAGE: Final = (
     "it has used no CPU time and logged nothing for {:g} s. Find out what it waits for, such as a database "
     "or a disk that does not respond, and start again"
 )
@@ -81,9 +81,9 @@ class Supervisor:
     async def start(self, timeout_s: float = READY_TIMEOUT_S) -> None:
         """Start the bank and the site; returns when both respond.
 
-        If a cluster has no leader after ``timeout_s``, the start succeeds with a warning, since the site
-        shows the reason. The site may take longer than ``timeout_s``, unless it makes no progress for that
-        long.
+        If a cluster has no leader after ``timeout_s``, the start still succeeds, with a warning, so that the
+        user can look up the reason on the site. For the site, ``timeout_s`` limits the time without progress,
+        not the whole start.
 
         Raises:
             FolderError: the data folder cannot be used.
@@ -135,7 +135,7 @@ class Supervisor:
             if not child.running:
                 raise StartError(f"the site {child.describe_end()}; {_end_of_log(child)}")
             if progress.idle_s() > timeout_s:
-                raise StartError(f"the site hangs: {_HANGS.format(timeout_s)}; {_end_of_log(child)}")
+                raise StartError(f"the site hangs: {_HANG_MESSAGE.format(timeout_s)}; {_end_of_log(child)}")
             if progress.used_s > SITE_PROCESSOR_MAX_S:
                 raise StartError(
                     f"the site does not finish its start ({progress.describe()}); {_end_of_log(child)}"
@@ -179,7 +179,7 @@ class Supervisor:
             await asyncio.sleep(_POLL_S)
 
     async def _note_created(self) -> None:
-        """Record each node's folder once it exists, so that a node that loses it does not bootstrap."""
+        """Record each node's folder once it exists, so that the node never bootstraps again if it is lost."""
         last_error = ""
         while True:
             try:
@@ -189,14 +189,16 @@ class Supervisor:
                 if str(error) != last_error:
                     last_error = str(error)
                     self._report(last_error)
-            await asyncio.sleep(_NOTE_S)
+            await asyncio.sleep(_FOLDER_POLL_S)
 
     def _check_failed_nodes(self) -> None:
         """Make the start fail if a node cannot run at all, instead of restarting it forever."""
         for node, process in self.processes.items():
             fresh = node not in self.bank.folder.created()
             status = process.child.exit_status
-            hopeless = status == DISK_FAILURE or (status is not None and process.restarts >= _FRESH_TRIES)
+            hopeless = status == DISK_FAILURE or (
+                status is not None and process.restarts >= _NEW_NODE_RESTARTS_MAX
+            )
             if status == CONFIG_ERROR or (fresh and hopeless):
                 raise StartError(f"node {node} {process.child.describe_end()}; {_end_of_log(process.child)}")
 

@@ -37,22 +37,20 @@ def result(**given: Any) -> dict[str, Any]:
 
 QUICK = "half of them took 2.3 ms or less, 99 of 100 at most 12 ms."
 KEPT_UP = f"and the bank kept up: {QUICK}"
-QUEUE = "the queue grew, so the waiting time is mostly the queue's."
-UNSOUND = (
-    "The check afterwards failed: money was not conserved, or replicas differ. Its figures do not count."
-)
+QUEUE = "the queue grew, so most of the latency is time spent in the queue."
+UNSOUND = "The final check failed: money was not conserved, or replicas differ. This run is not valid."
 REPLAY = {"parameters": {"replay": "x.paxos", "rate": 0.0}, "committed": 2_000, "reads": 0}
 FIRSTS = [
     (
         {"balances_right": False},
-        "The check afterwards failed: balances do not follow from the answers. Its figures do not count.",
+        "The final check failed: the balances do not match the answers. This run is not valid.",
     ),
     ({}, f"1,000 transfers and reads a second were asked for, {KEPT_UP}"),
     (
         {"committed": 1_600, "reads": 180},
         (
-            f"1,000 transfers and reads a second were asked for, 178 were answered: {QUEUE} One by itself "
-            "took about 56 ms."
+            f"1,000 transfers and reads a second were asked for, 178 were answered: {QUEUE} "
+            "Without queueing, one took about 56 ms."
         ),
     ),
     # By chance some fewer may come in a short time.
@@ -81,15 +79,15 @@ FIRSTS = [
     ),
     (
         {**REPLAY, "replay": {"length_s": 1_000_000, "speed": 100_000.0, "transfers": 2_000}},
-        f"The 2,000 transfers of the file began at their own times: {QUICK}",
+        f"The 2,000 transfers of the file began on schedule: {QUICK}",
     ),
     (
         {**REPLAY, "replay": {"length_s": 60, "speed": 20.0, "transfers": 2_000}},
-        f"The 2,000 transfers of the file were to begin within 3 s, but took 10 s: {QUEUE}",
+        f"The 2,000 transfers of the file were scheduled over 3 s, but took 10 s: {QUEUE}",
     ),
     # Of a release that did not say how long the file is.
-    (REPLAY, f"The 2,000 transfers of the file began at their own times: {QUICK}"),
-    ({"committed": 0, "reads": 0, "refused": {"not_leader": 9}}, "Nothing was carried out in 10 s."),
+    (REPLAY, f"The 2,000 transfers of the file began on schedule: {QUICK}"),
+    ({"committed": 0, "reads": 0, "refused": {"not_leader": 9}}, "No operation completed in 10 s."),
     ({"conserved": False}, UNSOUND),
     ({"replicas_agree": False}, UNSOUND),
 ]  # fmt: skip
@@ -121,7 +119,7 @@ FURTHERS = [
         [
             (
                 "Nothing succeeded for 1.3 s, 3 s after the load began: the usual causes are a failed leader "
-                "and a machine that stood still."
+                "and a machine that stalled."
             )
         ],
     ),
@@ -144,7 +142,7 @@ FURTHERS = [
     ),
     (
         {"committed": 40, "reads": 0, "duration_s": 0.4, "parameters": {"rate": 100.0}},
-        ["40 operations in 0.4 s are few: a longer run gives figures to rely on."],
+        ["40 operations in 0.4 s are too few for reliable figures. Run the load for longer."],
     ),
     (
         {"sweep": [
@@ -177,9 +175,9 @@ def test_every_sentence_has_a_case() -> None:
 
 def test_results_with_few_figures_are_explained() -> None:
     """Those of earlier releases, and of a run in which nothing ended."""
-    assert explained({"throughput_tps": 5.0}) == ["Nothing was carried out in 0 s."]
+    assert explained({"throughput_tps": 5.0}) == ["No operation completed in 0 s."]
     empty = {**RunMetrics().report(1.0), "parameters": {}, "conserved": True, "replicas_agree": True}
-    assert explained(empty) == ["Nothing was carried out in 1 s."]
+    assert explained(empty) == ["No operation completed in 1 s."]
 
 
 @pytest.mark.parametrize(

@@ -138,7 +138,7 @@ def test_banks_that_are_too_small() -> None:
         branches(generate(accounts=12), Mix(), 1, smallbank.WIDTH)
     with pytest.raises(LoadError, match="cross-shard: needs two clusters"):
         branches(generate(clusters=1), Mix(cross_pct=1), 1, smallbank.WIDTH)
-    with pytest.raises(LoadError, match="mix: smallbank decides itself who reads"):
+    with pytest.raises(LoadError, match="mix: smallbank chooses its own reads"):
         BenchOptions(mix="smallbank", read_pct=5).check()
     for preset in ("smallbank", *ycsb.READ_SHARE):
         BenchOptions(**PRESETS[preset]).check()

@@ -125,8 +125,8 @@ def test_what_was_found_is_said(tmp_path: Path) -> None:
             "Source,Target,Weight,typeTrans\n'C1','M2',4.5,'es_food'\n",
             "no column time; it has Source, Target",
         ),
-        ('[{"from":1,"to":2}]', "one JSON array; give one object a line"),
-        ('{"from":1,"to":2,"value":3,"time":4}\n{"from"\n', "line 2 is no JSON object"),
+        ('[{"from":1,"to":2}]', "one JSON array; it needs one object per line"),
+        ('{"from":1,"to":2,"value":3,"time":4}\n{"from"\n', "line 2 is not a JSON object"),
     ],
 )
 def test_the_others_are_refused_with_what_to_give(tmp_path: Path, text: str, words: str) -> None:

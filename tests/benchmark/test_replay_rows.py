@@ -18,7 +18,7 @@ from consensus.protocol.types import AMOUNT_MAX
         ("0,1,2,-1", "needs a transfer: amount: must be"),
         (f"0,1,2,{AMOUNT_MAX + 1}", "needs a transfer: amount: must be"),
         ("0,1,1,5", "needs a transfer: receiver: must be another account"),
-        ("-1,1,2,5", "needs a time from 0"),
+        ("-1,1,2,5", "needs a time of 0 or more"),
     ],
 )
 def test_a_row_that_is_no_transfer_is_named(tmp_path: Path, row: str, words: str) -> None:

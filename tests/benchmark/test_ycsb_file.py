@@ -73,7 +73,7 @@ def test_operations_have_the_shares_of_the_file(tmp_path: Path) -> None:
         ),
         (("zipfian", "latest"), "requestdistribution=latest: must be one of uniform, zipfian, hotspot"),
         (("600", "many"), "recordcount='many': must be a number"),
-        ((TEXT, "time,from,to,amount\n"), "has no property of YCSB"),
+        ((TEXT, "time,from,to,amount\n"), "has no YCSB property"),
     ],
 )
 def test_what_a_bank_does_not_do_is_named(tmp_path: Path, change: tuple[str, str], words: str) -> None:

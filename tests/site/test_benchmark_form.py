@@ -257,7 +257,7 @@ async def test_what_the_bank_cannot_follow_is_named_before_the_rest_runs(site: S
     ("body", "field", "words"),
     [
         ({"workload": 5}, "workload", "must be text"),
-        ({"workload": "a,b"}, "workload", "has no property of YCSB"),
+        ({"workload": "a,b"}, "workload", "has no YCSB property"),
         ({"workload": WORKLOAD, "preset": "default"}, "preset", "the property file decides the load"),
         ({"workload": WORKLOAD.replace("1000", "1")}, "workload", "must be an integer 2.."),
         ({"workload": WORKLOAD, "clients": 0}, "clients", "must be an integer 1.."),

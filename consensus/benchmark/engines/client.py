@@ -57,11 +57,11 @@ class EngineClient:
         raise NotImplementedError
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        """Read the version and balance of each account from one snapshot, no older than the call."""
+        """Read the version and balance of each account from one linearizable snapshot."""
         raise NotImplementedError
 
     def named(self, failure: Exception) -> str:
-        """The reason under which a failed call is counted in the results."""
+        """Return the label that the results use for this kind of failure."""
         return type(failure).__name__
 
     # --- the BankClient interface ------------------------------------------------------------

@@ -1,7 +1,8 @@
 """Runs etcd as a bank: one cluster of three members with all accounts, one key each.
 
-etcd has no shards, so it has no cross-shard transfers. The value of a key is the balance in decimal; etcd
-counts its versions. Settings are etcd's defaults: every member syncs its log appends.
+etcd has no shards, so it has no cross-shard transfers. The value of a key is the balance in decimal, and
+etcd's version counter for the key serves as the account's version. All settings are etcd's defaults, so every
+member fsyncs its log.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ def require(engine: str) -> None:
         raise MissingError(
             f"the Python client of {TITLES[engine]} is not installed here: pip install {' '.join(lacking)}"
         )
-    (binaries if engine == POSTGRES else binary)()
+    (binaries if engine == POSTGRES else binary)()  # raises if the server is not installed
 
 
 def _has(module: str) -> bool:

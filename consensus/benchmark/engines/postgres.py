@@ -1,8 +1,8 @@
-"""Runs PostgreSQL as a sharded bank: for each cluster a primary with two standbys.
+"""Runs PostgreSQL as a sharded bank: each of the bank's clusters becomes a primary with two standbys.
 
 A transfer within a shard is one call of the SQL function ``pay``. For a transfer across shards, the client
 runs PREPARE TRANSACTION on each primary, then commits on each. A commit waits until one of the two standbys
-has synced it, too (``synchronous_standby_names = 'ANY 1'``), so it is on two of three disks, as in the bank.
+has also synced it (``synchronous_standby_names = 'ANY 1'``), so it is on two of three disks, as in the bank.
 Unlike the bank, this setup has no failover, and it does not recover from a client that crashes between
 prepare and commit.
 """
@@ -57,8 +57,8 @@ END $$;
 """
 """The accounts table, and the function ``pay``.
 
-``pay`` adds ``deltas`` to the accounts ``ids``, provided that the accounts ``seen`` still have ``versions``.
-It returns the abort reason, or an empty string on success.
+``pay`` adds ``deltas`` to the accounts ``ids``, provided that each account in ``seen`` still has the version
+given in ``versions``. It returns the abort reason, or an empty string on success.
 """
 
 
@@ -172,7 +172,7 @@ class _Commands:
 
 
 def _configure(server: Server, home: Path, clients: int, standbys: list[str]) -> None:
-    """Write the settings: the defaults except for addresses, the number of connections, and standbys."""
+    """Append the settings that the benchmark needs to the server's ``postgresql.conf``."""
     # Each client may hold a connection and a prepared transaction on every primary.
     max_connections = clients + 20
     lines = [

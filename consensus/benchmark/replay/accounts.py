@@ -15,7 +15,7 @@ from consensus.benchmark.replay.names import NO_ACCOUNT
 from consensus.benchmark.replay.rows import RowError
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 
-SLOTS: Final = 1 << 16
+INITIAL_SLOTS: Final = 1 << 16
 """The initial size of the hash table."""
 NEW: Final = -1
 """Marks an account that has no index yet."""
@@ -33,9 +33,9 @@ class Accounts:
 
     def __init__(self) -> None:
         self.count = 0
-        self._make(SLOTS)
+        self._make(INITIAL_SLOTS)
         self._numbers: list[Places] | None = []
-        """The names as numbers; None once a name is not a number."""
+        """The account names, parsed as integers. It becomes None at the first name that is not an integer."""
 
     def add(self, keys: Words, numbers: Places) -> Places:
         """Register the keys that are new, and return the account index for every key.
@@ -50,7 +50,8 @@ class Accounts:
         indexes = self._indexes[slots]
         unindexed = np.flatnonzero(indexes == NEW)
         if len(unindexed):
-            # Written in reverse, so that each slot ends up with the position of the first appearance.
+            # Find the first occurrence of each new key. With duplicate indexes NumPy keeps the last value
+            # written, so the positions are written in reverse.
             positions, unindexed_slots = np.arange(len(unindexed)), slots[unindexed]
             self._indexes[unindexed_slots[::-1]] = positions[::-1]
             is_first = self._indexes[unindexed_slots] == positions
@@ -65,7 +66,7 @@ class Accounts:
         return indexes
 
     def numbers(self, accounts: int) -> Places | None:
-        """The names as account numbers, by index. None unless all are numbers from 1 to ``accounts``."""
+        """Return each account's name as an integer, or None unless all names are from 1 to ``accounts``."""
         if not self._numbers:
             return None
         numbers = np.concatenate(self._numbers)

@@ -23,7 +23,7 @@ Places = NDArray[np.int64]
 Flags = NDArray[np.bool_]
 Words = NDArray[np.uint64]
 
-ROOM: Final = 64
+PADDING: Final = 64
 """Padding before and after the text, so that a word of eight bytes can be read at any cell."""
 NEW_LINE: Final = ord("\n")
 QUOTE: Final = ord('"')
@@ -116,7 +116,7 @@ class Block:
         if self._lines is not None:
             row = int(np.searchsorted(self._boundaries[self._first], place)) - 1
             return self._before + int(self._lines[self._has_text][row])
-        return self._before + int(np.count_nonzero(self._data[ROOM:place] == NEW_LINE)) + 1
+        return self._before + int(np.count_nonzero(self._data[PADDING:place] == NEW_LINE)) + 1
 
     def texts(self, cells: Cells) -> Iterator[str]:
         """Cells as text."""
@@ -135,7 +135,7 @@ class Block:
         values: list[T] = []
         try:
             for text in self.texts(distinct_cells):
-                values.append(read(text))  # noqa: PERF401  the error handler needs len(found)
+                values.append(read(text))  # noqa: PERF401  the error handler needs len(values)
         except RowError as error:
             error.place = int(distinct_cells.starts[len(values)])
             raise
@@ -212,8 +212,8 @@ class Block:
     def keys(self, cells: Cells) -> Words:
         """A 64-bit key for the text of each cell.
 
-        Strings of up to eight bytes have distinct keys. With a million longer strings, a collision occurs in
-        one file out of 30 million.
+        Strings of up to eight bytes have distinct keys. Longer strings can collide: for a file with a million
+        of them, the probability is about 1 in 30 million.
         """
         lengths = cells.lengths
         key = lengths.astype(np.uint64)
@@ -229,7 +229,7 @@ class Block:
         return self._words[cells.starts] & _PREFIX_MASKS[np.clip(cells.lengths, 0, 8)]
 
     def unusual(self, cells: Cells) -> Flags:
-        """Whether each name may have several spellings: 1.0, 1E+05, #N/A, letters that are not ASCII."""
+        """Flag the names that may need normalising, such as 1.0, 1E+05, #N/A or non-ASCII text."""
         first = self._data[cells.starts]
         flags: Flags = first == ord("#")
         numbers = np.flatnonzero((first >= ord("0")) & (first <= ord("9")))
@@ -256,13 +256,13 @@ class Block:
 
         Returns False if there are quotes inside cells, which only :mod:`csv` can parse.
         """
-        padding = b"\n" * ROOM
+        padding = b"\n" * PADDING
         self._bytes = b"".join((padding, raw, b"" if raw.endswith(b"\n") else b"\n", padding))
         data = np.frombuffer(self._bytes, np.uint8)
         self._data = data
         self._words: Words = np.ndarray((len(data) - 7,), "<u8", data.data, 0, (1,))
-        inner = data[ROOM - 1 : len(data) - ROOM]
-        boundaries = np.flatnonzero((inner == separator) | (inner == NEW_LINE)) + ROOM - 1
+        inner = data[PADDING - 1 : len(data) - PADDING]
+        boundaries = np.flatnonzero((inner == separator) | (inner == NEW_LINE)) + PADDING - 1
         if self._quoted:
             quotes = np.flatnonzero(data == QUOTE)
             outside = data[np.concatenate((quotes[::2] - 1, quotes[1::2] + 1))]
@@ -284,7 +284,7 @@ class Block:
 
 
 def packed(text: str) -> int:
-    """A text of up to eight bytes as a word, as in :meth:`Block.heads`."""
+    """Encode a text of up to eight bytes as one word, for comparison with :meth:`Block.heads`."""
     return int.from_bytes(text.encode(), "little")
 
 

@@ -32,7 +32,7 @@ NAMES: Final[dict[str, tuple[str, ...]]] = {
     ),
 }  # fmt: skip
 """Common names of each column, most likely first, normalised by :func:`plain`."""
-PARTS: Final[dict[str, tuple[str, ...]]] = {
+NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
     "time": ("timestamp", "datetime", "date", "time"),
     "from": ("sender", "payer", "orig", "source", "from", "debtor"),
     "to": ("receiver", "recipient", "benef", "payee", "dest", "target", "counterparty", "creditor"),
@@ -86,7 +86,7 @@ def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
         if index is None:
             return columns
         columns[field] = index
-    for table, is_match in ((NAMES, _equals), (PARTS, _has)):
+    for table, is_match in ((NAMES, _equals), (NAME_SUBSTRINGS, _has)):
         for field in COLUMNS:
             if field in columns:
                 continue

@@ -28,7 +28,7 @@ from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
 
 OWN_TIME_MAX_S: Final = 1e11
-"""The limit for times in the project's own format. Larger values are UNIX times in milliseconds."""
+"""The limit for times in the project's own format. Larger values are assumed to be UNIX milliseconds."""
 PAID_IN: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
 """Transaction types in which the money flows from the payee column to the payer column.
 
@@ -98,7 +98,7 @@ class OwnForm:
         accounts = self._account(payer), self._account(payee)
         digits, power = self._numbers.split(amount)
         if not 0 <= at_s < OWN_TIME_MAX_S:
-            raise RowError("needs a time from 0")
+            raise RowError("needs a time of 0 or more")
         try:
             transfer_legs(*accounts, digits if power == 0 or digits <= 0 else 1, ACCOUNTS_MAX)
         except TransferError as error:
@@ -132,7 +132,7 @@ class TraceForm:
         self.accounts = Accounts()
         self.left_out = LeftOut()
         self.reversed = 0
-        self._before = 0
+        self._transfers_so_far = 0
 
     def read(self, block: Block, most: int) -> NDArray[Any]:
         """Parse the first ``most`` transfers of a block. Payers and payees are indexes into ``accounts``.
@@ -167,8 +167,8 @@ class TraceForm:
         numbers = np.stack((payers.numbers[usable], payees.numbers[usable]), 1).ravel()
         indexes = self.accounts.add(keys, numbers)
         if self.accounts.count > ACCOUNTS_MAX:
-            raise too_many(self._before + int(np.argmax(indexes >= ACCOUNTS_MAX)) // 2)
-        self._before += len(usable)
+            raise too_many(self._transfers_so_far + int(np.argmax(indexes >= ACCOUNTS_MAX)) // 2)
+        self._transfers_so_far += len(usable)
         records["payer"], records["payee"] = indexes[::2], indexes[1::2]
         self._reverse_deposits(block, rows, records)
         return records
@@ -217,22 +217,25 @@ class TraceForm:
 
     def _skip_reason(self, reason: int, row: list[str]) -> str:
         if len(row) <= max(self._table.columns.values()):
-            return f"it has {len(row)} cells only"
+            return f"it has only {len(row)} cells"
         cells = {field: shown(row[index]) for field, index in self._table.columns.items()}
         when, payer, payee, amount = (cells.get(field, "") for field in COLUMNS)
         return {
-            skipped_rows.NO_AMOUNT: f"{amount} is no number",
+            skipped_rows.NO_AMOUNT: f"{amount} is not a number",
             skipped_rows.NEGATIVE: f"the amount {amount} is negative",
-            skipped_rows.ZERO: f"the amount {amount} is nothing",
+            skipped_rows.ZERO: f"the amount {amount} is zero",
             skipped_rows.NO_TIME: f"the time {when} is {self._times.expected}",
-            skipped_rows.NO_PAYER: f"{payer} is no payer",
-            skipped_rows.NO_PAYEE: f"{payee} is no payee",
+            skipped_rows.NO_PAYER: f"{payer} is not a valid payer",
+            skipped_rows.NO_PAYEE: f"{payee} is not a valid payee",
             skipped_rows.SELF: f"{payer} pays itself",
         }[reason]
 
 
 def is_nothing(row: Sequence[str], last: int) -> bool:
-    """Whether a row is blank, or is a comment too short to have a cell at index ``last``."""
+    """Whether a row should be ignored because it is blank or a comment.
+
+    ``last`` is the index of the last column in use. A row that reaches that column is never a comment.
+    """
     return not any(map(str.strip, row)) or (len(row) <= last and is_remark(row))
 
 

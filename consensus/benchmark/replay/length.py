@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 PATIENCE_S: Final = 1_800.0
-"""The speed that is proposed to the user makes a replay shorter than this."""
+""":func:`proposal` suggests a speed at which the replay takes less than this time."""
 UNITS: Final = (("days", 86_400.0), ("h", 3_600.0), ("min", 60.0), ("s", 1.0))
 
 

@@ -21,8 +21,8 @@ _ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
 """The errors that spreadsheets show for a value that they cannot compute."""
 _WHOLE: Final = re.compile(r"(\d+)\.0+")
 _SCIENTIFIC: Final = re.compile(r"(\d)(?:[.,](\d+))?[eE]\+(\d\d)")
-SHORTENED_FROM: Final = 11
-"""From this power of ten on, spreadsheets show numbers without their last digits."""
+TRUNCATED_FROM_POWER: Final = 11
+"""Spreadsheets drop the last digits of numbers that are at least 10 to this power."""
 NO_ACCOUNT: Final = np.uint64(0)
 """The key of a cell without the name of an account."""
 _LOWER: Final = np.uint64(0x2020202020202020)
@@ -111,7 +111,7 @@ def canonical(cell: str) -> str:
         return whole[1]
     if scientific := _SCIENTIFIC.fullmatch(name):
         first, rest, power = scientific[1], scientific[2] or "", int(scientific[3])
-        if power >= SHORTENED_FROM and len(rest) < power:
+        if power >= TRUNCATED_FROM_POWER and len(rest) < power:
             raise RowError(
                 f"a spreadsheet has cut the last digits off the account {shown(cell)}; "
                 "save the file again with this column as text",

@@ -46,7 +46,7 @@ class Numbers:
         self.mark = mark
 
     def learn(self, cells: Iterable[str]) -> None:
-        """Find the decimal mark in the first cells of a column."""
+        """Set ``mark`` from the first of ``cells`` whose decimal mark is unambiguous."""
         for cell in cells:
             if self.mark:
                 return
@@ -69,7 +69,7 @@ class Numbers:
             return int(whole + fraction), -len(fraction)
         number = self.value(text)
         if number is None:
-            raise RowError(f"{shown(cell)} is no number")
+            raise RowError(f"{shown(cell)} is not a number")
         sign, digits, power = number.as_tuple()
         assert isinstance(power, int)
         excess_digits = max(0, len(digits) - DIGITS_MAX)

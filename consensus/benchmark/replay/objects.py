@@ -21,7 +21,7 @@ def is_objects(lines: Sequence[str]) -> bool:
     first = next(filter(str.strip, lines), "").lstrip()
     if first.startswith(("[{", "[\n")):
         raise LoadError(
-            "replay: the file is one JSON array; give one object a line, as jq -c '.[]' writes them"
+            "replay: the file is one JSON array; it needs one object per line, as jq -c '.[]' writes them"
         )
     return first.startswith('{"')
 
@@ -62,7 +62,7 @@ class ObjectRows:
             try:
                 record = decode(line)
             except (msgspec.DecodeError, UnicodeEncodeError) as error:
-                raise LoadError(f"replay: line {number} is no JSON object: {error}") from error
+                raise LoadError(f"replay: line {number} is not a JSON object: {error}") from error
             if not names:
                 names = list(record)
                 yield _row(names)

@@ -13,12 +13,12 @@ RECORD: Final = np.dtype(
     [("at_s", "<f8"), ("payer", "<i4"), ("payee", "<i4"), ("amount", "<i8"), ("power", "<i4")]
 )
 """One transfer. Its value is ``amount * 10**power``. In the final file, ``power`` is always 0."""
-MARKS_EVERY: Final = 1 << 10
-"""Every ``MARKS_EVERY``-th timestamp is kept in memory, so finding a time in a run takes one disk read."""
+SAMPLE_EVERY: Final = 1 << 10
+"""Every ``SAMPLE_EVERY``-th timestamp is kept in memory, so finding a time in a run takes one disk read."""
 
 
 class SortedRuns:
-    """The runs in a file, in the order in which they were added."""
+    """A file that holds sorted runs back to back, in the order in which they were added."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("w+b")
@@ -33,7 +33,7 @@ class SortedRuns:
         """
         self._file.write(run.tobytes())
         self._sizes.append(len(run))
-        self._sampled_times.append(run["at_s"][::MARKS_EVERY].copy())
+        self._sampled_times.append(run["at_s"][::SAMPLE_EVERY].copy())
 
     def close(self) -> None:
         """Close the file."""
@@ -45,7 +45,7 @@ class SortedRuns:
         Transfers with the same time are always in the same chunk.
         """
         sampled_times = np.sort(np.concatenate(self._sampled_times))
-        bounds = np.unique(sampled_times[:: max(1, size // MARKS_EVERY)])[1:]
+        bounds = np.unique(sampled_times[:: max(1, size // SAMPLE_EVERY)])[1:]
         starts = [0] * len(self._sizes)
         for bound in (*bounds.tolist(), np.inf):
             ends = [self._end(run, bound) for run in range(len(starts))]
@@ -58,10 +58,10 @@ class SortedRuns:
 
     def _end(self, run: int, bound: float) -> int:
         """The number of transfers of a run before the time ``bound``."""
-        place = int(np.searchsorted(self._sampled_times[run], bound)) * MARKS_EVERY
+        place = int(np.searchsorted(self._sampled_times[run], bound)) * SAMPLE_EVERY
         if not place:
             return 0
-        start = place - MARKS_EVERY
+        start = place - SAMPLE_EVERY
         window = self._read(run, start, min(place, self._sizes[run]))
         return start + int(np.searchsorted(window["at_s"], bound))
 

@@ -27,7 +27,7 @@ SAMPLE_LINES: Final = 1_000
 SAMPLE_CHARS: Final = 4 << 20
 CELL_CHARS_MAX: Final = 16 << 20
 """Maximum cell length; Ethereum dumps put a transaction's whole input in one cell."""
-SHOWN_MAX: Final = 40
+LISTED_MAX: Final = 40
 """Maximum number of columns listed in a message, and of characters per column name."""
 
 
@@ -136,7 +136,7 @@ def _has_required_columns(found: Mapping[str, int], names: Sequence[str]) -> boo
     """Whether a header has all four columns of a transfer, or exactly three: time, payer and payee."""
     if len(found) == len(COLUMNS):
         return True
-    # Plain time,from,to is the project's own format, which requires an amount.
+    # A header of exactly "time,from,to" is rejected: it is the project's own format with the amount missing.
     return len(names) == 3 == len(found) and "amount" not in found and found.keys() != set(names)
 
 
@@ -180,7 +180,7 @@ def _is_number(cell: str) -> bool:
 def _columns_error(
     path: str, names: list[str], found: Mapping[str, int], given: Mapping[str, str]
 ) -> ColumnsError:
-    known = [printable(name)[:SHOWN_MAX] for name in names[:SHOWN_MAX] if name]
+    known = [printable(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
     listed = ", ".join(known)
 
     def error(text: str) -> ColumnsError:

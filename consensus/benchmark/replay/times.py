@@ -28,11 +28,11 @@ DAY_FIRST: Final = "day-first"
 MONTH_FIRST: Final = "month-first"
 FORMATS: Final = (*SECONDS, DATES, DAY_FIRST, MONTH_FIRST)
 UNIX_FROM: Final = (("nanoseconds", 1e17), ("microseconds", 1e14), ("milliseconds", 1e11), ("seconds", 1e8))
-"""The unit of a present-day UNIX timestamp, by its magnitude."""
-COMPACT: Final = (19_000_101, 21_001_231)
+"""Pairs of (unit, minimum): a number of at least this size is read as a UNIX timestamp in this unit."""
+YYYYMMDD_RANGE: Final = (19_000_101, 21_001_231)
 """Numbers in this range, such as 20170131, are dates if the column name contains "date"."""
-SHORT: Final = (100_101, 991_231)
-"""Like ``COMPACT``, but for dates without the century, such as 930131."""
+YYMMDD_RANGE: Final = (100_101, 991_231)
+"""Like ``YYYYMMDD_RANGE``, but for dates without the century, such as 930131."""
 _DATE: Final = re.compile(
     r"(\d{1,4})([-/.])(\d{1,2})\2(\d{1,4})"
     r"(?:[T ,]+(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,]\d+)?)?)?\s*([AaPp][Mm])?\s*(?:UTC|GMT|Z)?"
@@ -59,8 +59,8 @@ class Times:
 
     @property
     def expected(self) -> str:
-        """The end of the message "the time … is" for a cell without a time."""
-        return f"no number of {self.form}" if self.unit_s else "no date like 2017-01-31 13:45"
+        """The text that completes the message "the time <cell> is …" if a cell cannot be parsed."""
+        return f"not a number of {self.form}" if self.unit_s else "not a date like 2017-01-31 13:45"
 
     def read(self, cell: str) -> float:
         """Parse a time as seconds from a fixed moment; NaN if the cell has no time.
@@ -130,7 +130,9 @@ def _hour(hour: int, am_pm: str | None) -> int:
 
 
 def _unit(column: str, others: Collection[str], value: float) -> str:
-    if "date" in column and (COMPACT[0] <= value <= COMPACT[1] or SHORT[0] <= value <= SHORT[1]):
+    if "date" in column and (
+        YYYYMMDD_RANGE[0] <= value <= YYYYMMDD_RANGE[1] or YYMMDD_RANGE[0] <= value <= YYMMDD_RANGE[1]
+    ):
         return DATES
     for unit, least in UNIX_FROM:
         if value >= least:
@@ -166,7 +168,11 @@ def _date_order(cells: Iterable[str]) -> str:
 
 
 def _date(cell: str, order: str) -> float:
-    """Parse a date as seconds since 1970, or NaN. The default zone is UTC, in which no hour occurs twice."""
+    """Parse a date as seconds since 1970, or NaN.
+
+    A date without a time zone is read as UTC, which avoids the ambiguous hour at the end of daylight saving
+    time.
+    """
     text = cell.strip()
     try:
         parsed = datetime.fromisoformat(_OFFSET.sub("", text.removesuffix(" UTC").removesuffix(" GMT")))

@@ -37,7 +37,7 @@ from consensus.spreadsheets import printable
 from consensus.text_files import BROKEN
 
 PROGRESS_S: Final = 1.0
-FIRST: Final = 3
+PREVIEW_TRANSFERS: Final = 3
 """The number of transfers that a summary shows."""
 BLOCK_CHARS: Final = 1 << 20
 """The number of characters that are parsed together."""
@@ -79,7 +79,7 @@ class Trace(msgspec.Struct, frozen=True):
         numbered: whether the accounts were renumbered, in order of first appearance.
         power: amounts are in units of ``10**-power``.
         rounded: the number of amounts that are not exact in that unit.
-        balance: the initial balance with which no payment fails for lack of money.
+        balance: an initial balance that is high enough for every payment to succeed.
         length_s: time from the first transfer to the last.
         first: payer, payee and amount of the first transfers.
         left_out_for: the number of skipped rows, by reason.
@@ -141,7 +141,9 @@ def prepare(
                 lines = sample(rest)
             plan = _plan(find_table(path, lines, given), lines, reading)
             with closing(Writer(Path(folder) / "rows", plan.steps_s)) as writer:
-                _copy(path, plan, _blocks(plan.table, lines, rest), writer, reading.rows, on_progress)
+                _write_transfers(
+                    path, plan, _blocks(plan.table, lines, rest), writer, reading.rows, on_progress
+                )
                 if not writer.count:
                     left_out = plan.left_out
                     limit = f"1 to {due.REPLAY_ROWS_MAX} can be replayed"
@@ -213,7 +215,7 @@ def _blocks(table: Table, lines: Sequence[str], file: Text) -> Iterator[Block]:
         text = file.read(BLOCK_CHARS) + file.readline(CELL_CHARS_MAX)
 
 
-def _copy(
+def _write_transfers(
     path: str, plan: _Plan, blocks: Iterator[Block], writer: Writer, most: int, on_progress: Progress | None
 ) -> None:
     """Write the transfers of all rows, or the first ``most``.
@@ -250,7 +252,11 @@ def _finish(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: int)
     power = 0 if trace_accounts is None and writer.decimals <= 0 else writer.power(highest)
     sorted_path = folder / f"trace{SUFFIX}"
     summary = writer.sort(sorted_path, power, numbers)
-    legs = [due.legs for due in itertools.islice(Transfers(str(sorted_path)).dues(), FIRST) if due.legs]
+    legs = [
+        due.legs
+        for due in itertools.islice(Transfers(str(sorted_path)).dues(), PREVIEW_TRANSFERS)
+        if due.legs
+    ]
     return Trace(
         path=str(sorted_path),
         source=path,

@@ -21,9 +21,9 @@ from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX
 SUFFIX: Final = ".transfers"
 BLOCK: Final = 1 << 17
 """The number of transfers in memory while a file is parsed."""
-READ: Final = 1 << 12
+READ_BATCH_SIZE: Final = 1 << 12
 """The number of transfers that are read from disk at a time during a replay."""
-CENTS: Final = 2
+DECIMALS_MIN: Final = 2
 """Minimum number of decimal places for fractional amounts."""
 STEPS_S: Final = (86_400.0, 3_600.0, 60.0, 1.0)
 """Time resolutions to try if the trace's format does not define one."""
@@ -109,7 +109,7 @@ class Writer:
 
     def power(self, accounts: int) -> int:
         """The power of ten that scales all amounts to integers, capped so that they fit the bank's limits."""
-        wanted = max(CENTS, self.decimals) if self.decimals > 0 else 0
+        wanted = max(DECIMALS_MIN, self.decimals) if self.decimals > 0 else 0
         most = min(AMOUNT_MAX / self._largest, BALANCE_MAX / accounts / 2 / float(self._paid.max()))
         return min(wanted, int(np.floor(np.log10(most))))
 
@@ -138,7 +138,8 @@ class Writer:
                         block[name] = table[block[name]]
                 file.write(block.tobytes())
         paid = round(float(self._paid.max()) * 10.0**power, 3)
-        # Sums of many payments are exact to nine digits; rounding may add one unit to each payment.
+        # Add two margins to the balance: 1e-9 of the sum for floating-point error, and one unit for each
+        # amount that was rounded.
         return Summary(ended_s, rounded, math.ceil(paid) + int(paid * 1e-9) + rounded)
 
 
@@ -153,7 +154,7 @@ class Transfers:
         """Yield every ``of``-th transfer, starting at index ``number``, with times divided by ``speed``."""
         with self._file as file:
             first = number
-            while data := file.read(READ * RECORD.itemsize):
+            while data := file.read(READ_BATCH_SIZE * RECORD.itemsize):
                 block: NDArray[Any] = np.frombuffer(data, RECORD)
                 for at_s, payer, payee, amount, _ in block[first::of].tolist():
                     yield Due(at_s / speed, (payer, -amount, payee, amount))
@@ -169,7 +170,7 @@ def _spread(at_s: NDArray[np.float64], step_s: float) -> NDArray[np.float64]:
 def _strip_trailing_zeros(block: NDArray[Any]) -> None:
     """Remove trailing zeros of fractions: 4.0 becomes 4, and 12.500 becomes 12.50."""
     amount, power = block["amount"], block["power"]
-    while (long := (power < -CENTS) & (amount % 10 == 0)).any():
+    while (long := (power < -DECIMALS_MIN) & (amount % 10 == 0)).any():
         amount[long] //= 10
         power[long] += 1
     whole = (power == -1) & (amount % 10 == 0)

@@ -16,7 +16,7 @@ from consensus.benchmark.replay.rows import RowError
 from consensus.benchmark.replay.times import Times, clock
 
 Seconds = NDArray[np.float64]
-NONE: Final = 1 << 20
+NOT_A_NUMBER: Final = 1 << 20
 """Sentinel exponent for a cell that is not a number."""
 DAY_CHARS: Final = len("2017-01-31")
 
@@ -34,7 +34,7 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[Places, Place
         except RowError as error:
             if error.stops:
                 raise
-            return 0, NONE
+            return 0, NOT_A_NUMBER
 
     digits, powers, valid = block.numbers(cells, numbers.mark, NOISE_DIGITS[0] - 1)
     unparsed = np.flatnonzero(~valid)
@@ -42,7 +42,7 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[Places, Place
         parsed, inverse = block.distinct(cells.of(unparsed), split)
         values = np.array(parsed, np.int64)[inverse]
         digits[unparsed], powers[unparsed] = values[:, 0], values[:, 1]
-    return digits, powers, powers != NONE
+    return digits, powers, powers != NOT_A_NUMBER
 
 
 def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
@@ -55,7 +55,7 @@ def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
         digits, powers, valid = block.numbers(cells, times.numbers.mark or ".")
         at_s: Seconds = digits * 10.0**powers * times.unit_s
     else:
-        # A trace has few different days, but many different times.
+        # A file has few distinct dates but many distinct times of day, so parse each date only once.
         days = Cells(cells.starts, np.minimum(cells.starts + DAY_CHARS, cells.ends))
         at_s, valid = block.clocks(Cells(days.ends + 1, cells.ends))
         parsed, inverse = block.distinct(days.of(valid), times.read)

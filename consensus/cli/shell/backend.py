@@ -102,7 +102,7 @@ class Backend(Protocol):
     ) -> Balance:
         """Read an account at a consistency level.
 
-        A read-your-writes (RYW) read is at least as new as anything that this back end has read or written.
+        A read-your-writes (RYW) read is at least as new as anything that this object has read or written.
         ``bound_ms`` is the maximum staleness of a BOUNDED read.
         """
 

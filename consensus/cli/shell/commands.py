@@ -45,10 +45,10 @@ COMMANDS: Final[dict[str, Command]] = {
     ),
     "printbalance": Command("ID", "balance of an account on every replica; A..B: a summary of a range"),
     "printdb": Command("", "accounts that changed since the reset, on every node"),
-    "printview": Command("", "every NEW-VIEW since the reset, and the slot of each node"),
+    "printview": Command("", "every leader change (NEW-VIEW) since the reset, and each node's next slot"),
     "printlog": Command("[N [LINES]]", "the last entries of node N's log, or of every leader's log"),
     "printreshard": Command(
-        "", "redistribute by the last test set or the traffic so far; prints moves as (account, from, to)"
+        "", "redistribute accounts based on the last test set or past traffic; prints (account, from, to)"
     ),
     "performance": Command("", "latency of this shell's transfers, and the leaders' figures"),
     "fail": Command("N", "node N ignores all messages and timers, as if disconnected (F in a test set)"),
@@ -104,7 +104,7 @@ class Shell:
                 name = "quit"
             if name not in COMMANDS:
                 raise ShellError(f"no such command: {words[0][:40]!r}; help lists them")
-            least, most = _count(COMMANDS[name].arguments)
+            least, most = _argument_range(COMMANDS[name].arguments)
             if not least <= len(arguments) <= most:
                 raise ShellError(f"usage: {usage(name)}")
             text = await self._backend.printed(name, " ".join(arguments)) if name in PRINTS else None
@@ -311,7 +311,7 @@ def usage(name: str) -> str:
     return f"{name} {COMMANDS[name].arguments}".rstrip()
 
 
-def _count(arguments: str) -> tuple[int, int]:
+def _argument_range(arguments: str) -> tuple[int, int]:
     """The minimum and maximum number of arguments of a command."""
     words = arguments.split()
     optional = sum(word.startswith("[") for word in words)

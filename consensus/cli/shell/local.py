@@ -35,10 +35,10 @@ from consensus.protocol.types import AccountId, NodeId
 from consensus.redistribution.plans import PlanError
 from consensus.redistribution.reshard import Reshard, reshard
 
-DATABASE_MAX: Final = 1_000
-"""Changed accounts shown per node."""
+CHANGED_ACCOUNTS_MAX: Final = 1_000
+"""The maximum number of changed accounts that ``printdb`` shows per node."""
 LOG_PAGE: Final = 500
-LEVEL_TIMEOUT_S: Final = 1.0
+CATCH_UP_TIMEOUT_S: Final = 1.0
 """How long to wait for the replicas to catch up before their balances are shown."""
 
 
@@ -52,7 +52,7 @@ class LocalBackend:
         self._seen = SeenVersions()
         self._topology = topology
         self._client = client
-        self._fleet = fleet
+        self._admin = fleet
         self._secret = secret
         nodes = len(topology.nodes)
         self.title = (
@@ -89,7 +89,7 @@ class LocalBackend:
 
     async def _wait_caught_up(self, nodes: tuple[NodeId, ...]) -> None:
         """Wait until live replicas have applied all chosen slots, with a short timeout."""
-        statuses = await self._fleet.statuses(nodes)
+        statuses = await self._admin.statuses(nodes)
         # A node's watermark is the slot up to which it knows its log to be chosen.
         chosen = max((status["watermark"] for status in statuses.values()), default=0)
 
@@ -98,19 +98,19 @@ class LocalBackend:
             return all(status["applied"] >= chosen for status in live)
 
         with suppress(TimeoutError):
-            await self._fleet.wait(nodes, caught_up, LEVEL_TIMEOUT_S)
+            await self._admin.wait(nodes, caught_up, CATCH_UP_TIMEOUT_S)
 
     async def replicas(self, account: AccountId) -> list[Replica]:
         with _backend_errors():
-            owner = await self._fleet.owner(account)
+            owner = await self._admin.owner(account)
         if owner is None:
             raise BackendError(f"there is no account {account}; they are 1..{self._topology.accounts}")
         cluster = self._topology.cluster_by_id[owner]
         with _backend_errors():
             await self._wait_caught_up(cluster.members)
             bodies, statuses = await asyncio.gather(
-                self._fleet.ask(cluster.members, "accounts", ids=[account]),
-                self._fleet.statuses(cluster.members),
+                self._admin.ask(cluster.members, "accounts", ids=[account]),
+                self._admin.statuses(cluster.members),
             )
         replicas = []
         for node in cluster.members:
@@ -125,7 +125,7 @@ class LocalBackend:
         with _backend_errors():
             for cluster in self._topology.clusters:
                 await self._wait_caught_up(cluster.members)
-                bodies = await self._fleet.ask(
+                bodies = await self._admin.ask(
                     cluster.members, "summary", **{"from": first, "to": min(last, self._topology.accounts)}
                 )
                 if not bodies:
@@ -141,8 +141,8 @@ class LocalBackend:
 
     async def database(self) -> list[NodeAccounts]:
         with _backend_errors():
-            bodies = await self._fleet.ask(
-                self._topology.nodes, "accounts", after=0, limit=DATABASE_MAX, changed=True
+            bodies = await self._admin.ask(
+                self._topology.nodes, "accounts", after=0, limit=CHANGED_ACCOUNTS_MAX, changed=True
             )
         return [
             NodeAccounts(
@@ -157,7 +157,7 @@ class LocalBackend:
     async def views(self) -> list[ClusterViews]:
         with _backend_errors():
             bodies, statuses = await asyncio.gather(
-                self._fleet.ask(self._topology.nodes, "views"), self._fleet.statuses()
+                self._admin.ask(self._topology.nodes, "views"), self._admin.statuses()
             )
         leaders = leaders_in(statuses)
         clusters = []
@@ -177,15 +177,15 @@ class LocalBackend:
 
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
         with _backend_errors():
-            status = await self._fleet.call(self._existing_node(node), "status")
+            status = await self._admin.call(self._existing_node(node), "status")
             after = max(0, status["applied"] - limit)
-            body = await self._fleet.call(node, "log", after=after, limit=min(limit, LOG_PAGE))
+            body = await self._admin.call(node, "log", after=after, limit=min(limit, LOG_PAGE))
         return [log_entry(entry) for entry in body["entries"]]
 
     async def performance(self) -> list[dict[str, Any]]:
         with _backend_errors():
-            leaders = leaders_in(await self._fleet.statuses())
-            figures = await self._fleet.ask(leaders.values(), "latency")
+            leaders = leaders_in(await self._admin.statuses())
+            figures = await self._admin.ask(leaders.values(), "latency")
         return [
             {"cluster": cluster, "leader": node, **figures.get(node, {})}
             for cluster, node in sorted(leaders.items())
@@ -194,21 +194,21 @@ class LocalBackend:
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
         try:
             with _backend_errors():
-                return await reshard(self._fleet, transactions=transactions)
+                return await reshard(self._admin, transactions=transactions)
         except PlanError as error:
             raise BackendError(str(error)) from error
 
     async def fail(self, node: NodeId) -> None:
         with _backend_errors():
-            await self._fleet.call(self._existing_node(node), "fail")
+            await self._admin.call(self._existing_node(node), "fail")
 
     async def recover(self, node: NodeId) -> None:
         with _backend_errors():
-            await self._fleet.call(self._existing_node(node), "recover")
+            await self._admin.call(self._existing_node(node), "recover")
 
     async def flush(self) -> None:
         with _backend_errors():
-            await self._fleet.reset()
+            await self._admin.reset()
         self._seen.clear()
 
     async def run_set(self, test_set: TestSet) -> SetReport:

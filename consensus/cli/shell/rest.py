@@ -59,7 +59,7 @@ class SiteBackend:
         except ValueError as error:
             raise BackendError(f"--site {error}") from error
         self._seen = SeenVersions()
-        self._run: int | None = None  # id of the last test set's run, whose bank print commands show
+        self._run: int | None = None  # id of the last test set's run; print commands use its bank
         self.title = f"bank behind {self._api.address}"
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
@@ -207,7 +207,7 @@ class SiteBackend:
         return msgspec.convert(body["sets"][-1], SetReport)
 
     async def _run_action(self, run: int, action: str, name: str) -> dict[str, Any]:
-        """Begin ``action`` of a run and wait until it ends; returns the run's document."""
+        """Start an action of a test set run, such as ``next``, and wait for it; returns the run's state."""
         await self._ask("POST", f"testsets/{run}/{action}/")
         while True:
             body = await self._ask("GET", f"testsets/{run}/")

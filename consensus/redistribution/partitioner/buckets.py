@@ -17,9 +17,9 @@ import numpy as np
 from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds, compiled
 
 EXACT: Final = 1024
-_STEPS: Final = 128
+_BUCKETS_PER_OCTAVE: Final = 128
 _OCTAVES: Final = 40
-_HALF: Final = EXACT + _OCTAVES * _STEPS
+_HALF: Final = EXACT + _OCTAVES * _BUCKETS_PER_OCTAVE
 """The number of buckets for each sign. It is also the index of the bucket for gain 0."""
 BUCKETS: Final = 2 * _HALF + 1
 _WORD: Final = 64
@@ -65,8 +65,8 @@ def bucket_of(gain: int) -> int:
         octave = 0
         while (size >> octave) >= 2 * EXACT:
             octave += 1
-        inside = ((size >> octave) - EXACT) * _STEPS // EXACT
-        step = min(EXACT + octave * _STEPS + inside, _HALF)
+        inside = ((size >> octave) - EXACT) * _BUCKETS_PER_OCTAVE // EXACT
+        step = min(EXACT + octave * _BUCKETS_PER_OCTAVE + inside, _HALF)
     return _HALF + step if gain >= 0 else _HALF - step
 
 

@@ -14,7 +14,7 @@ from importlib.metadata import version
 from pathlib import Path
 
 
-def _mark() -> str:
+def _marker_name() -> str:
     """The name of the file that marks the cache as complete.
 
     It depends on the path of this package, because Numba reuses a cache only for sources at the same path.
@@ -49,11 +49,11 @@ def folder() -> Path | None:
 def is_warm() -> bool:
     """Whether all code that a plan needs is compiled; also True where no compiled code can be stored."""
     cache_folder = folder()
-    return cache_folder is None or (cache_folder / _mark()).exists()
+    return cache_folder is None or (cache_folder / _marker_name()).exists()
 
 
 def warmed() -> None:
     """Mark the cache as complete."""
     cache_folder = folder()
     if cache_folder is not None:
-        (cache_folder / _mark()).touch()
+        (cache_folder / _marker_name()).touch()

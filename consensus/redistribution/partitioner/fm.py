@@ -20,7 +20,7 @@ from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds, comp
 from consensus.redistribution.partitioner.gains import Rows, State, Terms, fits, gain_of, move, overload
 
 SCAN: Final = 64
-"""After this many moves fail to fit into a block, it counts as full until a vertex leaves it."""
+"""If this many candidate vertices do not fit into a block, the block counts as full until a vertex leaves."""
 
 
 EXCHANGES: Final = 40
@@ -35,7 +35,7 @@ class Pass(NamedTuple):
 
 
 @compiled
-def _offer(buckets: Buckets, state: State, term: Terms, vertex: int, k: int) -> None:
+def _update_candidates(buckets: Buckets, state: State, term: Terms, vertex: int, k: int) -> None:
     """Update the candidate moves of ``vertex`` in the buckets.
 
     A block is a candidate if one of the vertex's nets touches it, or if ``term.pull`` rewards moving there.
@@ -97,7 +97,7 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
     locked = term.locked.copy() if len(term.locked) else np.zeros(vertices, dtype=np.bool_)
     for vertex in shuffled(vertices, seeds):
         if not locked[vertex]:
-            _offer(buckets, state, term, vertex, k)
+            _update_candidates(buckets, state, term, vertex, k)
     log = np.empty((vertices, 4), dtype=np.int64)
     touched = np.empty(vertices, dtype=np.int32)
     stamp = np.full(vertices, -1, dtype=np.int32)
@@ -118,7 +118,7 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
         changed = move(graph, state, term, vertex, target, touched, stamp, count)
         for at in range(changed):
             if not locked[touched[at]]:
-                _offer(buckets, state, term, touched[at], k)
+                _update_candidates(buckets, state, term, touched[at], k)
         full[source] = 0
         if state.moved[0] < moved:
             full.fill(0)
@@ -138,7 +138,7 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
 def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
     """Move vertices out of overloaded blocks until all limits are met or no move fits.
 
-    The vertices that lose the least gain per unit of weight move first.
+    The vertices whose move costs least per unit of weight move first.
 
     Returns:
         The moves, as rows of (vertex, from, to, gain).

@@ -3,16 +3,16 @@
 The hypergraph has n vertices (accounts) and m nets (transactions), and is split into k blocks (clusters). The
 vertices of a net are its *pins*.
 
-For a net e of weight w and Φ(e, b) pins in block b, moving v from block a to b saves w when Φ(e, a) = 1 (the
-net leaves a) and costs w when Φ(e, b) = 0 (the net enters b). Summed over the nets of v, with W(v) their
-weights:
+Let net e have weight w, and let Φ(e, b) be the number of its pins in block b. Moving v from block a to b
+saves w when Φ(e, a) = 1 (the net leaves a) and costs w when Φ(e, b) = 0 (the net enters b). Summing over the
+nets of v, whose total weight is W(v), gives:
 
     gain(v, b) = benefit(v) - (W(v) - joined(v, b)) + pull(v, b) - pull(v, a)
 
-where benefit(v) is the weight of the nets whose only pin in a is v, and joined(v, b) that of the nets that
-touch b already (Fiduccia and Mattheyses 1982; for k blocks Sanchis 1989). ``pull`` puts a price on moving an
-account away from its cluster. If v stands for c accounts that the bank currently stores in block b, then
-pull(v, b) is c times the price.
+where benefit(v) is the weight of the nets whose only pin in a is v, and joined(v, b) is the weight of the
+nets that already touch b (Fiduccia and Mattheyses 1982; for k blocks Sanchis 1989). ``pull`` puts a price on
+moving an account away from its cluster. If v stands for c accounts that the bank currently stores in block b,
+then pull(v, b) is c times the price.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Parses hypergraphs in hMETIS format. It needs only NumPy, so checking a file does not load Numba.
 
 The first line has the number of nets, the number of vertices and an optional format: 1 if nets have weights,
-10 if vertices have, 11 if both. One line per net (hyperedge) follows (its weight if any, then its vertices,
-numbered from 1), then a line per vertex weight. ``%`` begins a comment line. (Karypis and Kumar, hMETIS 1.5.3
-manual, section 4.)
+10 if vertices have weights, 11 if both do. Then comes one line per net (hyperedge): its weight, if any, and
+its vertices, numbered from 1. If vertices have weights, one line per vertex follows. ``%`` begins a comment
+line. (Karypis and Kumar, hMETIS 1.5.3 manual, section 4.)
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ _KINDS[list(b"0123456789")] = _DIGIT
 
 
 class HmetisError(ValueError):
-    """The file is not in this format; the text begins with its name and the line.
+    """The file is not in this format; the message starts with the file name and line number.
 
     Attributes:
         line: the number of the line, from 1; 0 if the error is in no particular line.
-        cause: the text without file and line.
+        cause: the message without that prefix.
     """
 
     line: int = 0
@@ -100,7 +100,7 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> Text:
 
 
 def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:
-    """All numbers of a file, the index at which each row begins, and the row's line.
+    """Return all numbers of a file, the index at which each row begins, and each row's line number.
 
     Raises:
         HmetisError: a word is not a number.

@@ -1,7 +1,7 @@
 """Reads and writes hMETIS files, the exchange format of partitioners: ``.hgr`` and ``.part``.
 
-A ``.hgr`` file has a hypergraph (:mod:`consensus.redistribution.partitioner.hgr` describes it), a ``.part``
-file a partition.
+A ``.hgr`` file holds a hypergraph (see :mod:`consensus.redistribution.partitioner.hgr` for the format). A
+``.part`` file holds a partition.
 """
 
 from __future__ import annotations

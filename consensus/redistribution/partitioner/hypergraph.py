@@ -5,8 +5,9 @@ hypergraph is stored in compressed sparse row (CSR) form, as NumPy arrays. A ver
 number of accounts and its load (accesses), so that both can be balanced. Equal nets are merged into one with
 the sum of their weights.
 
-A partition has two costs (Çatalyürek and Aykanat 1999). A net that touches λ blocks adds λ - 1 times its
-weight to ``km1``, the work that transactions cause beyond one cluster, and, if λ > 1, its weight to ``cut``.
+A partition has two costs (Çatalyürek and Aykanat 1999). ``cut`` is the total weight of the nets that touch
+more than one block. ``km1`` counts a net that touches λ blocks λ - 1 times, so it measures the extra work of
+cross-cluster transactions.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ import numpy as np
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
 
 LOCAL_PINS: Final = 1 << 20
-"""A hypergraph with more pins does not fit the CPU cache, so its nets are sorted for locality."""
+"""Above this many pins, a hypergraph does not fit in the CPU cache, so its nets are sorted for locality."""
 ACCOUNTS: Final = 0
 LOAD: Final = 1
 """Columns of ``vertex_weight``."""
@@ -97,7 +98,7 @@ def merge_nets(net_start: Ints, pins: Ids, net_weight: Ints) -> tuple[Ints, Ids,
         base = start[unique]
         end = base
         first, last = net_start[net], net_start[net + 1]
-        # Insertion sort (below) is used for small nets.
+        # Large nets are sorted with np.sort, small ones by insertion sort.
         if last - first > 32:
             ordered = np.sort(pins[first:last])
             for at in range(len(ordered)):

@@ -46,7 +46,10 @@ def partition(graph: Hypergraph, k: int, epsilon: float, seed: int) -> Ids:
 
 
 def _main(arguments: list[str]) -> None:
-    """Run as a program, for another interpreter; the arguments are FILE.hgr K EPSILON SEED OUTPUT."""
+    """Run as a program, with the arguments FILE.hgr K EPSILON SEED OUTPUT.
+
+    This lets Mt-KaHyPar be installed for a different Python interpreter than the project.
+    """
     path, k, epsilon, seed, output = arguments
     part = partition(hmetis.read(Path(path)), int(k), float(epsilon), int(seed))
     hmetis.write_partition(Path(output), part)

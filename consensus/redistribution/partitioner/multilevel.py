@@ -53,7 +53,8 @@ def multilevel(
         seeds: the state of the random number generator; it advances.
         start: shape (n,): the partition that a V-cycle starts from.
         fixed: shape (n,): the block of each locked vertex, -1 for the others. None locks no vertex.
-        pull: shape (n, k): the reward for having a vertex in a block. None makes moves free.
+        pull: shape (n, k): the reward for having a vertex in a block. With None, moving a vertex has no
+            price.
         tries: how many initial partitions to try on the coarsest hypergraph.
         stall: when the refinement of a level gives up.
         observer: receives an event for each level and for the moves of each pass, unless it is None.

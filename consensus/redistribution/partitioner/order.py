@@ -1,4 +1,4 @@
-"""Orders a plan's moves greedily by gain, so that a plan that is stopped early has saved the most.
+"""Orders a plan's moves greedily by gain, so that the most valuable moves are made first.
 
 A move puts a vertex (an account) into another block (a cluster), and its *gain* is the cost that it saves.
 Each gain is computed as if the earlier moves were done. The *transient* limits bound the size and load of a
@@ -27,8 +27,8 @@ def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
         k: the number of blocks.
 
     Returns:
-        One row per move: (vertex, from, to, gain, here, there, load). ``here`` and ``there`` are the weights
-        of the nets that the vertex shares with other vertices in its old and in its new block.
+        One row per move: (vertex, from, to, gain, here, there, load). ``here`` is the weight of the nets that
+        the vertex shares with other vertices in its old block. ``there`` is the same for its new block.
     """
     state = fresh(graph, term, current.copy(), k)
     vertices = len(current)

@@ -27,13 +27,13 @@ class Parallel(Generic[T]):
     def __init__(
         self, work: Callable[[Observer | None], T], ended: Callable[[T], None], observer: Observer | None
     ) -> None:
-        self._ended = ended
+        self._on_result = ended
         self._observer = observer
-        self._first: list[dict[str, Any]] = []
-        self._second: list[dict[str, Any]] = []
+        self._first_events: list[dict[str, Any]] = []
+        self._second_events: list[dict[str, Any]] = []
         self._joined = False
         self._pool = ThreadPoolExecutor(1)
-        self._work = self._pool.submit(work, None if observer is None else self._first.append)
+        self._work = self._pool.submit(work, None if observer is None else self._first_events.append)
 
     def __enter__(self) -> Parallel[T]:
         return self
@@ -47,7 +47,7 @@ class Parallel(Generic[T]):
         return None if self._observer is None else self._add
 
     def _add(self, event: dict[str, Any]) -> None:
-        self._second.append(event)
+        self._second_events.append(event)
         if self._work.done():
             self.join()
 
@@ -60,9 +60,9 @@ class Parallel(Generic[T]):
         result = self._work.result()
         if not self._joined:
             self._joined = True
-            self._pass_on(self._first)
-            self._ended(result)
-        self._pass_on(self._second)
+            self._pass_on(self._first_events)
+            self._on_result(result)
+        self._pass_on(self._second_events)
 
     def _pass_on(self, events: list[dict[str, Any]]) -> None:
         if self._observer is not None:

@@ -1,13 +1,13 @@
 """Makes a redistribution plan: which accounts move to which cluster, in which order, and what that saves.
 
 The input is a *window*, a sample of recent transactions. A partition overfits the traffic that it was made
-from. With uniform traffic, the cross-cluster share seems to fall from 66.7 to 40.9 %, but does not fall at
-all on new traffic.
+from. For example, with uniform random traffic, a partition lowers the cross-cluster share of its own window
+from 66.7 % to 40.9 %, yet saves nothing on new traffic.
 
 So the planner holds out a part of the window, makes a *trial* partition from the rest, and evaluates it on
-the held-out part. The gap between the trial's results on the two parts corrects the prediction for the final
-plan (ADR 52 has the measurements). If the trial saves too little, or the window has too few transactions, the
-plan is refused and nothing moves.
+the held-out part. The difference between the trial's results on the two parts measures the overfitting, and
+is used to correct the prediction for the final plan (ADR 52 has the measurements). If the trial saves too
+little, or the window has too few transactions, the plan is refused and nothing moves.
 """
 
 from __future__ import annotations
@@ -36,21 +36,26 @@ GAIN_MIN_POINTS: Final = 2.0
 LOAD_GAIN_MIN_POINTS: Final = 5.0
 """A plan is also accepted if it lowers the load imbalance by this many percentage points."""
 SCALE: Final = 8
-"""The integer weight of one transaction. It is above 1 so that a move can cost a fraction of that."""
+"""The integer weight of one transaction.
+
+It is above 1 so that the price of a move, also an integer, can be a fraction of a transaction.
+"""
 ERRORS_MIN: Final = 3.0
 """The drop in the cross-shard share must also exceed this many standard errors, to rule out noise."""
 HELD_OUT_SHARE: Final = (0.2, 0.5)
 HELD_OUT: Final = 2_500
 """Number of transactions to hold out, clamped to ``HELD_OUT_SHARE`` of the window."""
 FADES: Final = 2
-"""The trial's overfitting is multiplied by (share of the window it used) ** FADES for the final plan.
+"""The exponent in the estimate of how much the final plan overfits.
 
-The final plan uses the whole window, so it overfits less. The exponent was measured (ADR 52).
+The final plan uses the whole window, so it overfits less than the trial. The estimate is the trial's
+overfitting times ``training_share ** FADES``. The exponent was measured (ADR 52).
 """
 SETTLED_PCT: Final = 25.0
-"""Below this cross-shard share, a refusal blames an already good placement, not unstructured traffic.
+"""Selects the likely cause that is reported when a plan saves too little.
 
-With a random placement, half or more of the transactions would cross clusters.
+Below this cross-shard share, the placement is already good. Otherwise, the traffic has no groups. With a
+random placement, half or more of the transactions would cross clusters.
 """
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
@@ -65,7 +70,7 @@ class Options:
         epsilon: the allowed imbalance of accounts.
         load_epsilon: the allowed imbalance of load, or None to ignore load.
         price: how many cross-cluster transactions of the window a move must save, rounded to eighths. The
-            default is 0.5, or 1.25 with ``flat_only``, which must not react to noise.
+            default is 0.5. With ``flat_only`` it is 1.25, so that noise does not move accounts.
         max_moves: maximum number of accounts to move, or None for no limit.
         flat_only: only refine the present placement, for a bank that has been partitioned before.
         transient: the allowed imbalance while the plan is carried out, of accounts and of load.
@@ -137,7 +142,7 @@ class Plan:
         moves: the moves in their order; accounts are vertices, numbered from 0.
         before: figures of the present placement, on the window.
         predicted: figures after all moves; the cross-shard share is the one expected on new traffic.
-        table: the benefit of the first moves, for several budgets.
+        table: the costs that remain if only a part of the moves is made (see ``TABLE_SHARES``).
         method: the partitioner's method that found the placement.
     """
 
@@ -181,9 +186,9 @@ def plan(
     factor = round(SCALE * seen.count / max(training.count, 1))
     with ThreadPoolExecutor(1) as pool:
         whole_graph: list[Future[Hypergraph]] = []
-        trial, trial_method = _target(
+        trial, trial_method = _find_placement(
             _scaled(hypergraph(training), factor), current, options, locked, _trial(observer),
-            # Built after the search, since both together would need too much memory.
+            # Build the whole window's hypergraph only after the trial search, to limit peak memory.
             searched=lambda: whole_graph.append(pool.submit(hypergraph, seen)),
         )  # fmt: skip
         graph = _scaled(whole_graph[0].result(), SCALE)
@@ -202,7 +207,7 @@ def plan(
         return _refused(_not_worth_it(held_before, held_after, needed), now, predicted)
     # The trial was made from most of the window, so its partition is a good start for all of it.
     start = None if trial_method == FLAT else trial
-    target, method = _target(graph, current, options, locked, observer, start=start)
+    target, method = _find_placement(graph, current, options, locked, observer, start=start)
     moves = _ordered(graph, current, target, options)
     after = _figures(seen, graph, target, options.k)
     predicted_pct = after.cross_shard_pct + optimism * (1 - held_share) ** FADES
@@ -221,7 +226,7 @@ def _not_worth_it(before: float, after: float, needed: float) -> str:
     )
     return (
         f"{NO_STRUCTURE}: {before:.1f} % of the transactions cross clusters now, and with the best plan found"
-        f" {after:.1f} % would; moving accounts pays from {needed:.1f} points less. The likely cause: {cause}"
+        f" {after:.1f} % would; a plan must save at least {needed:.1f} points. The likely cause: {cause}"
     )
 
 
@@ -232,7 +237,7 @@ def _trial(observer: Observer | None) -> Observer | None:
     return lambda event: observer({**event, "trial": True})
 
 
-def _target(
+def _find_placement(
     graph: Hypergraph,
     current: Ids,
     options: Options,
@@ -262,8 +267,8 @@ def _target(
         part, _gain, _above = refine(rows(graph), part, k, term, seeds, stall=QUICK.stall)
     if budget is None or int((part != current).sum()) <= budget:
         return part, method
-    # Too many moves. Refine within the budget, both from the best moves and from the current placement, and
-    # take the better result.
+    # Too many moves. Refine twice within the budget: once starting from the best ``budget`` moves, and once
+    # from the current placement. Take the better result.
     bounded = terms(limit, k, pull=pull, home=current, budget=budget, locked=locked)
     moves = _ordered(graph, current, part, options)[:budget]
     truncated = current.copy()

@@ -38,7 +38,9 @@ NICE: Final = 5
 VERTICES_SHOWN: Final = 1_000
 NETS_SHOWN: Final = 1_500
 COURSE_POINTS: Final = 120
+"""The number of points at which :func:`course` measures a plan."""
 EXPLAINED_MAX: Final = 10_000
+"""The number of moves for which :func:`partners` lists trading partners."""
 PARTNERS_SHOWN: Final = 6
 
 
@@ -93,7 +95,7 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
 
 
 def _array(data: bytes, dtype: str) -> Any:
-    """Copy the array: for read-only ones Numba would compile everything once more."""
+    """Return a writable copy. For a read-only array, Numba would compile everything a second time."""
     return np.frombuffer(data, dtype=dtype).copy()
 
 
@@ -108,7 +110,7 @@ def asdict_of(made: Plan) -> dict[str, Any]:
 
 
 def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
-    """Measure the clusters at evenly spaced points of the plan, using the plan's window.
+    """Show how cost and balance change as the plan's moves are made, measured on the plan's window.
 
     Each row is (moves made, km1, load imbalance, account imbalance). km1 counts the clusters that
     transactions touch beyond their first. An imbalance is the percentage by which the heaviest cluster
@@ -167,8 +169,9 @@ def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
     """The part of the hypergraph that pages draw: accounts that move, then the busiest others.
 
     ``vertices`` has at most :data:`VERTICES_SHOWN` rows of vertex, block and load. ``nets`` has the heaviest
-    :data:`NETS_SHOWN` nets with two or more pins among them, as rows of weight and indexes in ``vertices``.
-    ``nets_total`` and ``vertices_total`` are the totals for the whole window.
+    :data:`NETS_SHOWN` nets that connect two or more of these vertices. Each row is the net's weight, followed
+    by its indexes into ``vertices``. ``nets_total`` and ``vertices_total`` are the totals for the whole
+    window.
     """
     load = np.bincount(seen.accounts, minlength=seen.vertices) + seen.reads
     rank = load.astype(np.float64)
@@ -227,7 +230,7 @@ def main() -> int:
         cache.warmed()
         return 0
     if cache.is_warm():
-        # Do not lower the priority if code must be compiled first: on a busy machine that takes minutes.
+        # Lower the priority only if the code is compiled: at low priority, compiling can take minutes.
         os.nice(NICE)
     request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
     out = sys.stdout.buffer

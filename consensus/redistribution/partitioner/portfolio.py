@@ -61,7 +61,7 @@ QUICK: Final = Effort(
     tries=Tries(most=8, stall=Stall(share=0.25, fewest=0)),
     stall=Stall(share=0.08, most=2_000, least=0.01, few=0.002),
 )
-"""For plans, where a user is waiting: as good as ``THOROUGH`` on bank traffic, in a quarter of the time."""
+"""The setting for plans. On bank traffic it is as good as ``THOROUGH``, in a quarter of the time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +105,7 @@ def partition(
         current: shape (n,): the present placement. The flat method starts from it, and the blocks of other
             results are renumbered to match it.
         price: the net weight that moving one account must save.
-        locked: shape (n,): vertices that stay; needs ``current``.
+        locked: shape (n,): flags for vertices that must not move. It requires ``current``.
         flat_only: only refine ``current``.
         start: shape (n,): a good partition of a similar hypergraph; V-cycles start from it, and other methods
             are left out.
@@ -199,7 +199,7 @@ def _search(
     judge: Any,
     observer: Observer | None,
 ) -> None:
-    """Run the multilevel scheme as often as the size allows, or take ``start``; then V-cycles on the best."""
+    """Partition from scratch several times, unless ``start`` is given; then run V-cycles on the best."""
     best: Result | None = None
     if start is not None:
         best = judge(start, "v-cycle")
@@ -221,8 +221,8 @@ def _search(
         if best is None or key(result, 0) < key(best, 0):
             best = result
     assert best is not None
-    # For a large hypergraph, ``cycles`` may be 0, so that ``start`` is returned unimproved. It mostly needs
-    # single moves, which the planner's final refinement makes.
+    # For a large hypergraph, ``cycles`` may be 0, so that ``start`` is returned unimproved. That is
+    # acceptable, because ``start`` mostly needs single moves, and the planner's final refinement makes those.
     for _cycle in range(cycles):
         label = {"method": "v-cycle"}
         part = multilevel(

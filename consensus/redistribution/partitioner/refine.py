@@ -22,8 +22,8 @@ class Stall(NamedTuple):
     """When a refinement gives up.
 
     A pass ends after ``share * vertices`` moves without improvement, clamped between ``fewest`` and ``most``.
-    Refinement stops after a pass that gains at most ``least`` times the first pass's gain, or that moves at
-    most ``few * vertices`` vertices.
+    The whole refinement stops after a pass that achieves too little: its gain is at most ``least *
+    first_pass_gain``, or it moves at most ``few * vertices`` vertices.
     """
 
     share: float = 1.0

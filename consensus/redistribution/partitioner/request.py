@@ -28,9 +28,9 @@ class Coverage(NamedTuple):
     active: int
     """Accounts with transactions in the window."""
     unseen: float
-    """Accounts in use that are not in the window yet, estimated."""
+    """The estimated number of accounts that are in use but do not appear in the window yet."""
     needed: int
-    """Transactions that a plan needs once the window has all accounts in use."""
+    """The number of transactions that a plan needs for the active and the unseen accounts together."""
 
     @property
     def is_enough(self) -> bool:

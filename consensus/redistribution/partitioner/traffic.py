@@ -23,7 +23,7 @@ from consensus.protocol.types import NodeId
 KEPT: Final = 2_000_000
 """Maximum number of transactions stored for all nodes together. Reads have the same limit."""
 CHUNK: Final = 16_384
-"""Small answers are joined to chunks of up to this many entries."""
+"""Small answers from nodes are merged into chunks of up to this many entries."""
 SEEN_BITS: Final = 32
 """A node packs the two accounts of a pair into one 64-bit integer, with this many bits for each."""
 
@@ -105,19 +105,19 @@ class _Chunk:
 
 
 class _RecentEntries:
-    """The newest entries, about :data:`KEPT` of them. A chunk in here never changes."""
+    """The newest entries, about :data:`KEPT` of them. A stored chunk is never modified."""
 
     def __init__(self) -> None:
         self._chunks: deque[_Chunk] = deque()
-        self._held = 0
+        self._entry_count = 0
 
     def add(self, chunk: _Chunk) -> None:
-        self._held += len(chunk)
+        self._entry_count += len(chunk)
         if self._chunks and len(self._chunks[-1]) + len(chunk) <= CHUNK:
             chunk = self._chunks.pop().then(chunk)
         self._chunks.append(chunk)
-        while self._held > KEPT:
-            self._held -= len(self._chunks.popleft())
+        while self._entry_count > KEPT:
+            self._entry_count -= len(self._chunks.popleft())
 
     def chunks(self) -> list[_Chunk]:
         """All chunks, oldest first, in a new list: another thread may read it while this one adds."""
@@ -254,7 +254,7 @@ class Traffic:
 
 
 def _times(marks: list[list[int]], column: int, first: int, count: int, now_ms: int) -> Times:
-    """The times of ``count`` entries from position ``first``; marks map times to positions."""
+    """The times of ``count`` entries from position ``first``; ``marks`` maps times to positions."""
     if not count:
         return np.zeros(0)
     if not marks:

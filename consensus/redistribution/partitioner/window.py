@@ -14,7 +14,7 @@ from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 class Window:
     """Transactions over accounts 0 … n - 1.
 
-    It holds t distinct entries, which have p accounts in total.
+    In the shapes below, t is the number of stored transactions, and p is their total number of accounts.
 
     Attributes:
         vertices: n, the number of accounts, with or without traffic.

@@ -28,7 +28,7 @@ def no_bank(monkeypatch: pytest.MonkeyPatch) -> None:
         ("", {}, "the file is empty"),
         ("Set Number,Transactions,Live Nodes\n", {}, "holds no set"),
         (None, {}, "No such file"),
-        (SETS, {"cases": "16"}, "--cases: expects numbers of 1 to 15"),
+        (SETS, {"cases": "16"}, "--cases: expects numbers from 1 to 15"),
         (SETS, {"accounts": 0}, "accounts"),
         (SETS, {"output": Path("/nowhere/report.html")}, "--output: there is no folder /nowhere"),
     ],
