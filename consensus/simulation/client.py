@@ -48,7 +48,7 @@ from consensus.simulation.seeded_random import SeededRandom
 LOST_MAX: Final = 64
 """Maximum number of transactions that wait for a retry after losing a lock conflict."""
 SOON_US: Final = 5_000
-"""Delay before a retry of a transaction whose accounts are migrating."""
+"""Delay before retrying a transaction whose accounts are migrating."""
 FAR_US: Final = 1 << 60
 """A time later than any that a run reaches."""
 
@@ -56,8 +56,8 @@ FAR_US: Final = 1 << 60
 class Transaction(msgspec.Struct):
     """An open transaction.
 
-    ``place`` is the cluster that it is sent to. ``again_us`` is the time of a send that is due before the
-    usual retry timeout, for example because the accounts were migrating; it is 0 if there is none.
+    ``place`` is the cluster that it is sent to. A nonzero ``again_us`` schedules a resend at that time,
+    without waiting for the retry timeout. This is used, for example, while the accounts are migrating.
     """
 
     item: Item
@@ -69,7 +69,7 @@ class Transaction(msgspec.Struct):
 
 
 class SimClient:
-    """One client, whose transactions are paid from the accounts that its home cluster starts with.
+    """One client. It pays from the accounts that ``cluster``, its *home* cluster, owns at the start.
 
     Once ``draining`` is set, the client starts nothing new and only finishes its open transactions.
     """
@@ -96,7 +96,7 @@ class SimClient:
         """Number of committed cross-cluster transactions."""
         self.conflicts = 0
         self.slowest_us = 0
-        """Longest time from the first attempt at a transaction across clusters to its commit."""
+        """Longest time that a cross-cluster transaction took from its first attempt to its commit."""
         self._checkers = checkers
         self._retries: list[tuple[int, Item]] = []
         """Transactions that lost a lock conflict, with the time of their next attempt."""
@@ -106,7 +106,7 @@ class SimClient:
         self._home = self._routes.home
         self._reads = ClientReads(self._rng, self._generator, self._routes, habits, checkers, cluster.id)
         self._due_us = FAR_US
-        """Lower bound of the next time at which an open request is due."""
+        """No request needs to be resent before this time."""
         self._begin_session()
 
     def _begin_session(self) -> None:
@@ -132,7 +132,7 @@ class SimClient:
 
     @property
     def wishes(self) -> list[Item]:
-        """Transactions that are open or wait for another attempt."""
+        """The transactions that the client still wants to run: the open ones, and those awaiting a retry."""
         return [tx.item for tx in self._open.values()] + [item for _, item in self._retries]
 
     @property
@@ -163,14 +163,14 @@ class SimClient:
             self._resend_due(now_us, fresh, frames)
         elif fresh:
             self._submit(self._home, [], fresh, now_us, frames)
-        room = len(self._reads.pending) < READS_MAX
-        if not self.draining and habits.reads and room and rng.chance(habits.reads):
+        capacity = len(self._reads.pending) < READS_MAX
+        if not self.draining and habits.reads and capacity and rng.chance(habits.reads):
             frames.append(self._reads.begin(now_us))
             self._due_us = min(self._due_us, now_us + habits.retry_us)
         return frames, rng.between(habits.tick_min_us, habits.tick_max_us)
 
     def _restart(self, now_us: int) -> None:
-        """Continue as a new process that has restored only the open transactions."""
+        """Continue as a new process that remembers only the session and its open transactions."""
         self.restarts += 1
         self._restarted = self._ending_session = True
         self._routes.reset()
@@ -194,13 +194,13 @@ class SimClient:
         if self.draining or self._ending_session:
             return []
         retries = self._retries
-        room = self.habits.window - len(self._open) - len(retries)
-        if room <= 0:
+        capacity = self.habits.window - len(self._open) - len(retries)
+        if capacity <= 0:
             if not retries or retries[0][0] > now_us:
                 return []
-            room = 1
+            capacity = 1
         fresh: list[Transaction] = []
-        for _ in range(self._rng.below(room + 1)):
+        for _ in range(self._rng.below(capacity + 1)):
             item = self._next_retry(now_us)
             if item is None:
                 self._next += 1
@@ -243,14 +243,14 @@ class SimClient:
 
     def _due(self, place: Place, sent_there: list[Transaction], now_us: int) -> list[Transaction]:
         """Select the transactions to resend to ``place``. If one has timed out, pick a new target node."""
-        sent_by = now_us - self.habits.retry_us
-        late = [tx for tx in sent_there if tx.sent_us <= sent_by]
+        cutoff_us = now_us - self.habits.retry_us
+        late = [tx for tx in sent_there if tx.sent_us <= cutoff_us]
         if late and not place.urgent:
             self._routes.rotate(place)
         if place.urgent:
             return sent_there
         return late + [
-            tx for tx in sent_there if tx.again_us and tx.again_us <= now_us and tx.sent_us > sent_by
+            tx for tx in sent_there if tx.again_us and tx.again_us <= now_us and tx.sent_us > cutoff_us
         ]
 
     def _submit(
@@ -352,7 +352,7 @@ class SimClient:
             if not affected:
                 return False
             if self._restarted:
-                # The payer's owner has no such session: no node can report these outcomes.
+                # The payer's cluster does not know the session, so no node can report these outcomes.
                 for number in affected:
                     del self._open[number]
                 return False
@@ -364,7 +364,7 @@ class SimClient:
         return False
 
     def _on_moved(self, now_us: int, place: Place, message: Refused) -> None:
-        """Accounts have migrated or are migrating: retry at the payer's owner."""
+        """Handle a refusal caused by a migration: retry in the cluster that now owns the paying account."""
         self._routes.learn(message.owners)
         for number in message.numbers:
             tx = self._open.get(number)
@@ -383,7 +383,7 @@ class SimClient:
 
 
 def payer_of(item: Item) -> AccountId:
-    """The account of the first debited leg. If none is debited, the first account; 0 if there are no legs."""
+    """The first debited account. Falls back to the first account, or to 0 if there are no legs."""
     legs = item.legs
     for i in range(1, len(legs), 2):
         if legs[i] < 0:

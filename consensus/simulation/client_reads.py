@@ -17,6 +17,7 @@ from consensus.simulation.reply_checker import Violation
 from consensus.simulation.seeded_random import SeededRandom
 
 READS_MAX: Final = 8
+"""Maximum number of unanswered reads per client."""
 OTHER_LEVELS: Final = (Level.EVENTUAL, Level.RYW, Level.BOUNDED, Level.BOUNDED, Level.LEASE)
 """The levels other than linearizable, to pick from at random. Bounded is listed twice to double its share."""
 BOUNDS_MS: Final = (20, 120, 600)
@@ -38,7 +39,7 @@ class ClientReads:
 
     def __init__(
         self,
-        draws: SeededRandom,
+        rng: SeededRandom,
         generator: ClientRequests,
         routes: Routes,
         habits: Habits,
@@ -47,7 +48,7 @@ class ClientReads:
     ) -> None:
         self.pending: dict[int, PendingRead] = {}
         self.done = 0
-        self._rng = draws
+        self._rng = rng
         self._generator = generator
         self._routes = routes
         self._habits = habits
@@ -77,8 +78,8 @@ class ClientReads:
 
     def repeat(self, now_us: int, busy: Collection[ClusterId]) -> list[Frame]:
         """Resend unanswered reads. ``busy`` lists the clusters in which the client has open transactions."""
-        sent_by = now_us - self._habits.retry_us
-        late = [read for read in self.pending.values() if read.sent_us <= sent_by]
+        cutoff_us = now_us - self._habits.retry_us
+        late = [read for read in self.pending.values() if read.sent_us <= cutoff_us]
         if not late and not self._routes.urgent:
             return []
         for place in self._routes.places.values():
@@ -92,7 +93,7 @@ class ClientReads:
         return frames
 
     def _node(self, read: PendingRead) -> NodeId:
-        """Pick the node for a read: usually the leader if it is linearizable or lease, else any member."""
+        """Pick a node. Linearizable and lease reads usually go to the leader, other reads to any member."""
         strong = read.item.level in (Level.LINEARIZABLE, Level.LEASE)
         if strong and not self._rng.chance(self._habits.stray_reads):
             return read.place.target

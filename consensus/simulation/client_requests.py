@@ -11,7 +11,7 @@ from consensus.simulation.seeded_random import SeededRandom
 
 
 class Habits(msgspec.Struct, frozen=True):
-    """Settings for the clients of a run. Times are in microseconds."""
+    """How the clients of a simulated run behave. Times are in microseconds."""
 
     window: int = 8
     """Maximum number of open transactions per client."""
@@ -19,9 +19,9 @@ class Habits(msgspec.Struct, frozen=True):
     tick_max_us: int = 10_000
     retry_us: int = 120_000
     deadline_us: int = 1_500_000
-    """After this time the client resolves a transaction instead of submitting it again."""
+    """At this age a transaction is no longer resubmitted; the client asks for its final outcome instead."""
     reads: float = 0.1
-    """Probability per tick of a read."""
+    """Probability that a client starts a read in one tick of its timer."""
     odd: float = 0.1
     """Share of transactions that are invalid, have conditions, or have many legs."""
     new_session: float = 0.0
@@ -42,7 +42,8 @@ class Habits(msgspec.Struct, frozen=True):
     restarts: float = 0.0
     """Probability per tick that a client's process restarts.
 
-    The new process resolves the open transactions, and does not know which accounts have moved.
+    The new process asks for the outcomes of the open transactions, and does not know which accounts have
+    moved.
     """
 
 
@@ -50,9 +51,9 @@ class ClientRequests:
     """Generates the transactions for a client of ``cluster``, based on the initial account placement."""
 
     def __init__(
-        self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
+        self, rng: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
     ) -> None:
-        self._rng = draws
+        self._rng = rng
         self._cluster = cluster
         self._others = others
         self._habits = habits

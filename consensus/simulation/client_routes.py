@@ -9,6 +9,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.simulation.seeded_random import SeededRandom
 
 LONG_AGO_US: Final = -(1 << 60)
+"""A time before the start of any run; it stands for "never"."""
 
 
 class Place:
@@ -31,13 +32,13 @@ class Place:
 class Routes:
     """Where a client sends its requests. ``by_node`` maps each node to its cluster's :class:`Place`."""
 
-    def __init__(self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...]) -> None:
+    def __init__(self, rng: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...]) -> None:
         self.home = Place(cluster)
         self.places = {c.id: self.home if c is cluster else Place(c) for c in (cluster, *others)}
         self.by_node = {m: place for place in self.places.values() for m in place.cluster.members}
         self.urgent = False
         """Whether ``urgent`` is set on any :class:`Place`."""
-        self._rng = draws
+        self._rng = rng
         self._moved: dict[AccountId, tuple[int, ClusterId]] = {}
         """Epoch and owner of accounts that are known to have moved."""
 
@@ -76,7 +77,7 @@ class Routes:
     def set_leader(self, place: Place, leader: NodeId) -> bool:
         """Record a cluster's new leader.
 
-        Always returns True, meaning that the client must tick immediately.
+        Always returns True, which tells the caller to resend the pending requests immediately.
         """
         place.target = leader
         place.urgent = self.urgent = True

@@ -1,4 +1,4 @@
-"""The clock of one simulated node, which has an offset and a drift, and the pauses of its process.
+"""The clock of one simulated node, with an offset and a drift. It also tracks pauses of the process.
 
 *World time* is the simulator's true time; *node time* is what this clock shows. Both are integers in
 microseconds. The replica sees only node time, which is monotonic like a real CLOCK_MONOTONIC.

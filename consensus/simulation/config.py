@@ -1,4 +1,4 @@
-"""Configuration of a run, generated from its seed: cluster size, limits, network, clients, kinds of faults.
+"""Generates a simulated run's configuration from its seed: cluster size, limits, network, clients, faults.
 
 Each run has only some kinds of faults, and its own mixture of settings (swarm testing: Groce et al., 2012).
 That finds more bugs than runs with all faults at once.
@@ -23,7 +23,7 @@ BATCH_DELAYS_MS: Final = (0.0, 2.0, 2.0, 5.0)
 TURNS_US: Final = (0, 0, 200, 2_000)
 """The values from which ``Config.turn_us`` is picked."""
 LAZY: Final = 0.7
-"""Share of the runs in which nodes defer idle messages, as real nodes do. See ``Config.lazy``."""
+"""Share of the runs in which nodes defer idle heartbeats, as real nodes do. See ``Config.lazy``."""
 
 
 class Config(msgspec.Struct, frozen=True):
@@ -50,7 +50,7 @@ class Config(msgspec.Struct, frozen=True):
     checkpoint_rows: int = 20
     """Number of rows of a checkpoint that are written at a time."""
     tight: dict[str, int] = {}
-    """Constants of the core that have smaller values in this run (``small_limits``)."""
+    """Smaller values for limits in ``consensus.core``, by constant name. See the module ``small_limits``."""
     audit_every_us: int = 0
     """Interval between audits, which sum the money in all clusters; 0 disables them."""
     move_every_us: int = 0
@@ -62,7 +62,7 @@ class Config(msgspec.Struct, frozen=True):
     arrival.
     """
     left_down: bool = False
-    """At the end, the bank must settle first with a minority of its nodes down, then with all nodes up."""
+    """Whether the final liveness check runs twice: with a minority of the nodes down, then with all up."""
     lazy: bool = False
     """Whether nodes defer idle messages until they have other work (ADR 78).
 
@@ -89,7 +89,7 @@ def topology_of(
         election_min_ms=200 if is_large else Timings().election_min_ms,
         election_max_ms=400 if is_large else Timings().election_max_ms,
         batch_delay_ms=batch_delay_ms,
-        # A leader then sends the watermark as Commit, before its next heartbeat would carry it.
+        # Short enough that a leader announces chosen slots in a Commit, not only in its next heartbeat.
         commit_delay_ms=5,
     )
     return Topology(tuple(built), balance, timings, limits or Limits(), lease)

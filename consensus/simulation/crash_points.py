@@ -1,9 +1,9 @@
 """Enumerates the points at which a test can crash a node during two-phase commit.
 
 There is a point before and after every message, and before, during and after every write. A first run without
-faults records all points, so none is missed. A point is identified by its event and by the number of equal
-events before it. Later runs of the same configuration are identical up to the crash, so a test can crash a
-node at exactly that point.
+faults records all points, so none is missed. A point is identified by its event and a count, such as "before
+node 1 sends its second TxPrepare to node 4". Later runs of the same configuration are identical up to the
+crash, so a test can crash a node at exactly that point.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class CrashPoints:
         self._cluster_of = cluster_of
         self._counts: Counter[tuple[str, str, NodeId, NodeId, str]] = Counter()
         self._names: dict[tuple[int, Slot], str] = {}
-        """Names of a slot's entries, by cluster and slot."""
+        """Labels of a slot's entries (see ``ENTRY_NAMES``), by cluster and slot."""
 
     def moment(self, moment: Moment) -> None:
         """Handle one :class:`Moment`. Assign this method to ``World.hook``."""

@@ -39,7 +39,7 @@ class Write(NamedTuple):
 
     data: bytes
     parts: list[bytes]
-    """The parts of ``data``: the segment's head, if it is new, then each record."""
+    """The parts of ``data``: the head record if this write starts a segment, then each record."""
     records: list[Record]
     position: Position
     """Position of the last record."""
@@ -76,7 +76,7 @@ class Disk:
     def wipe(self, life: int = 0) -> None:
         """Delete everything, so that the node restarts as a learner and does not vote until it has caught up.
 
-        A nonzero ``life`` (a member's generation number) makes it the replacement of a lost machine.
+        A nonzero ``life`` is the generation number of a new machine that replaces a lost one.
         """
         self._files = MemoryFiles()
         self._rows = {}
@@ -91,7 +91,7 @@ class Disk:
         segments.publish(self._files, _FOLDER, 1)
 
     def recover(self, bootstrap: bool) -> tuple[Recovered, str]:
-        """Read the disk for a starting process. Also returns why records may be missing, if any may be."""
+        """Read the disk at process start. Returns the recovered state and a description of any data loss."""
         rows = decode_rows(encode_rows([self._rows[key] for key in sorted(self._rows, key=repr)]))
         found = segments.recover(
             self._files, _FOLDER, self.node, INCARNATION, self._size, self.checkpoint_slot
@@ -119,7 +119,7 @@ class Disk:
     def crash(self) -> list[Record]:
         """Simulate a crash. Returns the records of the write in flight that recovery will find.
 
-        They are the ones before the first sector that did not reach the disk.
+        Recovery finds the records that come before the first lost sector.
         """
         survived: list[Record] = []
         write, self.writing = self.writing, None
@@ -254,7 +254,7 @@ class Disk:
     # --- checkpoints -----------------------------------------------------------------
 
     def stage(self, capture: Capture, limit: int) -> bool:
-        """Buffer up to ``limit`` rows of a checkpoint in progress. Returns whether there may be more."""
+        """Buffer up to ``limit`` rows of a checkpoint in progress. Returns False if none were left."""
         rows = capture.take(limit)
         self._staged.extend(rows)
         return bool(rows)

@@ -1,7 +1,7 @@
 """Exhaustive search of all behaviours of a small cluster, with the real replica code.
 
 Three nodes form one cluster. Node 1 leads in ballot (1, 1) and proposes some slots. Other nodes may campaign
-once each, at any time. A message may arrive at any time after it was sent: once, twice or never.
+once each, at any time. A message may arrive at any time after it was sent: once, repeatedly or never.
 
 A state therefore consists of the three nodes' states (:mod:`consensus.simulation.small_world`), the set of
 sent messages that can still have an effect (:mod:`consensus.simulation.stale_messages`), and the *votes*. A
@@ -10,10 +10,10 @@ shortest path to a violation. It stores only a 64-bit hash of each visited state
 
 Invariants of every state:
 
-* agreement: all values that a majority has accepted in one ballot for a slot are equal;
+* agreement: at most one value is chosen for a slot (accepted by a majority in one ballot);
 * no node marks an unchosen value as chosen, or forgets a chosen value while its process runs;
 * each ballot has one value for a slot;
-* promises never decrease, not even across restarts, and no vote is below a promise.
+* promises never decrease, not even across restarts, and no node votes in a ballot below its promise.
 """
 
 from __future__ import annotations
@@ -43,11 +43,14 @@ TOLD_EVERY: Final = PROGRESS_EVERY  # its name in an earlier release
 State = tuple[int, int, int, int, int]
 """The indexes of the three nodes' states, then a bit set of sent messages and a bit set of votes."""
 SET_BYTES: Final = 128
-"""Size of a bit set in a state's hash; a larger set ends the search with an error."""
+"""Bytes per bit set when a state is hashed. A set that does not fit aborts the search."""
 
 
 def name_of(state: State) -> int:
-    """64-bit hash of a state. Sets are hashed as bytes: the hash of an int repeats every 61 bits."""
+    """64-bit hash of a state.
+
+    Bit sets are hashed as bytes, because Python hashes an int modulo 2**61 - 1, so many sets would collide.
+    """
     *local, sent, votes = state
     return hash((*local, sent.to_bytes(SET_BYTES, "little"), votes.to_bytes(SET_BYTES, "little")))
 
@@ -55,8 +58,8 @@ def name_of(state: State) -> int:
 class Scope(msgspec.Struct, frozen=True):
     """The bounds of a search.
 
-    The first leader proposes ``asks`` slots. Each of the ``candidates`` campaigns at most once. ``restarts``
-    limits the total number of restarts, which may happen at any point of any step.
+    ``asks`` is the number of slots that the first leader proposes. Each of the ``candidates`` campaigns at
+    most once. ``restarts`` limits the total number of restarts, which may happen at any point of any step.
     """
 
     name: str
@@ -93,8 +96,8 @@ class Found(msgspec.Struct):
 class Step(NamedTuple):
     """One step of a node.
 
-    ``event`` is the index of an arriving message, or the name of another event. See :func:`small_world.act`
-    for the names and for ``crash``.
+    ``event`` is the index of an arriving message, or the name of another event. :func:`small_world.act` lists
+    the names. If ``crash`` is set, the node crashes before the step's records reach its disk.
     """
 
     node: NodeId
@@ -152,8 +155,8 @@ class Search:
         self._spent: dict[tuple[int, bool], tuple[int, int]] = {}
         """Cache of the messages that can no longer affect a node.
 
-        It maps (node state, whether a restart is possible) to (number of messages examined, bit set of those
-        without effect).
+        The key is (index of the node state, whether a restart is possible). The value is (number of messages
+        examined so far, bit set of the examined messages that have no effect).
         """
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
@@ -233,24 +236,24 @@ class Search:
             unneeded |= self._spent_for(number, may_restart)
         # A wrongly omitted Accept could hide a violation, so deliver each one to verify that it has no
         # effect.
-        for mid in _bits(sent & unneeded & self._accepts):
-            target = self._messages[mid][1]
+        for message_id in _bits(sent & unneeded & self._accepts):
+            target = self._messages[message_id][1]
             try:
-                has_effect = self._move(numbers[target - 1], mid, crash=False) is not None
+                has_effect = self._move(numbers[target - 1], message_id, crash=False) is not None
             except (ViolationError, AssertionError):
                 has_effect = True  # keep it, so that its delivery reports the violation with a path
             if has_effect:
-                unneeded ^= 1 << mid
-        for mid in _bits(sent & self._questions & ~unneeded):
-            source, target, message = self._messages[mid]
+                unneeded ^= 1 << message_id
+        for message_id in _bits(sent & self._questions & ~unneeded):
+            source, target, message = self._messages[message_id]
             if unwanted(message, locals_[target - 1], locals_[source - 1], may_restart):
-                unneeded |= 1 << mid
+                unneeded |= 1 << message_id
         return unneeded
 
     def _relevant_votes(self, numbers: list[int], votes: int) -> int:
         """The ``votes`` that can still be part of a majority.
 
-        Votes beyond a complete majority are dropped.
+        Once a majority has voted for a value in a ballot, further votes for it are dropped.
         """
         promised = tuple(self._locals[number].promised for number in numbers)
         relevant = self._relevant_votes_cache.get((promised, votes))
@@ -274,10 +277,10 @@ class Search:
         examined, mask = self._spent.get((number, may_restart), (0, 0))
         if examined < len(self._messages):
             local = self._locals[number]
-            for mid in range(examined, len(self._messages)):
-                source, target, message = self._messages[mid]
+            for message_id in range(examined, len(self._messages)):
+                source, target, message = self._messages[message_id]
                 if target == local.node and spent(source, message, local, may_restart):
-                    mask |= 1 << mid
+                    mask |= 1 << message_id
             self._spent[number, may_restart] = (len(self._messages), mask)
         return mask
 
@@ -289,9 +292,9 @@ class Search:
         crashes = (False, True) if may_crash else (False,)
         for local in locals_:
             node = local.node
-            for mid in _bits(state[3] & self._addressed[node]):
+            for message_id in _bits(state[3] & self._addressed[node]):
                 for crash in crashes:
-                    yield Step(node, mid, crash)
+                    yield Step(node, message_id, crash)
             if node in scope.candidates and local.may_campaign and not local.budget.campaigns:
                 for crash in crashes:
                     yield Step(node, "campaign", crash)
@@ -334,19 +337,19 @@ class Search:
         sent = 0
         for target, message in done.sent:
             name = (node, target, meaning_of(message))
-            mid = self._message_ids.setdefault(name, len(self._messages))
-            if mid == len(self._messages):
+            message_id = self._message_ids.setdefault(name, len(self._messages))
+            if message_id == len(self._messages):
                 self._messages.append((node, target, message))
-                self._addressed[target] |= 1 << mid
-                self._questions |= isinstance(message, QUESTIONS) << mid
-                self._accepts |= isinstance(message, Accept) << mid
-            sent |= 1 << mid
+                self._addressed[target] |= 1 << message_id
+                self._questions |= isinstance(message, QUESTIONS) << message_id
+                self._accepts |= isinstance(message, Accept) << message_id
+            sent |= 1 << message_id
         votes = 0
         for vote in done.votes:
-            vid = self._vote_ids.setdefault(vote, len(self._votes))
-            if vid == len(self._votes):
+            vote_id = self._vote_ids.setdefault(vote, len(self._votes))
+            if vote_id == len(self._votes):
                 self._votes.append(vote)
-            votes |= 1 << vid
+            votes |= 1 << vote_id
         return Move(number, sent, votes)
 
     # --- invariants ------------------------------------------------------------------------
@@ -375,7 +378,7 @@ class Search:
             what = f"{type(message).__name__} from node {source}: {message}"
         else:
             what = step.event
-        return f"node {step.node}: {what}" + (", and dies before it is on the disk" if step.crash else "")
+        return f"node {step.node}: {what}" + (", then crashes before syncing its disk" if step.crash else "")
 
     def _event(self, step: Step) -> Event:
         if isinstance(step.event, int):

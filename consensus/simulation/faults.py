@@ -1,8 +1,8 @@
 """Injects the faults of a schedule into a simulated run, and clears them afterwards.
 
 Each kind of fault is implemented by the method of the same name: ``crash`` by ``_crash``, and so on. The
-method returns whether the fault was possible. ``node.life`` counts a node's process starts; a scheduled
-recovery compares it so that it does not affect a later process.
+method returns whether the fault was possible. ``node.life`` counts a node's process starts; the event that
+ends a fault checks this count, so that it does not affect a process that started later.
 """
 
 from __future__ import annotations
@@ -66,7 +66,8 @@ class Injector:
     def take_minorities_down(self) -> None:
         """Crash a minority of each cluster, including its leader.
 
-        Clusters with a learner are left alone, since a learner needs answers from every other member.
+        Clusters with a learner are left alone, since a learner (a node that is rebuilding lost data) needs
+        answers from every other member.
         """
         world = self.world
         for cluster in world.config.topology.clusters:
@@ -126,6 +127,7 @@ class Injector:
         return True
 
     def _fail(self, node: SimNode, fault: Fault) -> bool:
+        """Make the node act disconnected while its process keeps running."""
         if not node.up or node.frozen:
             return False
         self.world.step(node, node.freeze())
@@ -216,7 +218,10 @@ class Injector:
         return True
 
     def _damage(self, node: SimNode, fault: Fault, act: Callable[[SimNode], bool]) -> bool:
-        """Crash the node, damage its disk, and restart it later; at most a minority may end up damaged."""
+        """Crash the node, damage its disk, and restart it later.
+
+        The fault is skipped unless a majority of the cluster stays undamaged.
+        """
         damaged = set(node.checker.damaged()) | {node.id}
         members = len(self._others(node)) + 1
         if len(damaged) > (members - 1) // 2:

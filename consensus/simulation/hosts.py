@@ -1,6 +1,6 @@
 """The machines of a simulated run: nodes with disks and clocks, clients, the network, and the event queue.
 
-:class:`~consensus.simulation.world.World` adds faults to this and runs the queue. Three terms recur:
+:class:`~consensus.simulation.world.World` adds faults and runs the queue. This module uses three terms:
 
 * ``life`` counts a node's process starts. Events carry it, so that events for a crashed process are ignored.
 * A *turn* is one iteration of a node's event loop. Inputs that arrive in one turn are processed together.
@@ -74,7 +74,7 @@ class Hosts:
         self._timer_rngs: dict[NodeId, SeededRandom] = {}
         self._turn_rngs: dict[NodeId, SeededRandom] = {}
         self._connections: dict[tuple[int, NodeId], int] = {}
-        self._clients_of: dict[int, int] = {}
+        self._client_by_connection: dict[int, int] = {}
         self._connection_ids = count(1)
         self._hash = blake2b(digest_size=16)
         self._pending_hash = bytearray()
@@ -130,7 +130,7 @@ class Hosts:
         hooked = self.hook is not None
         if hooked and out.persist:
             records = [append.record for append in out.persist]
-            if self._ended_by_hook("persist", "before", node, records):
+            if self._crashed_by_hook("persist", "before", node, records):
                 return
         push = self.push
         delays = self.network.delays
@@ -142,7 +142,7 @@ class Hosts:
             message = data if wire else send.message
             deliver = self._store_idle if lazy and send.is_idle else self._deliver
             for to in send.to:
-                if hooked and self._ended_by_hook("send", "before", node, send.message, to):
+                if hooked and self._crashed_by_hook("send", "before", node, send.message, to):
                     return
                 arrivals = delays(node.id, to)
                 number = 0
@@ -151,7 +151,7 @@ class Hosts:
                 for delay in arrivals:
                     push(now + delay, deliver, (node.id, to, message, number))
                     number = 0  # a duplicate is not traced
-                if hooked and self._ended_by_hook("send", "after", node, send.message, to):
+                if hooked and self._crashed_by_hook("send", "after", node, send.message, to):
                     return
         for reply in out.replies:
             hash_input += encode(reply.message)
@@ -164,7 +164,7 @@ class Hosts:
             push(now + self._sync_us(node), self._checkpoint, (node, node.life))
         if out.persist or type(input) is Persisted:
             self.start_write(node)
-        if replica.wake_at_us < node.wake_due_us:  # otherwise the pending wake will schedule this one
+        if replica.wake_at_us < node.wake_due_us:  # otherwise an earlier timer is pending
             self._schedule_wake(node, replica.wake_at_us)
         if len(hash_input) > 1 << 16:
             self._hash.update(hash_input)
@@ -190,7 +190,7 @@ class Hosts:
             inputs, node.inbox = node.inbox, []
             self.step(node, InputGroup(inputs))
 
-    def _ended_by_hook(self, act: str, phase: str, node: SimNode, subject: Any, other: NodeId = 0) -> bool:
+    def _crashed_by_hook(self, act: str, phase: str, node: SimNode, subject: Any, other: NodeId = 0) -> bool:
         """Call the hook, which must be set. Returns whether it crashed the node."""
         assert self.hook is not None
         life = node.life
@@ -212,9 +212,7 @@ class Hosts:
     def _schedule_wake(self, node: SimNode, wake_at_us: int) -> None:
         """Schedule a timer for when the node's clock shows ``wake_at_us``.
 
-        Like a real timer, it fires a bit late.
-
-        Call this only if no earlier timer is scheduled.
+        Like a real timer, it fires slightly late. Call this only if no earlier timer is scheduled.
         """
         clock = node.clock
         now = self.now_us
@@ -260,14 +258,14 @@ class Hosts:
             self._undelivered(argument, "failed")
             return
         hooked = self.hook is not None
-        if hooked and self._ended_by_hook("receive", "before", node, messages[0], source):
+        if hooked and self._crashed_by_hook("receive", "before", node, messages[0], source):
             return
         if self.tracer is not None and number:
             self.tracer.received(self, source, target, messages[0], number)
         idle = self._idle_inputs(node, 0 if type(messages[0]) is PreVote else source)
         self._add_input(node, Receive(source, messages), idle)
         if hooked and node.replica is not None:
-            self._ended_by_hook("receive", "after", node, messages[0], source)
+            self._crashed_by_hook("receive", "after", node, messages[0], source)
 
     def _store_idle(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
         """An idle message arrives. Like a real node, the receiver defers it until it has other work."""
@@ -294,7 +292,7 @@ class Hosts:
         return inputs
 
     def _undelivered(self, argument: tuple[NodeId, NodeId, Any, int], why: str) -> None:
-        """Trace a message that arrives at a node that has crashed or acts disconnected."""
+        """Trace a message that arrives at a node that has crashed or is simulating a disconnection."""
         source, target, message, number = argument
         if self.tracer is not None and number:
             data = message if type(message) is bytes else encode(message)
@@ -309,10 +307,10 @@ class Hosts:
             return
         records = node.disk.writing.records if node.disk.writing is not None else []
         hooked = self.hook is not None
-        if hooked and self._ended_by_hook("persist", "during", node, records):
+        if hooked and self._crashed_by_hook("persist", "during", node, records):
             return
         persisted = node.synced()
-        if not (hooked and self._ended_by_hook("persist", "after", node, records)):
+        if not (hooked and self._crashed_by_hook("persist", "after", node, records)):
             self.step(node, persisted)
 
     def _checkpoint(self, argument: tuple[SimNode, int]) -> None:
@@ -345,19 +343,19 @@ class Hosts:
         connection = self._connections.get((client, node))
         if connection is None:
             connection = self._connections[client, node] = next(self._connection_ids)
-            self._clients_of[connection] = client
+            self._client_by_connection[connection] = client
         return connection
 
     def client_of(self, connection: int) -> int:
         """The number of the client that owns the connection; 0 if the connection was reset."""
-        return self._clients_of.get(connection, 0)
+        return self._client_by_connection.get(connection, 0)
 
     def reset_connection(self, client: int, node: NodeId) -> None:
         """Break a connection: its frames are lost, the node is notified, the client connects again."""
         broken = self._connections.pop((client, node), None)
         if broken is None:
             return
-        del self._clients_of[broken]
+        del self._client_by_connection[broken]
         target = self.nodes[node]
         self.push(self.now_us, self._disconnect, (target, target.life, broken))
 
@@ -386,14 +384,14 @@ class Hosts:
     def _request(self, argument: tuple[NodeId, int, list[Message]]) -> None:
         target, connection, messages = argument
         node = self.nodes[target]
-        if node.replica is None or connection not in self._clients_of:
+        if node.replica is None or connection not in self._client_by_connection:
             return
         if not self._deferred(node, self._request, argument) and not node.replica.frozen:
             idle = () if node.replica.leads else self._idle_inputs(node)
             self._add_input(node, Requests(connection, messages), idle)
 
     def _send_reply(self, node: SimNode, reply: ReplyTo) -> None:
-        client = self._clients_of.get(reply.connection)
+        client = self._client_by_connection.get(reply.connection)
         if client is None:
             return
         for delay in self.network.delays(node.id, -client):

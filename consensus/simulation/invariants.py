@@ -2,11 +2,12 @@
 
 The checker records which nodes have synced which accepted values, and derives the chosen values from that. It
 applies them to a reference model (:mod:`consensus.simulation.model`) to get the bank's state and every
-outcome. It compares the results with each replica's messages, chosen slots, applied state, and replies.
+outcome. The checker then compares the model with each replica's messages, chosen slots, applied state, and
+replies.
 
 A log's *watermark* is the slot up to which it is complete and known to be chosen. Its *floor* is the slot up
 to which its entries have been discarded. A *learner* is a node that may have lost data, and must not vote
-until it has caught up. It is then called *rebuilt*.
+until it has caught up. After that, the node counts as *rebuilt*.
 """
 
 from __future__ import annotations
@@ -73,9 +74,9 @@ class Watched:
         self.synced_promise: Ballot = BALLOT_NONE
         self.sent_promise: Ballot = BALLOT_NONE
         self.damaged = False
-        """Synced records may be lost, and the node has not recovered yet: it must not vote."""
+        """Whether the node may have lost synced records and is not rebuilt yet. If so, it must not vote."""
         self.marked = False
-        """The journal still marks the node as a learner."""
+        """Whether the journal still marks the node as a learner."""
 
 
 class Checker(ReplyChecker):
@@ -181,7 +182,7 @@ class Checker(ReplyChecker):
         self._ever_damaged.add(node)
 
     def damaged(self) -> list[NodeId]:
-        """Nodes with damaged disks that have not recovered, or whose journal does not record that yet."""
+        """Nodes that are not rebuilt after disk damage, or whose journal still marks them as learners."""
         return [node for node, watched in self._watched.items() if watched.damaged or watched.marked]
 
     # --- replicas ----------------------------------------------------------------------
@@ -261,7 +262,7 @@ class Checker(ReplyChecker):
                 raise Violation("log", f"n{node}: slot {slot} is missing below the watermark {log.watermark}")
             if entry.value is not self.chosen[slot] and entry.value != self.chosen[slot]:
                 raise Violation(
-                    "agreement", f"n{node} holds another value than the chosen one for slot {slot}"
+                    "agreement", f"n{node}: the value in slot {slot} differs from the chosen value"
                 )
 
     def _check_state(self, node: NodeId, replica: Replica, after: Slot) -> None:
@@ -322,7 +323,7 @@ class Checker(ReplyChecker):
                 raise Violation("leader completeness", f"n{node} leads {ballot} without chosen slot {slot}")
 
     def _check_rebuilt(self, node: NodeId, replica: Replica) -> None:
-        """A rebuilt node must keep its earlier promises, unless the promised candidate also lost its disk."""
+        """A rebuilt node must keep its earlier promises, except to a candidate that also lost its disk."""
         watched = self._watched[node]
         watched.damaged = False
         self.rebuilt += 1

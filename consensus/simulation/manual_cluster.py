@@ -36,9 +36,9 @@ class Flight(NamedTuple):
 
 
 class Note(NamedTuple):
-    """An event that is passed to ``ManualCluster.watch``.
+    """An event that is passed to the ``ManualCluster.watch`` callback.
 
-    ``what`` is the input, record or message concerned.
+    ``kind`` is, for example, "input", "persist" or "send", and ``what`` is the input, record or message.
     """
 
     kind: str
@@ -107,7 +107,7 @@ class ManualCluster:
 
     @property
     def leaders(self) -> list[NodeId]:
-        """The nodes that consider themselves established leaders, including those that have been replaced."""
+        """The nodes that believe they are leaders, including deposed leaders that have not noticed yet."""
         return [n for n, node in self.nodes.items() if node.replica is not None and node.replica.leads]
 
     def replies(self, connection: int, kind: type[Message]) -> list[Any]:
@@ -166,7 +166,7 @@ class ManualCluster:
         self.step(node, Disconnected(connection))
 
     def arrive(self, flight: Flight) -> None:
-        """Deliver a message now: one in flight, one of ``dropped``, or one that a test made."""
+        """Deliver a message now: one in flight, one of ``dropped``, or one built by a test."""
         if self._receives(flight.target):
             self.step(flight.target, Receive(flight.source, [flight.message]))
 
@@ -242,7 +242,7 @@ class ManualCluster:
         for _ in range(ROUNDS_MAX):
             if not self._once():
                 return
-        raise AssertionError(f"no end of steps at {self.now_us} µs")
+        raise AssertionError(f"infinite loop at {self.now_us} µs")
 
     def _once(self) -> bool:
         """Run one event that is due. Returns False if there is none."""

@@ -4,9 +4,10 @@ It is written from the protocol's rules, independently of ``consensus.core.bank`
 fast: it keeps all balances, versions, sessions and outcomes forever. Its balances are the committed ones: a
 prepared transaction locks accounts but changes no balance before its decision.
 
-Legs are flat tuples of (account, delta) pairs. ``homes`` gives the owning cluster of each leg. A
-cross-cluster transaction may be attempted several times. An attempt is identified by its *attempt slot*
-(``at``), the slot in which the coordinator prepared it. ``self.held`` contains the prepared transactions.
+A *leg* is one account's part of a transaction. ``legs`` is a flat tuple (account, delta, account, delta,
+...). ``homes`` gives the owning cluster of each leg. A cross-cluster transaction may be attempted several
+times. An attempt is identified by its *attempt slot* (``at``), the slot in which the coordinator prepared it.
+``self.held`` contains the prepared transactions.
 """
 
 from __future__ import annotations
@@ -130,7 +131,11 @@ class Bank(ModelState):
     def _abort(
         self, session_id: SessionId, numbers: list[int], payers: tuple[AccountId, ...], reason: int
     ) -> None:
-        """Abort each transaction, unless it is prepared, has an outcome, or its payer is not here."""
+        """Abort these transactions.
+
+        Skip those that are prepared or already have an outcome, and those whose payer is migrating or in
+        another cluster.
+        """
         session = self._used(session_id)
         if session is None:
             return
@@ -176,7 +181,7 @@ class Bank(ModelState):
                 raise ModelError(f"slot {self.slot}: account {account} is at {self.balances[account]}")
 
     def _versions_and_balances(self, legs: dict[AccountId, int]) -> tuple[int, ...]:
-        """Current version and balance of each account, flat."""
+        """The current state of the accounts, as (version, balance, version, balance, ...)."""
         return tuple([x for account in legs for x in (self.versions[account], self.balances[account])])
 
     def _status(self, item: Item, legs: dict[AccountId, int]) -> Status | None:
@@ -363,7 +368,7 @@ class Bank(ModelState):
     def _in_leg_order(
         self, legs: tuple[int, ...], homes: tuple[ClusterId, ...], values_of: dict[ClusterId, tuple[int, ...]]
     ) -> tuple[int, ...]:
-        """(version, balance) of each leg, in leg order; (-1, -1) where its cluster reported none."""
+        """(version, balance) of each leg, in leg order; (-1, -1) if the leg's cluster reported nothing."""
         rest = {cluster: list(values) for cluster, values in values_of.items()}
         flat: list[int] = []
         for home in homes:

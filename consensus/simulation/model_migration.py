@@ -52,7 +52,7 @@ class ModelMigration:
         self._installed: dict[BatchId, list[MovedAccount]] = {}
         self._parts: set[tuple[bytes, int]] = set()
         self._below: dict[ClusterId, int] = {}
-        """For each source cluster, the number below which all its batches are finished."""
+        """For each source cluster, a batch number: all of its batches with lower numbers are finished."""
 
     def apply(self, entry: MoveEntry, changed: set[AccountId]) -> None:
         """Apply one entry."""

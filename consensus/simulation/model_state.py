@@ -24,7 +24,7 @@ OPEN_SPAN: Final = 16_384
 
 
 class Verdict(NamedTuple):
-    """Outcome of a transaction: status, slot of its last entry, versions and balances of its legs."""
+    """An outcome: the status, the slot of the last entry, and the accounts' versions and balances."""
 
     status: int
     slot: Slot
@@ -35,8 +35,8 @@ class Held(NamedTuple):
     """A prepared transaction.
 
     ``at`` is the slot in which the coordinator prepared this attempt. ``legs`` are this cluster's legs, as
-    flat (account, delta) pairs. Only the coordinator has ``all_legs``, and ``homes``, the cluster of each
-    leg.
+    flat (account, delta) pairs. ``all_legs`` has the legs in all clusters, and ``homes`` the cluster of each
+    leg; both are set only at the coordinator.
     """
 
     coordinator: ClusterId
@@ -78,9 +78,9 @@ class ModelError(AssertionError):
 class ModelSession:
     """A client's session in one cluster.
 
-    The client has received all outcomes below ``settled_below``; ``verdicts`` holds the later ones. ``used``
-    is the slot of the last entry that concerned the session. ``opened`` is false if the client has not opened
-    the session here, and it only arrived with migrated accounts.
+    The client has received the outcomes of all transactions numbered below ``settled_below``; ``verdicts``
+    holds the later outcomes. ``used`` is the slot of the last entry that concerned the session. ``opened`` is
+    false if the session arrived with migrated accounts and the client has not opened it here.
     """
 
     __slots__ = ("opened", "settled_below", "used", "verdicts")
@@ -150,12 +150,13 @@ class ModelState:
         """Transactions that this coordinator has ended, but whose Finish entry is not applied yet."""
         self.audit = 0
         self._finished: dict[TxId, tuple[ClusterId, Slot, bool]] = {}
-        """The last attempt that was decided here as a participant: (coordinator, attempt slot, committed)."""
+        """Each transaction's last decided attempt as a participant: (coordinator, attempt slot, committed).
+        """
         self._below: dict[ClusterId, Slot] = {}
         """For each coordinator, the slot below which all its attempts are finished."""
         self._snapshots: list[Snapshot] = [Snapshot.of({})]
         self._snapshot_slots: list[Slot] = [0]
-        """The slot from which each snapshot holds."""
+        """The first slot at which each snapshot is valid."""
 
     def held_at(self, slot: Slot) -> Snapshot:
         """The prepared transactions after ``slot``."""
@@ -170,7 +171,8 @@ class ModelState:
     def is_news(self, session: SessionId, settled_below: int) -> bool:
         """Whether a migrated session that has no outcomes must be stored.
 
-        An unknown session is stored if there is room; a known one if its ``settled_below`` has advanced.
+        An unknown session is stored if there is room. A known session is updated if its ``settled_below`` has
+        advanced.
         """
         known = self.sessions.get(session)
         if known is None:

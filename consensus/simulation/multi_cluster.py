@@ -17,11 +17,11 @@ SEVERAL: Final = 0.9
 MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
 """The intervals between migrations from which a run picks one."""
 RESTARTS: Final = (0.0, 0.0, 0.01, 0.05)
-"""Probabilities per tick that a client's process restarts."""
+"""The values from which ``Habits.restarts``, the probability of a client restart per tick, is picked."""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
 """Faults that restart nodes. Most runs have one of them."""
 BATCH_BYTES_MIN: Final = 2_048
-"""The smallest ``batch_bytes`` that a topology allows; the longest transaction fits."""
+"""The smallest ``batch_bytes`` that a topology allows. It is enough for the largest transaction."""
 
 
 def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
@@ -35,7 +35,7 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
 
 
 def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
-    """Two or three clusters, transactions across them, audit cuts, and faults in each."""
+    """A configuration with two or three clusters, cross-cluster transactions, audits and faults."""
     rng = SeededRandom(seed, "clusters")
     base = draw_config(seed, schedule=[])
     limits: Limits = base.topology.limits

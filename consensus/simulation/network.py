@@ -20,7 +20,10 @@ End = int
 
 
 class Profile(msgspec.Struct, frozen=True):
-    """The network's behaviour without injected faults. Probabilities per message, times in microseconds."""
+    """The network's behaviour without injected faults.
+
+    Probabilities are per message, and times are in microseconds.
+    """
 
     loss: float = 0.0
     duplicate: float = 0.0
@@ -50,7 +53,10 @@ class Link:
 
 
 class Network:
-    """All links. A message's fate depends only on seed, link, and its number on the link."""
+    """All links.
+
+    A message's fate depends only on the seed, the link, and its sequence number on that link.
+    """
 
     def __init__(self, seed: int, profile: Profile) -> None:
         self._seed = seed

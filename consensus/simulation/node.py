@@ -49,8 +49,8 @@ class Idle(NamedTuple):
 class SimNode:
     """A node, which outlives the crashes of its process.
 
-    ``life`` counts its process starts. ``replica`` is None while it is down. A *frozen* node runs, but acts
-    disconnected (the ``fail`` fault).
+    ``life`` counts its process starts. ``replica`` is None while it is down. A *frozen* node keeps running,
+    but sends and receives nothing (the ``fail`` fault).
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class SimNode:
         self._seed = seed
         self._topology = topology
         self.inbox: list[Input] = []
-        """Inputs for the next step, which arrived in the current iteration of the node's event loop."""
+        """Inputs that arrived in the current event-loop iteration. The next step processes them."""
         self.idle: list[Idle] = []
         """Idle messages, oldest first."""
         self._waiting_sends: list[Send] = []
@@ -166,7 +166,11 @@ class SimNode:
         return Persisted(position)
 
     def write_checkpoint(self, rows: int) -> CheckpointDone | None:
-        """Write the next piece of the checkpoint. After the last one, commit it and return the next input."""
+        """Write the next piece of the checkpoint.
+
+        Returns None until all pieces are written. Then it commits the checkpoint and returns the input for
+        the replica's next step.
+        """
         assert self.capture is not None
         if self.disk.stage(self.capture, rows):
             return None

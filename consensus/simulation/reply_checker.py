@@ -1,4 +1,4 @@
-"""Checks the replies that clients receive: outcomes follow from the log, and reads are as new as promised."""
+"""Checks replies to clients: outcomes must follow from the log, and reads must be as fresh as promised."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from consensus.simulation.model import Bank
 from consensus.simulation.whole_bank import WholeBank, WholeBankError
 
 DRIFT_ALLOWED: Final = 1.01
-"""Allows bounded reads 1 % extra age, since nodes measure it with clocks that drift by up to 0.5 %."""
+"""A bounded read may be 1 % staler than its bound, since the nodes' clocks drift by up to 0.5 %."""
 
 
 class Violation(AssertionError):
@@ -43,7 +43,8 @@ class ReplyChecker:
         if first != outcome:
             raise Violation("one outcome per transaction", f"{tx}: {outcome} after {first}")
         if outcome.status != Status.INVALID:
-            # An invalid transaction has no payer, so its outcome does not migrate: clusters may differ.
+            # An invalid transaction has no payer, so its outcome does not migrate with an account. Two
+            # clusters may then report different outcomes for it.
             try:
                 self.whole.outcome_received(tx, verdict)
             except WholeBankError as error:
@@ -70,7 +71,7 @@ class ReplyChecker:
         return tuple(self._known_at(account, now_us - age_us) for account in accounts)
 
     def _known_at(self, account: AccountId, at_us: int) -> int:
-        """The newest version that any client had received by world time ``at_us``."""
+        """The newest version that any client had received by simulated time ``at_us``."""
         seen = self.whole.seen_versions.get(account, [])
         index = bisect_right(seen, at_us, key=lambda known: known[0])
         return seen[index - 1][1] if index else 0

@@ -31,23 +31,22 @@ from consensus.simulation.tracing import Tracer, tracing
 from consensus.simulation.world import World
 
 Around = Callable[[], AbstractContextManager[None]]
-"""Makes a context manager inside which one seed runs."""
+"""A factory for the context manager that wraps the run of each seed."""
 STEPS: Final = 5_000
-"""Number of replica steps with faults; recovery at the end of the run takes additional steps."""
+"""Number of replica steps during which faults are injected. Recovery afterwards takes additional steps."""
 COMMITS: Final = 100
-"""Transactions that must commit before a run ends. If faults prevent some, they must commit afterwards."""
+"""Minimum number of commits per run. If necessary, the run continues without faults until it is reached."""
 LATER_US: Final = 500_000
 """A shrunk schedule may fail at most this much later than the full schedule."""
 _COLLECT_EVERY: Final = 50_000
-"""Threshold of the garbage collector: a run creates few reference cycles."""
+"""The garbage collector's threshold. It can be high, because a run creates few reference cycles."""
 
 
 class Failure(msgspec.Struct, frozen=True):
     """A violated invariant.
 
-    ``seed``, ``steps`` and ``schedule`` reproduce the run.
-
-    ``steps`` is the number of steps that was requested; ``step`` is the step at which the run failed.
+    ``seed``, ``steps`` and ``schedule`` reproduce the run. ``steps`` is the number of steps that was
+    requested; ``step`` is the step at which the run failed.
     """
 
     seed: int
@@ -58,7 +57,7 @@ class Failure(msgspec.Struct, frozen=True):
     steps: int = STEPS
     scenario: str = ""
     event: int = 0
-    """Number of the event that breaks the invariant under ``schedule``."""
+    """Sequence number of the simulator event that breaks the invariant when ``schedule`` is replayed."""
 
 
 class Run(msgspec.Struct, frozen=True):
@@ -71,9 +70,9 @@ class Run(msgspec.Struct, frozen=True):
     seconds: float
     trace_hash: str
     coverage: dict[str, Any]
-    """Counts of the events that runs should cover; in most runs all are nonzero."""
+    """Counts of commits, elections, crashes and so on. Most runs should have some of each."""
     seen: dict[str, Any]
-    """Further counts."""
+    """Counts of other events, such as torn writes, which many runs do not have."""
     failure: Failure | None = None
 
 
@@ -87,8 +86,8 @@ def play(
 ) -> tuple[World, Violation | None]:
     """Run with faults for ``steps`` steps, then without faults until ``commits`` transactions have committed.
 
-    The run then continues until the bank is at rest. If the steps are not done by the virtual time
-    ``until_us``, it stops there without a violation; 0 means no limit. A failed assertion of the core counts
+    The run then continues until the bank is at rest. A nonzero ``until_us`` is a deadline in virtual time for
+    the ``steps`` steps: a run that misses it stops without a violation. A failed assertion of the core counts
     as a violation. ``begin`` creates the :class:`World`.
     """
     with tightened(config.tight):
@@ -132,7 +131,8 @@ def run_seed(
         faults = [fault for fault in config.schedule if fault.at_us <= world.now_us]
         failed_world = world
         if small:
-            # With fewer faults it must fail by about the same time, or it counts as a different failure.
+            # A smaller schedule must fail no later than about the same time; otherwise it found another
+            # failure.
             until_us = 0 if world.injector.ended else world.now_us + LATER_US
             faults, failed_world, violation = _shrunk(
                 faults, world, violation, seed, steps, scenario, until_us
@@ -199,7 +199,7 @@ def _shrunk(
 ) -> tuple[list[Fault], World, Violation]:
     """Find a smaller schedule that breaks the same invariant.
 
-    Returns it with its run's world and violation.
+    Returns that schedule, and the world and violation of its run.
     """
 
     def fails(tried: list[Fault]) -> bool:
@@ -317,7 +317,7 @@ def _steps_per_second(runs: list[Run]) -> int:
 
 
 def _assertion_location(error: AssertionError) -> str:
-    """Function and module of an assertion without a message."""
+    """Name the function and module in which an assertion failed. Used when it has no message."""
     frame = error.__traceback__
     while frame is not None and frame.tb_next is not None:
         frame = frame.tb_next

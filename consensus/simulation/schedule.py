@@ -2,7 +2,7 @@
 
 A schedule is the list of faults of a simulated run. A fault that is impossible when its time comes is skipped
 and counted. Examples are a crash of a node that is down, and disk damage that would leave no healthy
-majority. So any subset of a schedule is a valid schedule.
+majority. Because such faults are skipped, any subset of a schedule is also a valid schedule.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True):
     """One fault, which starts at ``at_us`` and lasts ``for_us``.
 
     ``other`` is the far end of a link. Kinds that end in ``_leader`` affect the current leader of the node's
-    cluster. ``strength`` is a factor for slow disks and links, and a probability for lossy links.
+    cluster. ``strength`` scales the slowdown of a slow disk or link; for a lossy link it is the loss
+    probability.
     """
 
     at_us: int

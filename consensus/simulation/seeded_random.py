@@ -1,4 +1,4 @@
-"""Named random streams: each number depends only on seed, stream name, and count.
+"""Named random streams. The nth number of a stream depends only on the seed, the stream's name, and n.
 
 Every link, disk, client and clock has its own stream. So removing a fault or a message does not change the
 numbers that other parts draw, and failing schedules can be shrunk.

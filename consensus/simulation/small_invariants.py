@@ -1,7 +1,7 @@
 """The Paxos invariants that the exhaustive search checks.
 
-:mod:`consensus.simulation.stepping.searched_cluster` checks them too, when a visitor replays a path that the
-search found. A *vote* is an accepted value that a node has synced to its disk.
+:mod:`consensus.simulation.stepping.searched_cluster` checks them too, when a visitor of the site replays a
+path that the search found. A *vote* is an accepted value that a node has synced to its disk.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def check_node(before: Beliefs, after: Beliefs, votes: Iterable[Vote], restarted
     """
     node = before.node
     if after.promised < before.promised:
-        raise ViolationError(f"node {node} goes back from promise {before.promised} to {after.promised}")
+        raise ViolationError(f"node {node} lowers its promise from {before.promised} to {after.promised}")
     for vote in votes:
         if vote.ballot < before.promised:
             raise ViolationError(f"node {node} accepts in {vote.ballot} below its promise {before.promised}")
@@ -59,7 +59,7 @@ def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
     for slot, value in local.chosen.items():
         if decided.get(slot) != value:
             what = describe(value)
-            raise ViolationError(f"node {local.node} takes {what} for chosen in slot {slot}, which it is not")
+            raise ViolationError(f"node {local.node} wrongly considers {what} chosen in slot {slot}")
 
 
 def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], bool]:

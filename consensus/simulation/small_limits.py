@@ -1,4 +1,4 @@
-"""Patches the core's constant limits to small values, so that runs often hit them."""
+"""Patches the limits in ``consensus.core`` to small values, so that simulated runs often hit them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CHOICES: Final[dict[str, tuple[int, ...]]] = {
     "consensus.core.bank.state:VIEWS_MAX": (2, 1_000),
     "consensus.core.bank.machine:HASH_EVERY_SLOTS": (3, 1_000),
 }
-"""Possible values by ``module:name``. The last one is the real value, the others are smaller."""
+"""Possible values by ``module:name``. The last one is the production value."""
 SESSION_NAMES: Final = (
     "consensus.core.bank.machine:SESSIONS_MAX",
     "consensus.core.bank.migration_rules:SESSIONS_MAX",

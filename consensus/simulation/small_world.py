@@ -1,8 +1,9 @@
 """States of a single replica in the exhaustive search, and their transitions.
 
-A replica is deterministic, so its inputs determine its state. A :class:`Local` stores these inputs and a key.
-The key is the part of the replica's state that affects votes, promises and chosen values; it omits clocks.
-Replicas with equal keys count as one state, so each event's effect on a state is computed only once.
+A replica is deterministic, so its inputs determine its state. A :class:`Local` is one node's state: it stores
+these inputs and a key. The key is the part of the replica's state that affects votes, promises and chosen
+values; it omits clocks. Replicas with equal keys count as one state, so each event's effect on a state is
+computed only once.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ WAKES_MAX: Final = 50
 UNHEARD: Final = frozenset((PreVote, PreVoteReply, HeartbeatAck, Nack))
 """Message types that the search leaves out.
 
-Pre-votes are not needed, because the search grants one at any time. Heartbeat acknowledgements choose no
-values. Without Nacks a deposed leader keeps proposing, which is the more dangerous case.
+Pre-votes are not needed, because the search grants every pre-vote itself. Heartbeat acknowledgements do not
+affect which values are chosen. Without Nacks a deposed leader keeps proposing, which is the more dangerous
+case.
 """
 
 
@@ -65,7 +67,7 @@ class Local:
         inputs: all inputs since the process started, with their times.
         records: journal records at the start of the process.
         chosen: values that the node considers chosen, by slot.
-        key: identifies the state; with ``disk``, it includes what a restart would recover.
+        key: identifies the state. If ``disk`` is set, it includes what a restart would recover.
     """
 
     def __init__(self, run: Run, budget: Budget, disk: bool) -> None:
@@ -106,10 +108,8 @@ class Local:
 class Run:
     """Steps one replica and collects its messages and votes.
 
-    Records are synced immediately.
-
-    ``found`` holds the journal records at the start of the process, and ``records`` the current ones.
-    ``fresh`` is whether this is the node's first start.
+    Records are synced immediately. ``found`` holds the journal records at the start of the process, and
+    ``records`` the current ones. ``fresh`` is whether this is the node's first start.
     """
 
     def __init__(self, node: NodeId, topology: Topology, records: tuple[Record, ...], fresh: bool) -> None:
@@ -124,7 +124,7 @@ class Run:
         self.sends: list[Send] = []
         self.votes: list[Vote] = []
         self.unsynced_sends: list[Send] = []
-        """Messages that were sent before any record of the last event was synced."""
+        """Messages of the last event that were sent without waiting for its records to be synced."""
 
     def feed(self, now_us: int, input: Input) -> None:
         """Step with an input, then run all timers that are already due."""
@@ -135,7 +135,7 @@ class Run:
             if self.replica.wake_at_us > self.now_us:
                 return
             self._step(Wake())
-        raise AssertionError(f"node {self.node} does not come to rest")
+        raise AssertionError(f"node {self.node} keeps waking up")
 
     def _step(self, input: Input) -> None:
         replica = self.replica
@@ -181,9 +181,10 @@ def act(
 ) -> Done:
     """Apply an event to the node state ``local``.
 
-    The event is the arrival of ``message`` (sender and content), or else "campaign", "commit" (the leader
-    announces chosen slots) or "restart". With ``crash``, the process crashes before any record of the event
-    is synced. A "restart" is a crash between two events. For ``disk``, see ``Local.key``.
+    If ``message`` (sender, content) is given, the event is its arrival. Otherwise ``event`` is "campaign",
+    "commit" (the leader announces chosen slots) or "restart". With ``crash``, the process crashes before any
+    record of the event is synced. A "restart" is a crash between two events. If ``disk`` is set, the new
+    state's key includes the contents of the disk.
     """
     run = local.run(topology)
     sends_before, records_before = len(run.sends), run.records

@@ -1,9 +1,9 @@
-"""Detects messages without further effect, which the exhaustive search leaves out of its states.
+"""Detects messages that can no longer have an effect, so that the exhaustive search can discard them.
 
 A message is *spent* if, now and in every later state, its arrival changes nothing at its receiver and causes
-no message that has an effect. This relies on three things never decreasing, which the search verifies:
-promises, accepted ballots, and the watermark (the slot up to which a node knows its log to be chosen).
-``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
+no message that has an effect. This relies on three values that never decrease: a node's promise, its accepted
+ballots, and its watermark (the slot up to which it knows the log is chosen). The search verifies that
+assumption. ``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
 
 
 def unwanted(message: Message, target: Local, sender: Local, again: bool) -> bool:
-    """Whether a Fetch or Prepare is useless: ``sender`` needs no answer, and it has no other effect.
+    """Whether a Fetch or Prepare would only produce an answer that ``sender`` no longer needs.
 
     ``again`` is true if a node may still restart.
     """

@@ -1,7 +1,7 @@
 """Compares replicas with the reference model (:mod:`consensus.simulation.model`) of their cluster.
 
-Prepared transactions and locks are compared during a run. The whole state is compared at its end, when the
-bank is *at rest*: all requests are answered and no transaction is in doubt.
+Prepared transactions and locks are compared during a run. The whole state is compared at the end of the run,
+when the bank is *at rest*: all requests are answered and no transaction is in doubt.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:
     """Prepared transactions, locks and undo records must follow from the log.
 
     Raises:
-        Violation: they do not.
+        Violation: the replica differs from the model.
     """
     expected = bank.held_at(state.slot)
     cross = state.cross

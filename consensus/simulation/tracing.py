@@ -83,7 +83,7 @@ class Tracer:
         self._slots: dict[NodeId, SlotTrace] = {}
         self._elections: dict[NodeId, ElectionTrace] = {}
         self._submitted: dict[tuple[NodeId, str], int] = {}
-        """When a node received each transaction that it has not answered yet."""
+        """The arrival time of each unanswered transaction, by (node, transaction)."""
         plain = trace.plain_topology(topology.clusters)
         head = trace.header(run=f"sim-{seed}", source="sim", t0=T0_US, topology=plain, seed=seed)
         self._write(_encode(head))
@@ -206,7 +206,7 @@ class Tracer:
         size: int,
         why: str | None = None,
     ) -> None:
-        """Write a message that belongs to no slot or election: an event for each of its transactions."""
+        """Trace a message that is not about a slot or an election. Each transaction in it gets one event."""
         if type(message) in _UNTRACED:
             return
         fields = {"mid": _message_id(source, to, number), "n": source, "to": to, "bytes": size, "why": why}
@@ -271,7 +271,7 @@ def _message_id(source: NodeId, to: NodeId, number: int) -> str:
 
 
 def _dropped(least: int) -> None:
-    """Ignore dropped events: a simulated trace has the same limits, and thus gaps, as a live trace."""
+    """Do not count events that the rate limits drop. Those limits are the same as on a real node."""
 
 
 @contextmanager
@@ -281,6 +281,6 @@ def tracing(path: Path, topology: Topology, seed: int) -> Iterator[Tracer]:
     Raises:
         OSError: the file cannot be written.
     """
-    # Neither name nor time go into the file: the same run gives the same bytes.
+    # Leave the file name and time out of the gzip header, so that the same run gives the same bytes.
     with path.open("wb") as raw, gzip.GzipFile("", "wb", fileobj=raw, mtime=0) as file:
         yield Tracer(topology, seed, lambda line: file.write(line + b"\n"))

@@ -1,8 +1,8 @@
-"""Invariants over all clusters: each transaction ends the same everywhere, and no money is lost or created.
+"""Invariants over all clusters: they agree on every outcome, and no money is lost or created.
 
 Each cluster's model (``model.Bank``) reports the effects of its log here; replicas are not inspected. The
-rules are those of atomic commitment (Gray and Lamport, *Consensus on Transaction Commit*, 2006, 2): no two
-clusters decide a transaction differently, and a commit requires that every cluster is prepared.
+rules are those of atomic commitment (Gray and Lamport, *Consensus on Transaction Commit*, 2006, section 2):
+no two clusters decide a transaction differently, and a commit requires that every cluster is prepared.
 
 Accounts migrate in batches. The source cluster *flips* a batch when it gives up the accounts, and the
 destination *activates* it when it starts to serve them. An *audit cut* is a consistent snapshot of the money
@@ -24,14 +24,17 @@ class WholeBankError(AssertionError):
 
 
 class Part(NamedTuple):
-    """A cluster's prepared legs of a transaction, and (version, balance) of each after a commit."""
+    """One cluster's part of a prepared transaction.
+
+    ``legs`` has flat (account, delta) pairs. ``after`` has each account's (version, balance) after a commit.
+    """
 
     legs: tuple[int, ...]
     after: tuple[int, ...]
 
 
 class Carried(NamedTuple):
-    """Contents of a migrating account; ``epoch`` is its epoch at the new owner."""
+    """Contents of a migrating account; ``epoch`` counts its moves, including this one."""
 
     balance: int
     version: int
@@ -47,7 +50,7 @@ class WholeBank:
         self.committed = 0
         self.aborted = 0
         self.cuts = 0
-        """Number of complete audit cuts, all with the right total."""
+        """Number of completed audit cuts. Each had the right total, since a wrong total raises an error."""
         self.seen_versions: dict[AccountId, list[tuple[int, int]]] = {}
         """For each account, pairs of (time, highest version that any client had received by then)."""
         self._decided: dict[TxId, bool] = {}
@@ -133,7 +136,7 @@ class WholeBank:
         """A client received the outcome of ``tx``.
 
         Raises:
-            WholeBankError: the client received another outcome before, from an earlier owner of the payer.
+            WholeBankError: the cluster that owned the paying account earlier reported a different outcome.
         """
         first = self._reported.setdefault(tx, verdict)
         if first != verdict and tx not in self._forgotten:

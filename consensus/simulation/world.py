@@ -1,7 +1,7 @@
 """A simulated run: processes the event queue, injects faults, starts audits and migrations.
 
-A run is a function of its :class:`Config`. Each cluster has its own checker and clients; ``whole`` checks
-transactions across clusters.
+A run is a function of its :class:`Config`. Each cluster has its own checker and clients; the attribute
+``whole`` checks the invariants that span clusters.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ LOOK_US: Final = 20_000
 """Interval, in virtual time, at which :meth:`World.run_until` polls its condition."""
 STEPS_MAX: Final = 1 << 60
 PLAN: Final = b"moves of the run"
-"""The plan that all migrations of a run belong to."""
+"""The id of the redistribution plan that all migrations of a run belong to."""
 
 
 class World(Hosts):

@@ -84,9 +84,9 @@ class ReplacingWorld(World):
         """The process that a hook is called for."""
         return self._stepping
 
-    def _ended_by_hook(self, act: str, phase: str, node: SimNode, about: Any, other: NodeId = 0) -> bool:
+    def _crashed_by_hook(self, act: str, phase: str, node: SimNode, about: Any, other: NodeId = 0) -> bool:
         self._stepping = node
-        return super()._ended_by_hook(act, phase, node, about, other)
+        return super()._crashed_by_hook(act, phase, node, about, other)
 
     def step(self, node: SimNode, input: Input) -> None:
         self._stepping = node

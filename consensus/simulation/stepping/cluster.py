@@ -37,7 +37,7 @@ NODES: Final = 3
 
 
 class MoveError(Exception):
-    """The move is not possible now. The message is a sentence to which the caller adds the full stop."""
+    """The move is not possible now. The message has no final period; the caller adds it."""
 
 
 class BrokenError(Exception):
@@ -45,7 +45,10 @@ class BrokenError(Exception):
 
 
 class Sent(NamedTuple):
-    """A sent message. ``name`` is its link and type, plus a counter if that pair has occurred before."""
+    """A sent message.
+
+    ``name`` is like ``1-2 Accept``, or ``1-2 Accept 2`` for the second one on that link.
+    """
 
     name: str
     source: NodeId
@@ -75,13 +78,13 @@ class SteppedCluster(ManualCluster):
         self.effects: list[str] = []
         """Sentences that describe the effects of the current move."""
         self.chosen: dict[Slot, dict[bytes, NodeId]] = {}
-        """By slot: the values that nodes have considered chosen, each with the first node to do so."""
+        """By slot: each value that some node has considered chosen, and the first such node."""
         self.answered = False
         """Whether a client has received an outcome."""
         self._meanings: set[tuple[NodeId, NodeId, object]] = set()
         """(source, target, :func:`meaning_of`) of each message in ``sent``, to detect duplicates."""
         self.acting = (1, False)
-        """The node that makes the current move, and whether it restarts."""
+        """The node that makes the current move, and whether that move restarts it."""
         self.payments: list[Item] = []
         """The payments that the client has requested."""
         super().__init__(topology=self.TOPOLOGY)
@@ -134,7 +137,7 @@ class SteppedCluster(ManualCluster):
         replica = self.replica(node)
         self.acting = (node, False)
         if replica.leader is not None:
-            raise MoveError(f"n{node} leads already")
+            raise MoveError(f"n{node} is already the leader")
         election = replica.election
         self._wake_until(
             node, lambda: self.replica(node).leader is not None or election.phase is not Phase.IDLE
@@ -212,7 +215,7 @@ class SteppedCluster(ManualCluster):
                 self.step(node, Wake())
             else:
                 return
-        raise AssertionError(f"n{node} does not come to rest")
+        raise AssertionError(f"n{node} keeps waking up")
 
     def _wake_until(self, node: NodeId, condition: Any) -> None:
         """Advance the clock of ``node`` from timer to timer until ``condition`` holds."""
@@ -289,8 +292,8 @@ class SteppedCluster(ManualCluster):
         entry = replica.acceptor.log.get(message.slot)
         if entry is not None and entry.chosen and entry.value != message.value:
             raise BrokenError(
-                f"n{sent.target} has taken “{words.value(entry.value)}” for chosen in slot {message.slot},"
-                f" and n{sent.source} replaces it by “{words.value(message.value)}”.{self._damage}"
+                f"n{sent.target} considers “{words.value(entry.value)}” chosen in slot {message.slot},"
+                f" and n{sent.source} replaces it with “{words.value(message.value)}”.{self._damage}"
             )
 
     @property

@@ -1,11 +1,9 @@
-"""Exhaustive search of a payment between two clusters, with the real replica code.
+"""Exhaustive search of every way that a payment between two clusters can run, with the real replica code.
 
 Each cluster has one node, so that only two-phase commit is searched; :mod:`consensus.simulation.exhaustive`
 searches Paxos. Messages arrive in any order, late, twice or never. Timeouts expire and processes crash at any
 time, within the bounds of :class:`Budget`. The search is breadth first, so it finds a shortest path to a
-violation, in which one cluster commits the payment and the other cannot.
-
-A node's state depends only on its own events, so each event's effect on it is computed once.
+violation: a state in which one cluster commits the payment and the other cannot.
 
 A node's state depends only on its own events, so each event's effect on it is computed once.
 """
@@ -29,7 +27,7 @@ NODES: Final = (1, 2)
 
 
 class Budget(NamedTuple):
-    """How often each node may restart, and may let ten seconds pass so that its timers expire."""
+    """The number of waits and restarts per node. A wait lets ten seconds pass, so that timers expire."""
 
     waits: int = 1
     restarts: int = 1
@@ -41,8 +39,8 @@ BUDGET: Final = Budget()
 class Local(NamedTuple):
     """A state of one node.
 
-    ``history`` is the first sequence of events found that leads to it. ``used`` counts its waits and
-    restarts. ``payment`` is "open", "prepared" or "committed".
+    ``history`` is the sequence of events by which the search first reached it. ``used`` counts the node's
+    waits and restarts. ``payment`` is "open", "prepared" or "committed".
     """
 
     node: NodeId
@@ -113,7 +111,7 @@ class CommitSearch:
         return self.found
 
     def _events(self, state: State) -> Iterator[tuple[int, Event]]:
-        """All events that are possible in a state, each with the index of its message, or -1."""
+        """All events that are possible in a state, each with the index of its message (-1 if it has none)."""
         for number in state[:2]:
             node, _, used, _ = self._locals[number]
             crashes = (False, True) if used.restarts < self._budget.restarts else (False,)
@@ -140,7 +138,10 @@ class CommitSearch:
         return (step.local, two, sent | step.sent) if event.node == 1 else (one, step.local, sent | step.sent)
 
     def _intern(self, node: NodeId, history: tuple[Event, ...], used: Budget) -> Step:
-        """Assign indexes to the state of ``node`` after ``history`` and to its last event's messages."""
+        """Replay ``history`` on ``node``.
+
+        Assign indexes to the resulting state and the last event's messages.
+        """
         cluster = _OneNode(node)
         for event in history:
             cluster.leaving = []
@@ -210,4 +211,4 @@ def _line(event: Event) -> str:
     what = event.name
     if event.message is not None:
         what = f"{type(event.message).__name__} from node {event.source}: {event.message}"
-    return f"node {event.node}: {what}" + (", and dies before it is on the disk" if event.crash else "")
+    return f"node {event.node}: {what}" + (", then crashes before syncing its disk" if event.crash else "")

@@ -1,4 +1,4 @@
-"""Translates the path to a violation that an exhaustive search found into moves for the stepping page.
+"""Converts a counterexample from an exhaustive search into moves for the site's stepping page.
 
 A move is a short command such as ``deliver 1-2 Accept`` (see :mod:`consensus.simulation.stepping.play`). A
 visitor can follow the moves one by one.
@@ -28,7 +28,7 @@ def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> lis
     """Convert the path ``way`` to moves, under the rules that are currently on.
 
     The moves are played on ``cluster``, which must be fresh (default: three nodes). The last move is returned
-    but not played, since it breaks the bank.
+    but not played, since it causes the violation.
 
     Raises:
         LookupError: the stepped cluster did not send a message of the path.
@@ -63,7 +63,8 @@ def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> lis
 def _content(message: Message, shift: int = 0) -> tuple[Any, ...]:
     """A key for matching a message of the search with one of the stepped cluster.
 
-    ``shift`` is added to slot numbers, because the stepped cluster may have used a slot to open its session.
+    ``shift`` is added to slot numbers, because the stepped cluster may be one slot ahead: it used one to open
+    its client's session.
     """
     if isinstance(message, Commit | Heartbeat | NewViewNotice):
         return (Heartbeat, message.ballot, message.watermark + shift)
@@ -72,9 +73,9 @@ def _content(message: Message, shift: int = 0) -> tuple[Any, ...]:
 
 
 class StepBefore(NamedTuple):
-    """The moves before a violation, and the last one, which breaks the bank.
+    """The moves before a violation, and the last move, which causes it.
 
-    ``hash`` identifies the state before the last move. ``searched`` and ``commit``: see
+    ``hash`` identifies the state before the last move. ``searched`` and ``commit`` are arguments for
     :func:`~consensus.simulation.stepping.play.play`.
     """
 

@@ -131,7 +131,11 @@ class SteppedWorld(World):
         return by_name
 
     def _name(self, pending: Pending) -> str:
-        """The move that triggers an event; empty if the event has no effect and is not next in the queue."""
+        """The name of the move that triggers an event.
+
+        It is empty for an obsolete event (such as a timer of a crashed process), unless that event is next in
+        the queue.
+        """
         _, _, act, argument = pending
         kind = act.__name__
         if kind in _NODE_EVENTS:

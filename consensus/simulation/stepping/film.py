@@ -24,7 +24,7 @@ STEP_US: Final = 20_000
 class Film:
     """The trace of one sequence of moves.
 
-    It has ``now_us`` and ``nodes`` so that it can stand in for the simulator when it calls the tracer.
+    The tracer expects a simulator with ``now_us`` and ``nodes``, so this class passes itself in that role.
     """
 
     def __init__(self, topology: Topology, nodes: dict[NodeId, SimNode]) -> None:

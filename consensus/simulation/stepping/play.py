@@ -40,8 +40,8 @@ def play(
     Args:
         rule: name of the safety rule to switch off; "" for none.
         filmed: also record a trace.
-        commit: use two clusters, which is implied if ``rule`` is a two-phase commit rule.
-        searched: if nonzero, start and check as the exhaustive search does, with this many proposed slots.
+        commit: use two clusters, to show two-phase commit. A two-phase commit ``rule`` implies this.
+        searched: if nonzero, use the exhaustive search's initial state and checks, with this many slots.
 
     With every rule on, a view whose ``end`` is ``broken`` shows a bug in the core.
     """
@@ -112,7 +112,7 @@ def _make(cluster: SteppedCluster, move: str) -> None:
         if not (payer != payee and 1 <= payer <= ACCOUNTS and 1 <= payee <= ACCOUNTS):
             raise MoveError(f"A payment needs two different accounts from 1 to {ACCOUNTS}")
         if not 1 <= amount <= AMOUNT_MAX:
-            raise MoveError(f"An amount is from 1 to {AMOUNT_MAX:,}")
+            raise MoveError(f"The amount must be from 1 to {AMOUNT_MAX:,}")
         cluster.pay(node, payer, payee, amount)
         return
     raise MoveError(f"“{move[:60]}” is not a move")

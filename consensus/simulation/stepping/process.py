@@ -46,7 +46,7 @@ class Request(msgspec.Struct):
 
 
 class OtherRequestError(Exception):
-    """The next request is not about the run that this process keeps, or there is none."""
+    """There are no more requests about the run that this process has replayed."""
 
 
 def main() -> None:

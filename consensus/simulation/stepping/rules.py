@@ -33,7 +33,7 @@ class Rule(NamedTuple):
     """A safety rule, with its texts for the page.
 
     ``sentence`` states the rule, ``source`` cites it, and ``without`` describes the behaviour when it is off.
-    ``switch_off`` removes the rule. ``par`` is the smallest number of moves that then reaches ``goal``.
+    ``switch_off`` removes the rule. ``par`` is the fewest moves in which a visitor can then reach ``goal``.
     """
 
     title: str
@@ -76,7 +76,7 @@ def switched_off(rule: str) -> Iterator[None]:
 
 SIMPLE: Final = "Lamport, Paxos Made Simple"
 COMMIT: Final = "Gray and Lamport, Consensus on Transaction Commit, 3"
-HALF: Final = "Make one cluster commit the payment, and the other not."
+HALF: Final = "Make only one of the two clusters commit the payment."
 RULES: Final[dict[str, Rule]] = {
     "majority-accepts": Rule(
         "Chosen means: accepted by a majority",
@@ -90,7 +90,7 @@ RULES: Final[dict[str, Rule]] = {
         "A promise binds",
         "After a node has promised a ballot, it accepts no proposal with a lower ballot.",
         f"{SIMPLE}, 2.2, P1a",
-        "A node accepts proposals of every leader, whatever it promised.",
+        "A node accepts proposals from any leader, regardless of its promise.",
         6,
         accepts_below_the_promise,
     ),
@@ -120,9 +120,9 @@ RULES: Final[dict[str, Rule]] = {
     ),
     "same-ballot": Rule(
         "Only the chosen value becomes final",
-        "A node that learns that a slot is chosen checks that it holds the chosen value, not an older one.",
+        "When a slot is announced as chosen, a node checks that it holds the chosen value, not an older one.",
         f"{SIMPLE}, 2.3",
-        "A node that learns that a slot is chosen treats any value that it accepted there as chosen.",
+        "When a slot is announced as chosen, a node treats whatever value it accepted there as chosen.",
         7,
         commit_by_slot_alone,
     ),
@@ -165,9 +165,9 @@ RULES: Final[dict[str, Rule]] = {
     ),
     "decision-on-disk": Rule(
         "A decision is written first",
-        "The coordinator has its decision in its log before another cluster learns it.",
+        "The coordinator writes its decision to its log before it tells another cluster.",
         COMMIT,
-        "The coordinator sends its decision at once.",
+        "The coordinator sends its decision before it is in the log.",
         4,
         decision_leaves_before_it_is_chosen,
         HALF,

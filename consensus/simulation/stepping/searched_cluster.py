@@ -1,4 +1,4 @@
-"""A stepped cluster that starts and is checked like the cluster of the exhaustive search.
+"""A cluster for the stepping page, with the same initial state and checks as the exhaustive search.
 
 A visitor can therefore replay a path that the search found, and gets the same violation.
 """

@@ -1,4 +1,4 @@
-"""Two clusters of one node each, and a payment between them, for stepping through two-phase commit alone."""
+"""Two one-node clusters and a payment between them, so that a visitor can step through two-phase commit."""
 
 from __future__ import annotations
 
@@ -78,5 +78,5 @@ def check_payment(paid: str, got: str) -> None:
         )
     if got == "committed" and paid == "open":
         raise BrokenError(
-            f"Account {PAYEE} has got {AMOUNT} that account {PAYER} has not paid: the bank made money."
+            f"Account {PAYEE} has received {AMOUNT} that account {PAYER} has not paid: money was created."
         )

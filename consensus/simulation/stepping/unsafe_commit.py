@@ -1,6 +1,6 @@
 """Patches that each remove one two-phase commit rule from the core, for the stepping page and for tests.
 
-The defect numbers are the ones that the tests use.
+"Defect 19" and the like refer to the table of defects in docs/testing.md.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from consensus.simulation.stepping.unsafe_paxos import Patch
 
 
 def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
-    """Defect 19: the coordinator's leader sends its decision as soon as it makes it, before it is chosen."""
+    """Defect 19: the coordinator's leader sends a decision before Paxos has chosen its log entry."""
     propose = Coordinator._propose
 
     def hasty(self: Coordinator, tx: TxId, row: DecideRow) -> None:

@@ -1,7 +1,7 @@
 """Patches that each remove one Paxos safety rule from the core, for the stepping page and for tests.
 
-The defect numbers are the ones that the tests use. The *watermark* is the slot up to which a log is known to
-be chosen.
+"Defect 1" and the like refer to the table of defects in docs/testing.md. The *watermark* is the slot up to
+which a log is known to be chosen.
 """
 
 from __future__ import annotations

@@ -29,8 +29,8 @@ class Entry(msgspec.Struct):
 class NodeView(msgspec.Struct):
     """A node after the last move.
 
-    ``stands`` is whether it is a candidate. ``moves`` lists its available moves, other than message
-    deliveries.
+    ``stands`` is true if it is a candidate in an election. ``moves`` lists its available moves, other than
+    message deliveries.
     """
 
     id: NodeId
@@ -58,7 +58,7 @@ class MessageView(msgspec.Struct):
 
 
 class Turn(msgspec.Struct):
-    """A move and its effects. ``sent``: names of the messages that it caused."""
+    """A move and its effects. ``sent`` has the names of the messages that it caused."""
 
     move: str
     effects: list[str]
@@ -78,13 +78,13 @@ class RunView(msgspec.Struct):
 
 
 class View(msgspec.Struct):
-    """The cluster after all moves, or after the move that ended the play.
+    """The cluster after all moves, or after the move that ended the game.
 
-    ``end`` is empty if the play can continue. Otherwise ``reason`` explains the ending, which is one of:
+    ``end`` is empty if more moves are possible. Otherwise ``reason`` explains the ending, which is one of:
 
     * ``broken``: a safety property is violated, or an assertion of the core failed.
     * ``impossible``: the last move cannot be made.
-    * ``kept``: the safety rule is on, and has changed the result of the last move.
+    * ``kept``: the moves were replayed with the safety rule on, and it changed the last move's result.
     * ``over``: the simulated run ends here without a violation.
 
     ``hash`` is a hash of the rest of the view, without the trace.

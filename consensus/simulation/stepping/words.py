@@ -95,7 +95,7 @@ def message(found: Message) -> str:
         case Accepted():
             return f"I have accepted slot {found.slot} in {found.ballot}."
         case Commit() | Heartbeat() | NewViewNotice():
-            return f"I lead in {found.ballot}. All up to slot {found.watermark} is chosen."
+            return f"I lead in {found.ballot}. Everything up to slot {found.watermark} is chosen."
         case Fetch():
             return f"Send me what is chosen in slots {found.first} to {found.last}."
         case Chosen():
@@ -111,7 +111,7 @@ def message(found: Message) -> str:
         case TxAck():
             return "I have applied the decision."
         case TxResolve():
-            return "What is decided about the payment?"
+            return "What was decided about the payment?"
         case Submit():
             return f"Change {'; '.join(_legs(item.legs) for item in found.items)}."
         case Read():
@@ -132,7 +132,7 @@ def move_in_words(move: str) -> str:
     if name == "deliver":
         link, _, kind = rest.removesuffix(" crash").partition(" ")
         source, _, target = link.partition("-")
-        crash = f", then n{target} crashes before its disk has written" if rest.endswith(" crash") else ""
+        crash = f", then n{target} crashes before syncing its disk" if rest.endswith(" crash") else ""
         return f"{kind} from n{source} arrives at n{target}{crash}"
     if name == "pay":
         node, accounts, amount = [*rest.split(" "), "", ""][:3]
@@ -183,7 +183,7 @@ def event(node: int, found: Event) -> str:
     """Describe a trace event; empty for events that only repeat a record or a message."""
     fields = dict(found.fields)
     if found.kind == "paxos.chosen":
-        return f"takes everything up to slot {fields['s']} for chosen"
+        return f"considers everything up to slot {fields['s']} chosen"
     if found.kind == "paxos.leader" and fields["leader"] == node:
         return "leads"
     return ""
