@@ -1,4 +1,4 @@
-"""Explains in one sentence why each replica has its balance of an account.
+"""Explains in one sentence the balance that each replica shows for an account.
 
 The explanation is derived from the transfers that changed the account, and from which nodes missed them.
 """
@@ -13,13 +13,13 @@ import msgspec
 from consensus.protocol.types import NodeId
 
 CHANGES_SHOWN: Final = 3
-"""Maximum number of transfers that a sentence names; it counts the others."""
+"""Maximum number of transfers that a sentence lists. The rest are only counted."""
 
 
 class Change(msgspec.Struct, frozen=True):
     """The effect of a committed transfer on one account.
 
-    ``at`` is an increasing number: a time, or the index of a command. ``text`` names the transfer.
+    ``at`` orders the changes; it is a time or the index of a command. ``text`` names the transfer.
     """
 
     at: float
@@ -28,9 +28,9 @@ class Change(msgspec.Struct, frozen=True):
 
 
 class Absence(msgspec.Struct, frozen=True):
-    """A node that has applied no change since ``since``.
+    """A node that has missed every change whose ``at`` is ``since`` or later.
 
-    ``cause`` is the phrase between the node and its missed changes, such as ``failed before``.
+    ``cause`` gives the reason as a phrase, such as ``failed before`` in "n2 failed before (3, 4, 1)".
     """
 
     node: NodeId
@@ -42,6 +42,8 @@ def why_balance(
     held: Mapping[NodeId, int], first: int, changes: Sequence[Change], absences: Iterable[Absence] = ()
 ) -> str:
     """One sentence, like ``n2 has 8, the others 9: n2 failed before (3, 4, 1)``.
+
+    In the example, (3, 4, 1) is a transfer of 1 from account 3 to account 4.
 
     Args:
         held: the current balance by replica; at least one.

@@ -5,8 +5,9 @@ events produce). It is either a *ring*, a folder of segment files whose oldest o
 file. :mod:`consensus.trace.reader` uses the blocks to seek.
 
 Each segment of a ring is one block. A single file, which may hold a gibibyte of uncompressed data, is divided
-into blocks at the first seek. If :func:`members` wrote the file, blocks start at gzip members. Otherwise each
-block keeps a copy of the decompressor's state at its start.
+into blocks at the first seek. A gzip file can consist of several independently compressed *members*. If the
+file was written that way (by :func:`members`), each block starts at a member. Otherwise each block keeps a
+copy of the decompressor's state at its start.
 
 The most recently used indexes stay in memory. An index is also stored in a file next to the recording, unless
 it contains decompressor states, which cannot be serialized.
@@ -38,22 +39,22 @@ PIECE_BYTES: Final = 1 << 18
 PACKED_BYTES: Final = 1 << 14
 """Bytes that are read at a time from a compressed file."""
 LINE_BYTES_MAX: Final = 16 << 20
-"""A longer line counts as damage; a keyframe of a full state is far smaller."""
+"""A longer line means that the file is corrupt. Even the largest keyframe is far smaller."""
 RARE_MAX: Final = 64
 """A block's :class:`Digest` holds the events of a kind only if there are at most this many."""
 DIGEST_BYTES_MAX: Final = 1 << 15
 SEGMENTS_MAX: Final = 700
 """Maximum number of segments whose digests are cached.
 
-The site keeps slightly fewer on disk (five full rings).
+That is slightly more than the site keeps on disk (five full rings).
 """
 FILES_MAX: Final = 4
 """Maximum number of single files whose index is cached.
 
 One index takes up to 15 MB: 128 blocks, each with a 40 KB decompressor state, a digest and a compressed
-state.
+snapshot of the displayed state.
 """
-TAIL_BUNCHES: Final = 40
+TAIL_CHUNKS: Final = 40
 """Number of chunks that :func:`ending` keeps from the end of a file.
 
 They hold a few MB, which is more than the distance between two keyframes.
@@ -65,8 +66,8 @@ class Line(msgspec.Struct, gc=False):
     """The fields that are decoded from every line.
 
     ``v``, the schema version, is set only in headers, and ``k``, the kind, only in events. A keyframe has
-    neither. ``q`` is the order number. ``ts`` is the highest time up to this line, because the clocks of
-    nodes differ slightly.
+    neither. ``q`` is the event's order number in the run. ``ts`` is the highest timestamp up to this line.
+    The line's own timestamp could go backwards, because the nodes' clocks differ slightly.
     """
 
     ts: int = 0
@@ -108,7 +109,7 @@ class Block(NamedTuple):
     """The lines of a file from ``place`` on.
 
     Attributes:
-        start: the position before the block; None if it is unknown, because no keyframe is written yet.
+        start: the position before the block; None if unknown (no keyframe has been written yet).
         keyframe: the position of the first keyframe in the block; None if there is none.
         lines: the number of lines; None for all up to the end of the file.
         digest: the block's digest; None until it is needed.
@@ -144,12 +145,13 @@ def malformed(error: msgspec.DecodeError) -> TraceError:
 class _Decompressor:
     """Reads the uncompressed data of a file in pieces, up to the end or to damaged gzip data."""
 
-    def __init__(self, file: IO[bytes], place: Place, *, is_packed: bool) -> None:
+    def __init__(self, file: IO[bytes], place: Place, *, is_gzip: bool) -> None:
         self._file = file
-        self._is_gzip = is_packed
+        self._is_gzip = is_gzip
         self._inflate = zlib.decompressobj(GZIP) if place.inflate is None else place.inflate.copy()
         self.member: int | None = None
-        """The offset of the gzip member that starts with the last piece; None if none does."""
+        """If the last piece read was the start of a gzip member, that member's file offset; otherwise None.
+        """
         file.seek(place.offset)
 
     def place(self) -> Place:
@@ -179,8 +181,8 @@ class _Decompressor:
 
 
 def raw(block: Block) -> Iterator[bytes]:
-    """The complete lines of a block, without line ends; none if the ring has dropped the segment."""
-    return islice((raw for bunch in _chunks(block) for raw in _split(bunch)), block.lines)
+    """The complete lines of a block, without newlines. Yields nothing if the segment has been deleted."""
+    return islice((raw for chunk in _chunks(block) for raw in _split(chunk)), block.lines)
 
 
 def read(block: Block) -> Iterator[tuple[Line, bytes]]:
@@ -219,7 +221,7 @@ def _chunks(block: Block) -> Iterator[bytes]:
     except FileNotFoundError:
         return
     with file:
-        source = _Decompressor(file, block.place, is_packed=block.path.suffix == ".gz")
+        source = _Decompressor(file, block.place, is_gzip=block.path.suffix == ".gz")
         skip = block.place.skip
         rest = b""
         while piece := source.next():
@@ -312,7 +314,7 @@ def ending(path: Path) -> Point:
     stored = index_file.load(path, _stamp(path), list[_StoredBlock])
     if stored:
         return stored[-1].digest.end
-    tail = deque(_chunks(Block(path)), TAIL_BUNCHES)
+    tail = deque(_chunks(Block(path)), TAIL_CHUNKS)
     lines = [line for line, _ in _timed(tail, 0)]
     if any(not line.k and not line.v for line in lines):
         return Point(lines[-1].ts, lines[-1].q)
@@ -364,7 +366,7 @@ def _read_blocks(path: Path) -> list[Block]:
 def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
     """Yield a file's lines, about :data:`BLOCK_BYTES` at a time, each with the place of the next block."""
     with path.open("rb", buffering=0) as file:
-        source = _Decompressor(file, Place(), is_packed=path.suffix == ".gz")
+        source = _Decompressor(file, Place(), is_gzip=path.suffix == ".gz")
         chunks: list[bytes] = []
         rest = b""
         size = 0
@@ -391,15 +393,15 @@ def members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:
     The result is a normal gzip file. This yields after each line, so that the caller can limit the size.
     """
     rest = iter(lines)
-    is_over = False
-    while not is_over:
+    is_done = False
+    while not is_done:
         size = 0
-        is_over = True
+        is_done = True
         with gzip.GzipFile(fileobj=file, mode="wb", compresslevel=6, mtime=0) as member:
             for line in rest:
                 member.write(line)
                 yield
                 size += len(line)
                 if size >= MEMBER_BYTES:
-                    is_over = False
+                    is_done = False
                     break

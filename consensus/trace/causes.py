@@ -1,8 +1,8 @@
 """Sets the ``cause`` field of trace events to the order number (``q``) of the event that led to them.
 
-A node does not know order numbers, because they are assigned when the events of all nodes are merged. So it
-numbers its own events in ``ns``, and puts the ``ns`` of the cause in ``by``. The cause of a received message
-is its send event, if that was reported earlier.
+A node does not know order numbers, because they are assigned when the events of all nodes are merged. So a
+node numbers its own events in the field ``ns``, and names a cause by putting that cause's ``ns`` in the field
+``by``. The cause of a received message is its send event, if that was reported earlier.
 """
 
 from __future__ import annotations
@@ -22,10 +22,16 @@ class Causes:
     def __init__(self) -> None:
         self._numbers: dict[tuple[Any, ...], int] = {}
         self._older: dict[tuple[Any, ...], int] = {}
-        """The previous dict. Replacing a whole dict is faster than deleting its oldest entries one by one."""
+        """The previous ``_numbers``.
+
+        Replacing a whole dict is faster than deleting its oldest entries one by one.
+        """
 
     def link(self, event: dict[str, Any]) -> None:
-        """Replace ``by`` of a numbered event by ``cause``, if the cause is known."""
+        """Remove the event's ``by`` field, and set ``cause`` if the cause is known.
+
+        The event must have ``q``.
+        """
         kind = event.get("k")
         by, mid, node_number = event.pop("by", None), event.get("mid"), event.get("ns")
         cause = None
@@ -51,6 +57,6 @@ class Causes:
 
 
 def _event_key(event: dict[str, Any], number: int) -> tuple[Any, ...]:
-    """A key for an event: the reporting node, the bank's incarnation, and the node's number for the event."""
+    """A key for an event: the reporting node, the bank's incarnation, and the event's ``ns``."""
     reporter = event.get("to") if event.get("k") == "msg.recv" else event.get("n")
     return str(reporter), str(event.get("inc")), number

@@ -32,8 +32,8 @@ def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
         TraceError: the file is damaged, its uncompressed size is too large, or a line is too long.
     """
     buffered = io.BufferedReader(cast("io.RawIOBase", file))
-    is_packed = buffered.peek(2)[:2] == b"\x1f\x8b"
-    readline = _readline(gzip.GzipFile(fileobj=buffered) if is_packed else buffered)
+    is_gzip = buffered.peek(2)[:2] == b"\x1f\x8b"
+    readline = _readline(gzip.GzipFile(fileobj=buffered) if is_gzip else buffered)
     total = 0
     number = 0
     while True:
@@ -74,8 +74,8 @@ def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
     """Yield the header and the events of a recording, compressed or not, as they are validated.
 
     A keyframe is a snapshot of the state that the events produce. The file's keyframes are replaced by new
-    ones computed from its events, so that a seek cannot show a false state. A recording whose beginning was
-    dropped keeps its first keyframe, because the events before it are missing.
+    ones computed from its events, so that a seek cannot show a false state. A truncated recording keeps its
+    first keyframe, because the events before it are missing.
 
     Raises:
         TraceError: a line does not conform to schema v1; the text names the line and the field.

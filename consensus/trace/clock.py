@@ -1,4 +1,4 @@
-"""The clock for time stamps of events and for rate limits: the system's, or that of a simulation."""
+"""The clock for event timestamps and rate limits: either the system clock or a simulated one."""
 
 from __future__ import annotations
 

@@ -17,9 +17,9 @@ NOTABLE: Final = FAULTS | {"paxos.leader", "experiment", "bench.phase", "mig.don
 """The kinds that the summary examines. They are rare, so the index finds them without a full scan."""
 NOTABLE_MAX: Final = 20_000
 FIRST_EVENTS: Final = 5_000
-"""This many events from the start are searched for the first report of every node."""
+"""The number of initial events in which to look for each node's first status report."""
 BEFORE_US: Final = 1_000_000
-"""A recording opens this long before the first notable event, to show the bank before it."""
+"""Playback starts this long before the first notable event, so that the viewer sees the earlier state."""
 TITLES_MAX: Final = 2
 LATEST_US: Final = 2**63 - 1
 
@@ -28,10 +28,10 @@ class Contents(msgspec.Struct, frozen=True):
     """A summary of a recording.
 
     Attributes:
-        opens: the time at which the page should open the recording, in UTC microseconds: every node is known
-            by then, and the first notable event follows. It may be before the start of a truncated recording.
-            The recording of a graded test set opens where the program first lost a point.
-        titles: the titles of the first :data:`TITLES_MAX` experiments, or that of a graded test set.
+        opens: where playback should start, in UTC microseconds. That is after all nodes have reported, just
+            before the first notable event. In a truncated recording, it may precede the first event.
+            For a graded test set, playback starts where the student's program first lost a point.
+        titles: the titles of the first :data:`TITLES_MAX` experiments, or the name of a graded test set.
         faults, elections: the numbers of faults and elections.
         seed: the seed of a simulated run; None for others.
     """
@@ -89,7 +89,7 @@ def contents_of(recording: Recording) -> Contents:
 
 
 def _category(event: Mapping[str, Any]) -> str:
-    """The category in which an event is counted; "" for a repeated event."""
+    """The category in which an event is counted; "" if another event reports the same occurrence."""
     kind = event["k"]
     if kind in FAULTS:
         return "fault"

@@ -52,9 +52,9 @@ class CopyOnWrite:
         return value  # type: ignore[no-any-return]
 
     def row(self, name: str, fresh: dict[str, Any], limit: int, back: int) -> dict[str, Any] | None:
-        """The map with the time ``fresh["ts"]`` in the list ``name``, which is ordered by time; writable.
+        """The writable row of the time series ``name`` whose ``ts`` equals ``fresh["ts"]``.
 
-        If that time is newer than all others, ``fresh`` is appended. Only the last ``back`` maps are
+        If that time is newer than all others, ``fresh`` is appended. Only the last ``back`` rows are
         searched; the result is None if none of them has that time.
         """
         rows = self.state[name]
@@ -76,7 +76,7 @@ class CopyOnWrite:
         return value
 
     def push(self, name: str, value: Any, limit: int) -> None:
-        """Append to a list, and drop its oldest entries above ``limit``."""
+        """Append to a list, and keep only its last ``limit`` entries."""
         items = self.part(name)
         items.append(value)
         if len(items) > limit:

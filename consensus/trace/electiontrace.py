@@ -1,7 +1,7 @@
 """Traces the messages and events of elections at one node, and links each to its cause.
 
-Elections are rare, so all of them are traced. The cause is given in the field ``by``, as the node's number
-for an earlier event.
+Elections are rare, so all of them are traced. A node numbers its events, and an event's ``by`` field holds
+the number of the event that caused it.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ class ElectionTrace:
         self._record_event = tell
         self._drop = drop
         self._numbers: dict[tuple[str, tuple[int, ...]], int] = {}
-        """The numbers of recent events, by (name, ballot), for use as causes. "got X" names a received X."""
+        """The numbers of recent events, by (name, ballot), for use as causes.
+
+        A received message has a name like "got prepare".
+        """
         self._second = 0
         self._events = 0
 

@@ -1,4 +1,4 @@
-"""Trace schema v1: kinds, their fields, validation and numbering (docs/trace.md).
+"""Trace schema v1: the kinds of events, their fields, validation and numbering (docs/trace.md).
 
 An event is a JSON object. Live pages, recordings and simulations use the same events, and every kind is
 defined here. Times (``ts``) are in UTC microseconds; ``window`` is in milliseconds.
@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 
 SCHEMA_VERSION: Final = 1
 JUDGED: Final = "judged"
-"""The source of a recording in which a third-party program, run by the course's judge, acted as the bank."""
+"""The ``src`` of a recording in which the course's autograder tests a third-party program."""
 SOURCES: Final = ("live", "replay", "sim", JUDGED)
 
 TraceEvent = dict[str, Any]
@@ -94,9 +94,9 @@ class Kind(NamedTuple):
     """The definition of a kind.
 
     Attributes:
-        required, optional: the fields besides ``k`` and ``ts``, with their type names of this module.
+        required, optional: the fields besides ``k`` and ``ts``, each with a type name from ``_TYPES``.
         notable: whether the event feed shows such events; ``narrate`` has a sentence for them.
-        step: whether only the page of a transaction shows such events; these need a sentence, too.
+        step: whether such events appear only on a transaction's page; ``narrate`` has sentences for them too.
     """
 
     required: Mapping[str, str]
@@ -128,17 +128,19 @@ _EPOCHS: Final = {"epochs": "list"}
 _SEARCH: Final = {"trial": "flag", "method": "text"}
 
 KINDS: Final[dict[str, Kind]] = {
-    # Messages. In all three kinds, `n` is the sender and `to` the receiver. A message that carries fully
-    # traced transactions has one event for each of them, with `tx`. Messages within a cluster also have `b`
-    # (ballot), `s` (slot; for a commit, the last one), `w` (the log is chosen up to this slot), `again`
-    # (slots of the accepted values in a promise), and `first` and `last` (slots that a NEW-VIEW proposes
-    # again). `body` is the text of a message between nodes of a third-party program.
+    # Messages. In all three kinds, `n` is the sender and `to` the receiver. A message has one event, with
+    # `tx`, for each fully traced transaction that it carries. Messages within a cluster may also have:
+    #   `b`, `s`: the ballot and the slot (for a commit, the last slot that it covers)
+    #   `w`: the slot up to which the log is chosen
+    #   `again`: in a promise, the slots that have accepted values
+    #   `first`, `last`: in a NEW-VIEW, the range of slots that the new leader re-proposes
+    # `body` is the text of a message between nodes of a third-party program.
     "msg.send": Kind(_MESSAGE, _HEAD, step=True),
     "msg.recv": Kind(_MESSAGE, _HEAD, step=True),
     "msg.drop": Kind(_MESSAGE, {"why": "text"} | _HEAD, step=True),
     # Paxos within a cluster. `silent`: the leader that has sent nothing for `since_ms`; `quorum`: the nodes
-    # that promised; `again`: slots that are proposed again because promises had their values. All slots up to
-    # the `s` of `paxos.chosen` are chosen.
+    # that promised; `again`: slots that the new leader re-proposes, because promises reported values for
+    # them. `paxos.chosen` means that every slot up to `s` is chosen.
     "paxos.ballot": Kind(
         {"n": "int", "b": "ballot"}, {"why": "text", "since_ms": "number", "silent": "int"}, notable=True
     ),
@@ -185,10 +187,9 @@ KINDS: Final[dict[str, Kind]] = {
     # Here, `b` is the node at the other end of the link, not a ballot.
     "link.cut": Kind(_LINK, {"delay": "number", "loss": "number", "what": "text"}, notable=True),
     "link.heal": Kind(_LINK, notable=True),
-    # Migrations and the partitioner. `map.epoch`: the cluster of the node owns `accounts` now. `epochs`: for
-    # each of them, the number of its moves so far; of two claims about an account, the one with the higher
-    # epoch is valid. `map.moved`: owners that the site has learned without an event; `rows` is flat:
-    # account, cluster, epoch.
+    # Migrations. `map.epoch` reports that the node's cluster now owns `accounts`. `epochs` counts how often
+    # each account has moved; if two reports disagree, the higher epoch wins. `map.moved` reports owners that
+    # the site learned about without an event; its `rows` is a flat list of (account, cluster, epoch).
     "map.epoch": Kind({"epoch": "int"}, {"accounts": "list"} | _EPOCHS, step=True),
     "map.moved": Kind({"rows": "list"}, step=True),
     "mig.plan": Kind({"plan": "text"}, {"moves": "int"}, notable=True),
@@ -359,7 +360,7 @@ def header(
         TraceError: ``source`` is unknown.
     """
     if source not in SOURCES:
-        raise TraceError(f"src: {source!r} is none of {', '.join(SOURCES)}")
+        raise TraceError(f"src: {source!r} is not one of {', '.join(SOURCES)}")
     return {
         "v": SCHEMA_VERSION,
         "run": run,

@@ -1,9 +1,10 @@
 """Exports to Chrome trace JSON (the Trace Event Format), for Perfetto and chrome://tracing.
 
-Each cluster is shown as a process, and so is the site. Each node is a thread, on which a slice shows its time
-as leader. A node has further threads, called *lanes* here, for activities that overlap: slots from accepted
-to applied, locks, transactions from arrival to reply, and downtimes. Messages are short slices connected by
-arrows. Aggregated counts become counters. Times are in microseconds since the start of the recording.
+The viewer draws processes, threads and *slices* (time spans). Each cluster becomes a process, and so does the
+site. Each node becomes a thread, with a slice for each of its terms as leader. A node has extra threads,
+called *lanes* here, for activities that can overlap: slots (from accepted to applied), locks, transactions
+(from arrival to reply) and downtimes. Messages are short slices connected by arrows. Aggregated counts become
+counters. Times are in microseconds since the start of the recording.
 """
 
 from __future__ import annotations

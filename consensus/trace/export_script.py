@@ -1,9 +1,9 @@
-"""Exports users' transfers and commands as a script for the shell, as REST requests, or as a test set.
+"""Exports users' transfers and commands as a ``bankshell`` script, as REST requests, or as a test set.
 
 The export contains the transfers that people made through forms, single requests and the shell. Their session
-ids start with ``KEPT_PREFIX``, so they are always traced. It also contains the successful commands to nodes,
-links and the bank. It omits reads, which are not traced, and the transfers of benchmarks, experiments and
-background traffic.
+ids start with ``KEPT_PREFIX``, so they are always traced. The export also contains the operator commands that
+succeeded, such as failing a node, cutting a link or resetting the bank. It omits reads, which are not traced,
+and the transfers of benchmarks, experiments and background traffic.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def acts(events: Iterable[TraceEvent]) -> Iterator[Act]:
 def _arguments(event: TraceEvent) -> dict[str, Any]:
     """Validate and return a command's arguments.
 
-    Earlier versions did not validate them on upload.
+    This is needed because earlier releases did not validate them when a recording was uploaded.
 
     Raises:
         TraceError: the arguments are invalid.
@@ -62,7 +62,7 @@ def _arguments(event: TraceEvent) -> dict[str, Any]:
 
 
 def _nothing_to_export() -> TraceError:
-    return TraceError("this section has no transfer or command of a person, so there is nothing to copy")
+    return TraceError("this section has no transfers or commands from users, so there is nothing to copy")
 
 
 def _time_text(ts: int) -> str:
@@ -86,7 +86,7 @@ def shell(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) ->
     empty = True
     for act in acts(events):
         if empty:
-            yield _title(header) + "# flush sets the balances back first\nflush\n"
+            yield _title(header) + "# flush resets the balances first\nflush\n"
         empty = False
         args = act.args
         if act.name == "transfer":

@@ -30,7 +30,7 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
     """
     exported = [event for event in events if event["k"] not in _OMITTED_KINDS]
     if not exported:
-        raise TraceError("this section has no event of a node")
+        raise TraceError("this section has no node events")
     if len(exported) > EVENTS_MAX:
         raise TraceError(f"{len(exported)} events are too many for ShiViz; narrow it down to {EVENTS_MAX}")
     clocks: dict[str, dict[str, int]] = defaultdict(dict)

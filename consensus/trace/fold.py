@@ -1,9 +1,10 @@
 """Computes the state that a page shows by folding (reducing) trace events, as a pure function.
 
 ``static/js/reducer.js`` is the same function for the browser, which folds live events. The Python version
-computes keyframes (snapshots of the state inside a recording), and states for seeks and for the REST API.
-Both must return the same JSON value, even when they start from a keyframe; the fixtures in tests/data/traces
-test that. So the functions use no clock and no rounding, iterate in a defined order, and bound every list.
+computes keyframes (snapshots of the state inside a recording), the state after a seek, and the state that the
+REST API returns. Both must return the same JSON value, even when they start from a keyframe; the fixtures in
+tests/data/traces test that. So the functions use no clock and no rounding, iterate in a defined order, and
+bound every list.
 
 A state is never modified. Handlers change a ``draft`` (:class:`~consensus.trace.copy_on_write.CopyOnWrite`),
 which copies each part before its first change. :mod:`consensus.trace.events` explains the fields of events.
@@ -24,7 +25,7 @@ SERIES_MAX: Final = 180
 SERIES_US: Final = 1_000_000
 """Width of a bucket in ``series``."""
 SERIES_BACK: Final = 5
-"""Counts that arrive late are still added if their bucket is among this many latest ones."""
+"""Counts that arrive late are still added if their bucket is one of the last ``SERIES_BACK``."""
 
 _NO_BALLOT: Final = [0, 0]
 _COUNTS: Final = ("committed", "aborted", "reads", "refused")
@@ -170,7 +171,7 @@ def _ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     cluster = draft.entry("clusters", str(node["cluster"]))
     if cluster is None or ballot[1] != event["n"] or ballot < cluster["ballot"]:
         return
-    # The feed shows a candidacy even if a follower of the new leader has reported the election before.
+    # The feed shows a candidacy even if a follower has already reported that this candidate won.
     if ballot > cluster["ballot"]:
         cluster["election"] = {"n": event["n"], "b": ballot, "ts": event["ts"]}
     _add_to_feed(draft, event)
@@ -193,7 +194,7 @@ def _leader(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _prefer_leaders_report(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Replace a follower's report of a new leader in the feed by the leader's own, which has more details."""
+    """If the feed has a follower's report of this new leader, replace it with the leader's detailed one."""
     feed = draft.part("feed")
     for index in range(len(feed) - 1, -1, -1):
         entry = feed[index]

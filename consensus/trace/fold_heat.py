@@ -13,7 +13,7 @@ from consensus.trace.events import HEAT_WINDOW_US, TraceEvent
 ROWS_MAX: Final = 30
 """Enough rows for the last minute."""
 ROWS_BACK: Final = 3
-"""Counts that arrive late are still added if their row is among this many latest ones."""
+"""Counts that arrive late are still added if their row is one of the last ``ROWS_BACK``."""
 TOP_MAX: Final = 60
 """Maximum number of accounts in a row, from all nodes together."""
 

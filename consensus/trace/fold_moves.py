@@ -1,7 +1,7 @@
 """Folds the events about timers, account migrations and the partitioner into the displayed state.
 
-:mod:`consensus.trace.fold` calls these handlers. An account's *epoch* counts its moves between clusters, so
-of two reports about its owner, the one with the higher epoch is newer.
+:mod:`consensus.trace.fold` calls these handlers. An account's *epoch* counts its moves between clusters. If
+two reports disagree about its owner, the higher epoch wins.
 """
 
 from __future__ import annotations

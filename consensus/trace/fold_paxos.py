@@ -7,7 +7,7 @@
   lower ones are, so one event may change several slots.
 * ``views``, by ballot: the candidate, its reason, the nodes that promised, and the result.
 * ``messages`` (about slots) and ``elections`` (messages of elections), in the order of their first event.
-  ``sent`` and ``got`` are times, 0 if that end has reported nothing.
+  ``sent`` and ``got`` are the times of sending and receipt, or 0 if not reported.
 * ``pace``: the last chosen and applied slot of each node, for each quarter of a second.
 """
 
@@ -190,8 +190,8 @@ def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
 def message(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``msg.send``, ``msg.recv`` and ``msg.drop`` between the nodes of a cluster.
 
-    All messages of a third-party program are stored. Of this bank's messages, only those about slots and
-    elections are.
+    All messages of a third-party program are stored. For this bank, only messages about slots and elections
+    are stored.
     """
     if event["m"] in _ELECTION:
         name = "elections"
@@ -230,7 +230,7 @@ def _is_third_party(draft: CopyOnWrite, node: int) -> bool:
 
 
 def _find(messages: list[dict[str, Any]], mid: str) -> int:
-    """The index of the message that the other end has reported; -1 if there is none."""
+    """The index of the entry for message ``mid``; -1 if neither sender nor receiver has reported it yet."""
     if not mid:
         return -1
     for index in range(len(messages) - 1, max(-1, len(messages) - 1 - MESSAGES_BACK), -1):

@@ -1,4 +1,4 @@
-"""Stores the index of a recording's file next to it, for later processes.
+"""Stores the index of a recording in a file next to the recording, so that other processes can reuse it.
 
 The index lets :mod:`consensus.trace.blocks` seek in a recording. The file is only a cache: if it is missing,
 damaged, out of date or cannot be written, the index is built again.

@@ -1,7 +1,7 @@
-"""Extracts the fields that a trace shows of a Paxos message: ballot, slot and watermark.
+"""Extracts from a Paxos message the fields that a trace shows: ballot, slot and watermark.
 
-A watermark is the slot up to which the log is known to be chosen. The fields are read from the encoded
-message when it is sent, without copying its values, and from the decoded message when it is received.
+A watermark is the slot up to which the log is known to be chosen. The sender reads the fields from the
+encoded bytes, without copying the proposed value. The receiver reads them from the decoded message.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ _decode: Final = msgspec.msgpack.Decoder(
 ).decode
 
 TELLS_CHOSEN: Final = frozenset(("commit", "heartbeat"))
-"""Messages whose only relation to a slot is that they report it as chosen."""
+"""Messages that have no slot field, and only report how far the log is chosen."""
 
 
 def _promise(message: paxos.Promise) -> Head:

@@ -4,8 +4,9 @@
 event, ``course`` adds its meaning, and ``paper`` adds a reference. If the last two have no template for an
 event, they use the plain sentence.
 
-A kind may have several variants per level, and the first one that matches is used. A variant matches if the
-event has the values in its ``if``, and the fields in its ``has`` are present and not empty.
+A kind of event may have several template variants per level, and the first matching variant is used. A
+variant's ``if`` lists field values that the event must have, and its ``has`` lists fields that must not be
+empty.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ A recording holds events and *keyframes*, which are snapshots of the state that 
 at any point is computed by folding the events after the last keyframe (:mod:`consensus.trace.fold`). ``q`` is
 an event's order number.
 
-A recording may still be in progress, or interrupted by a crash. So an incomplete last line or gzip member
-marks the end of the segment and is not an error.
+A recording may still be in progress, or interrupted by a crash. So an incomplete last line, or truncated gzip
+data, is treated as the end of the segment and not as an error.
 """
 
 from __future__ import annotations
@@ -124,9 +124,8 @@ class Recording:
     def having(self, part: bytes, after: int = 0, quiet: int | None = None) -> Iterator[TraceEvent]:
         """The events with ``q > after`` whose line contains ``part``, in order.
 
-        Other lines are not decoded.
-
-        If ``quiet`` is given, the search stops when that many lines follow a match without another match.
+        Other lines are not decoded. If ``quiet`` is given, the search stops once that many lines have passed
+        since the last match.
         """
         lines_since_match = 0
         has_matched = False
@@ -181,8 +180,8 @@ class Recording:
     def _blocks_for_state(self, name: str, value: int) -> Sequence[Block]:
         """The blocks to read for the state at which the field ``name`` reaches ``value``.
 
-        They start at the last block that has a keyframe or a cached state by then, or else at the first
-        block.
+        Reading starts at the last block with a keyframe or a cached state at or before that point. If there
+        is no such block, it starts at the first one.
         """
         all_blocks = self._blocks()
         first = len(all_blocks) - len(

@@ -1,8 +1,8 @@
-"""Records a run in a folder: gzipped newline-delimited JSON in a bounded ring of segments.
+"""Records a run's trace events in a folder, as a ring of gzipped segment files with one JSON value per line.
 
 Every segment starts with the header and a *keyframe*, a snapshot of the state that the events so far have
-produced. So the rest stays readable when the oldest segments are dropped. Calls block on the disk; the site
-makes them from a thread, one at a time.
+produced. When the ring is full, the oldest segments are dropped, and the keyframes keep the rest readable.
+Calls block on the disk; the site makes them from a thread, one at a time.
 """
 
 from __future__ import annotations
@@ -43,8 +43,7 @@ class Recorder:
         folder: created if it does not exist; must not contain another recording.
         header: the result of :func:`consensus.trace.events.header`.
         segment_bytes: uncompressed size after which a new segment starts.
-        ring_bytes: maximum compressed size of all segments; the oldest ones are dropped first, the last one
-            never.
+        ring_bytes: maximum compressed size of all segments. The newest segment is never dropped.
         keyframe_events: number of events between keyframes.
 
     Raises:
@@ -162,7 +161,7 @@ class Recorder:
         self._file = None
 
     def _trim(self) -> bool:
-        """Drop the oldest segments until the rest fit the limit. Returns whether segment 1 is deleted."""
+        """Drop the oldest segments until the rest fit the limit. Returns whether any was ever dropped."""
         segments = sorted(self.folder.glob(f"*{SEGMENT_SUFFIX}"))
         sizes = [os.path.getsize(path) for path in segments]
         total = sum(sizes)

@@ -142,7 +142,7 @@ _EXACT: Final[dict[tuple[str, str], Any]] = {
     ("map", "heat"): Bins,
     ("map", "args"): Arguments,
 }
-"""Exact types by rough type and field name, for fields that need more than the rough type."""
+"""Stricter types for some fields, keyed by (rough type, field name)."""
 
 
 def _struct(kind: str) -> type[Struct]:
@@ -165,7 +165,7 @@ EVENTS: Final[dict[str, type[Struct]]] = {kind: _struct(kind) for kind in KINDS}
 
 
 def inexact(event: dict[str, Any]) -> list[str]:
-    """The first violation of the exact schema by an event.
+    """Check an event against the exact schema. Returns its first violation, or an empty list.
 
     The event must have passed :func:`~consensus.trace.events.problems`.
     """
@@ -173,7 +173,7 @@ def inexact(event: dict[str, Any]) -> list[str]:
 
 
 def mismatch(value: Any, schema: Any) -> list[str]:
-    """The first violation of ``schema`` by ``value``, as a sentence; an empty list if there is none."""
+    """Check ``value`` against ``schema``. Returns a list with the first violation, or an empty list."""
     try:
         msgspec.convert(value, schema)
     except msgspec.ValidationError as error:

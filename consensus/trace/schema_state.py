@@ -1,8 +1,8 @@
 """The exact types of the state in a keyframe, for validating uploaded recordings.
 
-A keyframe is a snapshot of the state that :mod:`consensus.trace.fold` computes from events. A recording whose
-beginning was dropped starts with one. It cannot be recomputed, so it must be validated before pages show it.
-:mod:`consensus.trace.events` explains the short field names.
+A keyframe is a snapshot of the state that :mod:`consensus.trace.fold` computes from events. A truncated
+recording starts with a keyframe. That keyframe cannot be recomputed from events, so it must be validated
+before pages show it. :mod:`consensus.trace.events` explains the short field names.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
 """Traces selected log slots at one node, with their messages, and links each event to its cause.
 
-A slot is *open* while its events and messages are recorded. It opens when it is accepted, if its Accept is
-flagged as traced, or if traffic is light and every transaction is recorded. The leader flags a slot that
-contains a user's transaction or a sampled one, so all nodes of a cluster record the same slots. Other slots
-cost nothing.
+A slot is *open* while its events and messages are recorded. When this node accepts a slot, the slot opens in
+two cases: its Accept is flagged as traced, or traffic is light and a watcher wants every transaction. The
+leader flags a slot that contains a user's transaction or a sampled one, so all nodes of a cluster record the
+same slots. Other slots cost nothing.
 
-A *watcher* is a subscriber to the node's trace, and has a level of detail. An event's ``least`` is the lowest
-level that receives it. A *watermark* is the slot up to which the log is chosen. ``mid`` is a message's id.
+A *watcher* is a subscriber to the node's trace. Each watcher asks for a level of detail, and receives the
+events whose ``least`` is at or below that level. A *watermark* is the slot up to which the log is chosen.
+``mid`` is a message's id.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ MIDS_MAX: Final = 1_024
 class Tell(Protocol):
     """Records one event for watchers of level ``least`` or above.
 
-    Returns its number, or 0 if none watches.
+    Returns the event's number, or 0 if there is no such watcher.
     """
 
     def __call__(self, kind: str, least: int, fields: Mapping[str, Any], ts: int) -> int: ...
@@ -59,10 +60,10 @@ class Frame(NamedTuple):
 
     def heads(self) -> list[tuple[int, Head]]:
         """The summaries of the messages about slots, with their index in the frame."""
-        return [(i, head_of(m)) for i, m in enumerate(self.messages) if _is_of_slots(m)]
+        return [(i, head_of(m)) for i, m in enumerate(self.messages) if _is_slot_message(m)]
 
 
-def _is_of_slots(message: Message | bytes) -> bool:
+def _is_slot_message(message: Message | bytes) -> bool:
     return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
 
 
@@ -82,7 +83,7 @@ class Open:
         self.chosen = 0
         self.applied = False
         self.owed: set[tuple[str, NodeId]] = set()
-        """The messages that a leader still expects: ("accepted", sender) and ("commit", receiver)."""
+        """The messages that a leader has yet to receive, ("accepted", peer), or to send, ("commit", peer)."""
 
     @property
     def heard(self) -> int:
@@ -166,7 +167,7 @@ class SlotTrace:
                 self._record_message(frame, index, head)
 
     def _is_relevant(self, head: Head, peer: NodeId) -> bool:
-        """Whether a message is about an open slot, or the first on this link to report one as chosen."""
+        """Whether a message is about an open slot, or is the first on this link to report one as chosen."""
         before = self._peer_watermark[peer]
         is_first = False
         if head.watermark > before:
@@ -231,7 +232,10 @@ class SlotTrace:
                 self._close_if_done(head.slot, ("accepted", peer))
 
     def _close_if_done(self, slot: Slot, completed: tuple[str, NodeId] | None = None) -> None:
-        """Remove an outstanding message, and close the slot if it is applied and has none left."""
+        """Check off the message ``completed``.
+
+        Close the slot if it is applied and no message is outstanding.
+        """
         entry = self.open[slot]
         if completed is not None:
             entry.owed.discard(completed)
@@ -275,7 +279,7 @@ class SlotTrace:
             entry.until_s = self._clock.steady_s() + AFTER_S
 
     def _open_slot(self, slot: Slot, least: int) -> None:
-        """Open ``slot``, and record its messages in the last received frame, such as its Accept."""
+        """Open ``slot``, and record any messages about it (such as its Accept) in the last frame received."""
         entry = self.open.get(slot)
         if entry is not None:
             entry.least = min(entry.least, least)

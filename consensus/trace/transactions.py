@@ -81,7 +81,8 @@ class Row:
         """The clusters of the transaction, the coordinator first.
 
         The coordinator is the cluster that decided or replied, or else the last one that received the
-        transaction. A cluster that only received it has refused it, and is left out if there are others.
+        transaction. A cluster that received the transaction but never processed it must have refused it. It
+        is listed only if no cluster processed the transaction.
         """
         if not self._processed_by:
             return self._received_by[-1:]

@@ -164,7 +164,7 @@ def test_the_end_is_the_latest_time_of_all(
     """A clock that was ahead for a while makes an earlier event the latest."""
     ahead = EVENTS[100]["ts"] + 10**9
     monkeypatch.setitem(EVENTS[100], "ts", ahead)
-    monkeypatch.setattr(blocks, "TAIL_BUNCHES", 15)
+    monkeypatch.setattr(blocks, "TAIL_CHUNKS", 15)
     assert Recording(make(tmp_path)).span()[1::2] == (ahead, EVENTS[-1]["q"])
 
 
