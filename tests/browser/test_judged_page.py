@@ -46,7 +46,7 @@ def test_a_lost_mark_is_shown_with_what_led_to_it(browser: Browser, axe: str, tm
         page.goto(file.as_uri())
         opened(page)
         at = page.locator("[data-at]")
-        expect(at).to_contain_text("Lost mark: command 3, (7418): possible was 8; the program answered 10")
+        expect(at).to_contain_text("Lost mark: command 3, (7418): expected 8; the program answered 10")
         expect(page.locator("[data-told]")).to_contain_text("2 from 7418 to 7419 committed")
         expect(page.locator("[data-node='7'] .node-role")).to_have_text("failed")
         expect(page.locator("[data-node='8'] .node-role")).to_have_text("up")

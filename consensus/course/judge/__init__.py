@@ -1,1 +1,1 @@
-"""Judges a third-party bank program, written in any language, over a JSON-lines protocol."""
+"""The autograder ("judge"): tests a student's bank program, in any language, over a JSON-lines protocol."""

@@ -31,9 +31,9 @@ VALUES_SHOWN: Final = 6
 class Wrong(NamedTuple):
     """A wrong answer.
 
-    ``possible`` describes the correct answers. ``came`` is the wrong part, if the answer is too long to show.
-    ``again`` means that the request should be retried, because a correct bank may give this answer
-    temporarily, for example during a leader change.
+    ``possible`` describes the correct answers. If the whole answer is too long to show, ``came`` holds only
+    its incorrect part. ``again`` means that the request should be retried, because a correct bank may give
+    this answer temporarily, for example during a leader change.
     """
 
     possible: str
@@ -70,11 +70,11 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
         states.unknown(transfer)
     if reply.error == MALFORMED:
         return Wrong("committed, aborted or unknown")
-    return _undecided(expected, transfer, reply) if can_decide else None
+    return _judge_uncommitted(expected, transfer, reply) if can_decide else None
 
 
-def _undecided(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
-    """Judge an answer other than committed when the clusters are able to decide."""
+def _judge_uncommitted(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
+    """Judge a transfer that did not commit, although all its clusters were able to decide."""
     possible = f"committed: {_holds(expected, transfer.sender)}, and every cluster it needs has a majority"
     if isinstance(reply.value, Transferred) and reply.value.result == ABORTED:
         if reply.value.reason == FUNDS:
@@ -100,7 +100,7 @@ def judge_balance(expected: Expectations, account: int, reply: Reply) -> Wrong |
 
 
 def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | None:
-    """Judge PrintBalance: each node of the cluster shows its own balance."""
+    """Judge the answer to PrintBalance, which lists the account's balance on each node of its cluster."""
     members = expected.members(account)
     printed = reply.value.nodes if isinstance(reply.value, Printed) else {}
     if all(_fits(expected, node, account, printed.get(node)) for node in members):
@@ -112,7 +112,8 @@ def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | N
 def judge_database(expected: Expectations, accounts: Iterable[int], reply: Reply) -> Wrong | None:
     """Judge the balances of ``accounts`` in PrintDB.
 
-    An account that a node omits counts as unchanged there.
+    PrintDB lists the changed accounts of each node, so an omitted account counts as having its initial
+    balance.
     """
     if not isinstance(reply.value, Database):
         return Wrong("the changed accounts of each node", again=True)

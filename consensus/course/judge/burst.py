@@ -81,7 +81,7 @@ class BurstLog:
         return [answer for answer in self._answered if answer.is_open]
 
     def judge(self) -> Lost | None:
-        """Find the first answer that no order explains together with the answers before it, if any.
+        """Find the first answer that makes the history non-linearizable; None if there is none.
 
         A later answer cannot resolve an earlier contradiction, so binary search works.
         """
@@ -116,7 +116,10 @@ class BurstLog:
         return f"{' or '.join(correct)}, whatever the order of the concurrent operations"
 
     def _fits(self, ended: list[Answered]) -> bool:
-        """Whether some order explains these answers; other transfers that were sent by then may have run."""
+        """Whether these answers are linearizable.
+
+        Transfers that were still in flight may or may not have run.
+        """
         until_ns = max((answer.ended_ns for answer in ended), default=0)
         known = {id(answer) for answer in ended}
         operations = [operation for answer in ended if (operation := _operation(answer)) is not None]

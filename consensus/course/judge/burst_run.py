@@ -1,4 +1,4 @@
-"""Runs a burst (a test set with concurrent clients) on a judged program, while killing and pausing nodes."""
+"""Runs a burst (a test set with concurrent clients) on a student's program, killing and pausing nodes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from consensus.course.judge.burst import OPEN_MAX, Burst, BurstLog
 from consensus.course.judge.marks import AFTERWARDS, Lost, SetMarks
 from consensus.course.judge.program import Program, ProgramError
 from consensus.course.judge.protocol import Held, Printed, Reply, nodes_text
-from consensus.course.judge.set_run import PATIENCE_S, repeat, send, start_bank, transfer_of
+from consensus.course.judge.set_run import RETRY_TIMEOUT_S, repeat, send, start_bank, transfer_of
 from consensus.course.testset.parser import Command
 from consensus.protocol.topology import Topology
 
@@ -41,7 +41,7 @@ class BurstRun:
 
         Raises:
             ProgramError: the program has exited.
-            SilentError: the program did not carry out the reset.
+            ControlRequestError: the program did not carry out the reset.
         """
         nodes = list(self._topology.nodes)
         pids = await start_bank(self._program, self._topology, nodes, self._marks)
@@ -115,7 +115,7 @@ class BurstRun:
                     return reply, None
                 return reply, Wrong("a balance: every cluster has a majority", again=True)
 
-            wrong = await repeat(attempt, PATIENCE_S)
+            wrong = await repeat(attempt, RETRY_TIMEOUT_S)
             if wrong is not None:
                 self._marks.lost.append(Lost(AFTERWARDS, f"balance of {account}", *wrong))
         return balances
@@ -142,7 +142,7 @@ class BurstRun:
                     return reply, None
                 return reply, Wrong(nodes_text(wanted), again=True)
 
-            wrong = await repeat(attempt, PATIENCE_S)
+            wrong = await repeat(attempt, RETRY_TIMEOUT_S)
             if wrong is not None:
                 self._marks.lost.append(Lost(AFTERWARDS, f"PrintBalance({account})", *wrong))
                 return

@@ -1,4 +1,4 @@
-"""Finds and kills the processes that a judged program has started, even when they outlive it."""
+"""Finds and kills the processes that a student's program has started, even if they outlive it."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ ROUNDS_MAX: Final = 5
 class Descendants:
     """This process's descendants that were started since :meth:`watch`.
 
-    Only one program, or the nodes of one cluster, may run at a time, because an orphaned process does not
-    show where it came from.
+    Only one program, or the nodes of one cluster, may run at a time, because an orphaned process cannot be
+    traced to the program that started it.
 
     Attributes:
         awaited: the PIDs of children that asyncio started and will reap; this class must not reap them.

@@ -1,7 +1,7 @@
 """The answers and printed balances that a correct bank may give during a test set.
 
 The rule of the course: a transfer commits only with a majority in each cluster that it touches. A failed node
-keeps its data. Where a correct program has a choice, everything that it may choose is allowed.
+keeps its data. If a correct program could give several answers, all of them are accepted.
 """
 
 from __future__ import annotations
@@ -72,7 +72,8 @@ class Expectations:
     def sent(self, transfer: Transfer, outcome: str) -> None:
         """Record the changes and locks that a transfer may leave on nodes, whatever its answer was.
 
-        ``outcome``: ``committed``, ``unknown``, or anything else for a transfer that never runs.
+        ``outcome`` is ``committed`` or ``unknown``. Any other value means that the transfer never takes
+        effect.
         """
         crosses = self.members(transfer.sender) != self.members(transfer.receiver)
         if outcome == "committed":
@@ -88,7 +89,7 @@ class Expectations:
                 self._lockers.setdefault(account, []).append((transfer, outcome == "unknown"))
 
     def may_be_locked(self, accounts: Iterable[int]) -> bool:
-        """Whether a transfer may hold one of the accounts because a cluster that it needs has no majority."""
+        """Whether one of the accounts may be locked by a transfer that is waiting for a majority."""
         waiting, seen = list(accounts), set(accounts)
         while waiting:
             for transfer, unknown in self._lockers.get(waiting.pop(), ()):

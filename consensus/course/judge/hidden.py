@@ -47,7 +47,7 @@ def _accounts(random: Random, topology: Topology) -> list[int]:
 
 
 def _plain(number: int, random: Random, topology: Topology) -> TestSet:
-    """Transfers and reads of a few accounts, between which nodes fail and recover."""
+    """Generate transfers and reads on a few accounts, interleaved with node failures and recoveries."""
     accounts, up = _accounts(random, topology), set(topology.nodes)
     commands: list[Command] = []
     while len(commands) < COMMANDS:
@@ -62,7 +62,7 @@ def _plain(number: int, random: Random, topology: Topology) -> TestSet:
 def _faults(random: Random, cluster: Cluster, up: set[int]) -> Iterator[tuple[str, int]]:
     """Recover the cluster's failed nodes, or fail some if all are up.
 
-    In one case of four, so many nodes fail that the cluster loses its majority.
+    With probability 1/4, enough nodes fail that the cluster loses its majority.
     """
     live = [node for node in cluster.members if node in up]
     if len(live) < len(cluster.members):

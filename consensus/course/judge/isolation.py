@@ -20,8 +20,8 @@ def isolated(command: Sequence[str], own: Path, others: Path | None = None) -> l
 
     Args:
         command: the program and its arguments.
-        own: the program's file or folder, which stays visible even in a hidden folder.
-        others: the folder of all programs, which is hidden, too.
+        own: the program's file or folder, which stays visible even if it is inside a hidden folder.
+        others: the folder with all students' programs, which is also hidden.
     """
     working_dir = own if own.is_dir() else own.parent
     args = ["bwrap", "--unshare-user", "--uid", f"{NOBODY}", "--gid", f"{NOBODY}"]
@@ -38,7 +38,7 @@ def isolated(command: Sequence[str], own: Path, others: Path | None = None) -> l
 def why_not() -> str:
     """The reason why programs cannot be sandboxed on this system; empty if they can."""
     if shutil.which("bwrap") is None:
-        return "there is no program bwrap; install the package bubblewrap"
+        return "bwrap was not found; install the package bubblewrap"
     command = isolated(["/bin/true"], Path("/usr"))
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PROBE_TIMEOUT_S)

@@ -1,6 +1,7 @@
 """Judges (grades) a third-party bank program by running test sets on it, one after the other.
 
-Each set is worth some *marks*, and each wrong answer costs one. A *burst* is a set with concurrent clients.
+Each set is worth some *marks* (points), and each wrong answer costs one. A *burst* is a set with concurrent
+clients.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from consensus.course.judge.marks import MARKS_MAX, SetMarks
 from consensus.course.judge.program import OnLine, Program, ProgramError, running
 from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.remarks import Remarks
-from consensus.course.judge.set_run import SetRun, SilentError
+from consensus.course.judge.set_run import ControlRequestError, SetRun
 from consensus.course.report.filling import summary
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.parser import TestSet
@@ -34,7 +35,7 @@ STARTS_MAX: Final = 2
 class Bank(msgspec.Struct, frozen=True):
     """The default bank.
 
-    A set that needs other nodes runs on another bank size with the same account count.
+    A set that names nodes which this bank lacks runs on a bank of another size, with as many accounts.
     """
 
     size: BankSize
@@ -83,7 +84,7 @@ class Plan(msgspec.Struct, frozen=True):
         memory_gb: the memory limit for all of a program's processes combined.
         minutes: after this time no further set begins.
         save: saves the recording of a set that lost a mark, given the program's name. It returns the file
-            to show to the user; None disables recording.
+        name to show to the user. If ``save`` is None, nothing is recorded.
     """
 
     sets: Sequence[TestSet]
@@ -103,8 +104,8 @@ async def judge(
 ) -> Judged:
     """Run each set on the program.
 
-    The program is restarted after a set that ended early. It is also restarted when the bank size changes,
-    because the first reset has a longer timeout.
+    The program is restarted after a set that ended early. It is also restarted when the bank size changes.
+    That way the reset to the new size gets the longer timeout of a first reset.
 
     Args:
         name: the program's display name.
@@ -135,11 +136,9 @@ async def judge(
                     must_restart = bool(marks.ended) or (isinstance(test_set, Burst) and test_set.killed > 0)
                     unanswered_resets = 0 if marks.began else unanswered_resets + 1
                     if unanswered_resets == STARTS_MAX:
-                        skip_reason = (
-                            f"not run, because {STARTS_MAX} sets in turn had no answer to their reset"
-                        )
+                        skip_reason = f"not run, because {STARTS_MAX} resets in a row got no answer"
                     elif time.monotonic() > until_s:
-                        skip_reason = f"not run, because the program has had its {plan.minutes:g} minutes"
+                        skip_reason = f"not run, because the program has used up its {plan.minutes:g} minutes"
         except ProgramError as error:
             skip_reason = str(error)
     for test_set in waiting:
@@ -160,7 +159,7 @@ async def _judge_set(name: str, program: Program, test_set: TestSet, plan: Plan)
             await BurstRun(program, test_set, topology, marks).run()
         else:
             await SetRun(program, test_set, topology, marks).run()
-    except (ProgramError, SilentError) as error:
+    except (ProgramError, ControlRequestError) as error:
         marks.ended = str(error)
         marks.errors = program.errors()
     marks.seconds = round(time.monotonic() - started, 1)
@@ -176,7 +175,7 @@ def title(test_set: TestSet, topology: Topology) -> str:
         return summary(test_set, topology)
     text = f"{len(test_set.commands)} operations of {len(test_set.clients)} clients at the same time"
     if test_set.killed:
-        text += f"; the process of n{test_set.killed} is killed, that of n{test_set.paused} pauses"
+        text += f"; n{test_set.killed} is killed and n{test_set.paused} is paused"
     return text
 
 

@@ -1,4 +1,4 @@
-"""Limits for all processes of a judged program together."""
+"""Limits the total memory and the number of processes of a student's program."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import psutil
 from consensus.course.judge.descendants import Descendants
 
 PROCESSES_MAX: Final = 500
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 """Interval at which the limits are checked."""
 
 
@@ -37,7 +37,7 @@ async def limited(program: Limited, memory_gb: float) -> AsyncIterator[None]:
 
 async def _watch(program: Limited, memory_gb: float) -> None:
     while True:
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
         # In a thread, since scanning all processes takes longer than a quick program's answer.
         exceeded = await asyncio.to_thread(_exceeded_limit, program, memory_gb)
         if exceeded:

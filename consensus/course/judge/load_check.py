@@ -1,4 +1,4 @@
-"""Checks a judged program after a benchmark: its total money, each balance, and whether replicas agree."""
+"""Checks a student's program after a benchmark: its total money, each balance, and whether replicas agree."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class LoadCheck:
         errors = [error for account in balances if (error := self._ledger.fault(account, balances[account]))]
         notes = [f"{error}." for error in errors[:FAULTS_NAMED]]
         if len(errors) > FAULTS_NAMED:
-            notes.append(f"{len(errors) - FAULTS_NAMED:,} further accounts hold a wrong balance.")
+            notes.append(f"{len(errors) - FAULTS_NAMED:,} more accounts have a wrong balance.")
         total, expected = sum(balances.values()), len(balances) * initial
         conserved = total == expected if balances.keys() >= set(self._ledger.used) else None
         if len(balances) < accounts:

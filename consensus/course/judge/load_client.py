@@ -1,4 +1,4 @@
-"""The benchmark's client for a judged program. All clients of a load share the program's standard input."""
+"""The benchmark's client for a student's program. All benchmark clients share the program's stdin."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class ProgramClient(EngineClient):
         """Do nothing: the engine stops the program."""
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
-        assert not versions, "the lines of the judge have no versions"
+        assert not versions, "the judge's protocol has no versions"
         sender, change, receiver, amount = legs
         assert change == -amount
         fields = {"from": sender, "to": receiver, "amount": amount}

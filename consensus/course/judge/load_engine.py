@@ -32,7 +32,7 @@ async def program_engine(
     """Start a program and reset it to this topology. All its processes are stopped when the block exits.
 
     Raises:
-        EngineError: it cannot be started, or cannot answer any more; the message includes the tail of its
+        EngineError: the program cannot be started, or stops answering; the message includes the tail of its
             standard error.
     """
     loop, task = asyncio.get_running_loop(), asyncio.current_task()

@@ -1,4 +1,4 @@
-"""The balances that a judged program must have after a load, given its answers."""
+"""Computes the balances that a student's program must have after a benchmark, given its answers."""
 
 from __future__ import annotations
 
@@ -48,4 +48,4 @@ class LoadLedger:
         if least <= balance <= greatest:
             return ""
         allowed = f"{least:,}" if least == greatest else f"{least:,} to {greatest:,}"
-        return f"account {account} holds {balance:,}, but the answers to its transfers make that {allowed}"
+        return f"account {account} holds {balance:,}, but its transfers' outcomes imply {allowed}"

@@ -1,4 +1,4 @@
-"""Sends a load's requests to a judged program, and detects when it can no longer serve them."""
+"""Sends benchmark requests to a student's program, and detects when the program can no longer serve them."""
 
 from __future__ import annotations
 

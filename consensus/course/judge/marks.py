@@ -29,7 +29,7 @@ class Lost(msgspec.Struct, frozen=True, omit_defaults=True):
     at_us: int = 0
 
     def __str__(self) -> str:
-        return f"{self.place}, {self.command}: possible was {self.possible}; the program answered {self.came}"
+        return f"{self.place}, {self.command}: expected {self.possible}; the program answered {self.came}"
 
 
 class SetMarks(msgspec.Struct):
@@ -44,8 +44,9 @@ class SetMarks(msgspec.Struct):
         began: whether the reset was answered.
         ended: why the set ended early; empty if it did not.
         errors: the last lines of standard error, if the set ended early.
-        balances, reference: account → node → balance, as printed and as expected under the course's rule.
-        views: the leaders that the program has printed.
+        balances: what the program printed, as account → node → balance.
+        reference: the expected balances, in the same form.
+        views: the elections that the program reported in PrintView.
         again: a command that runs this set again.
         recording: a file that shows the set step by step; empty if there is none.
     """

@@ -1,9 +1,9 @@
 """All states in which a correct bank can be, given its answers since the last reset.
 
 A transfer without a known outcome may run at any time until the next reset, so each such transfer doubles the
-number of possible states. Every answer depends on the balance of one account, so only these transfers make
-accounts depend on each other. The states are therefore kept separately for each group of accounts that such
-transfers connect.
+number of possible states. To limit that growth, accounts are split into groups: two accounts are in the same
+group if transfers with unknown outcomes connect them. Each answer depends on only one account's balance, so
+the groups are independent, and the possible states are tracked per group.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class PossibleStates:
         self._groups: dict[int, _Group] = {}
 
     def balances(self, account: int) -> set[int] | None:
-        """The possible balances of an account; None for too many."""
+        """The possible balances of an account; None if there are too many to track."""
         group = self._group(account)
         return {self._balance(account, group, mask) for mask in group.ran} if group.judged else None
 
@@ -104,7 +104,10 @@ class PossibleStates:
         return self._known.get(account, self._initial) + group.change(account, mask)
 
     def _narrow(self, account: int, fits: Callable[[int], bool]) -> bool:
-        """Keep the states in which the balance of ``account`` fits; False if there is none."""
+        """Keep the states in which the balance of ``account`` satisfies ``fits``.
+
+        Returns False if none does.
+        """
         group = self._group(account)
         if not group.judged:
             return True

@@ -32,7 +32,7 @@ from consensus.course.judge.remarks import Remarks
 from consensus.course.judge.witness import Witness, now_us
 
 LINE_MAX: Final = 8 << 20
-"""Maximum bytes per answer; ``print_db`` of 9,000 accounts on nine nodes has about one million."""
+"""Maximum bytes per answer; ``print_db`` of 9,000 accounts on nine nodes takes about 1 MB."""
 STRAY_LINES_MAX: Final = 1_000
 STRAY_BYTES_MAX: Final = 16 << 20
 """The program is stopped if its stray output (anything but answers) exceeds either limit."""
@@ -124,13 +124,13 @@ class Program:
     def node_processes(self, pids: Sequence[int], nodes: int) -> list[psutil.Process]:
         """The nodes' processes, in order.
 
-        Empty unless ``pids`` has one descendant of the program per node.
+        The result is empty unless ``pids`` names one process per node, each started by the program.
         """
         descendants = {
             process.pid: process for process in self.descendants.alive() if process.pid != self._process.pid
         }
         if not pids:
-            self.remarks.add("reset names no pids, so no node's process was killed or paused")
+            self.remarks.add("reset returned no pids, so no node's process was killed or paused")
         elif len(set(pids)) != nodes or not descendants.keys() >= set(pids):
             rule = "pids must name a process for each node, started by the program; none was killed or paused"
             self.remarks.add(rule, f"{pids}")
@@ -141,7 +141,7 @@ class Program:
     # --- output -----------------------------------------------------------
 
     async def _read(self) -> None:
-        """Read answers until EOF or process exit; children may keep the output open for longer."""
+        """Read answers until EOF, or until the process exits, since its children may keep stdout open."""
         reading = asyncio.create_task(self._read_lines())
         ending = asyncio.create_task(exited(self._process))
         try:
@@ -166,7 +166,7 @@ class Program:
             self._handle_line(line)
             if self._stray_lines > STRAY_LINES_MAX or self._stray_bytes > STRAY_BYTES_MAX:
                 return (
-                    f"it wrote {self._stray_lines:,} lines that answer nothing; "
+                    f"it wrote {self._stray_lines:,} lines that are not answers; "
                     "standard output carries answers only, logs belong on standard error"
                 )
 
@@ -179,7 +179,9 @@ class Program:
             self._stray(line, f"an answer has no valid id and ok: {error}", excerpt)
             return
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-            rule = "a line was no answer; write only answers to standard output, and logs to standard error"
+            rule = (
+                "a line was not an answer; write only answers to standard output, and logs to standard error"
+            )
             self._stray(line, rule, excerpt)
             return
         waiting = self._waiting.pop(head.id, None)
@@ -190,11 +192,11 @@ class Program:
                 answer.set_result(read_reply(op, line, head))
         elif head.id in self._late:
             del self._late[head.id]
-            self.remarks.add("an answer came after its limit and did not count", excerpt)
+            self.remarks.add("an answer arrived after the timeout and did not count", excerpt)
         elif head.id in self._answered:
             self._stray(line, "a request was answered twice; only the first answer counts", excerpt)
         else:
-            self._stray(line, "an answer has an id that was not asked; copy the id of the request", excerpt)
+            self._stray(line, "an answer has an id that no request had; copy the id of the request", excerpt)
 
     def _stray(self, line: bytes, rule: str, excerpt: str) -> None:
         self._stray_lines += 1
@@ -245,7 +247,7 @@ class Program:
         if remaining and not has_failed:
             names = ", ".join(sorted({f"{process.pid}" for process in remaining})[:5])
             self.remarks.add(
-                f"processes still ran {ANSWER_S:g} s after the end of standard input; all must exit then",
+                f"processes were still running {ANSWER_S:g} s after standard input closed; all must exit",
                 f"{len(remaining)}, with the ids {names}",
             )
         self.descendants.kill()
@@ -262,7 +264,7 @@ class Program:
 
 
 async def exited(process: asyncio.subprocess.Process) -> None:
-    """Wait until a process has exited; :meth:`Process.wait` also waits for the end of its output."""
+    """Wait until a process has exited. Unlike :meth:`Process.wait`, do not wait for its pipes to close."""
     while process.returncode is None:  # noqa: ASYNC110  (there is no event to wait for)
         await asyncio.sleep(_POLL_S)
 

@@ -1,7 +1,7 @@
-"""The answer formats and time limits for a judged program.
+"""The answer formats and timeouts of the protocol between the judge (autograder) and a student's program.
 
-Each request is a JSON object in one line with ``id`` and ``op``, and so is each answer. Unknown fields are
-ignored.
+Requests and answers are JSON objects, one per line. A request has ``id`` and ``op``, and its answer has the
+same ``id``. Unknown fields are ignored.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Records a test set that the judge runs as trace events, so that the site can play it (docs/trace.md)."""
+"""Records the judge's run of a test set in the trace format (docs/trace.md), so that the site can play it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from consensus.trace import events as trace
 EVENTS_MAX: Final = 50_000
 """Maximum number of events.
 
-Beyond it only captions, such as those for lost marks, are recorded. A final event says how many were left
+After that, only captions, such as those for lost marks, are recorded. A final event says how many were left
 out.
 """
 TEXT_MAX: Final = 600
@@ -74,7 +74,7 @@ class SetRecording(Witness):
             self._add_request(_request(op, fields), f"{_text(reply)}{waited}")
 
     def on_process(self, kind: str, node: int) -> None:
-        why = {"node.down": "the judge killed its process", "node.up": "its process goes on"}.get(kind)
+        why = {"node.down": "the judge killed its process", "node.up": "its process resumes"}.get(kind)
         self._add(kind, now_us(), n=node, **({"why": why} if why else {}))
 
     def _start(self) -> None:

@@ -1,4 +1,4 @@
-"""Runs one test set on a judged program: a reset, the commands, then a check of the balances.
+"""Runs one test set on a student's program: a reset, the commands, then a check of the balances.
 
 Each wrong answer costs one of the set's marks (points). PrintBalance and PrintDB are the course's names for
 the requests that show each node's stored balances.
@@ -40,10 +40,10 @@ from consensus.course.testset.oracle import Oracle
 from consensus.course.testset.parser import Command, TestSet
 from consensus.protocol.topology import Topology
 
-PATIENCE_S: Final = 12.0
+RETRY_TIMEOUT_S: Final = 12.0
 """How long to retry a request whose wrong answer may be temporary, as after the loss of a leader."""
-PATIENCE_LOST_S: Final = 3.0
-"""Replaces ``PATIENCE_S`` once the set has lost a mark."""
+SHORT_RETRY_TIMEOUT_S: Final = 3.0
+"""Replaces ``RETRY_TIMEOUT_S`` once the set has lost a mark."""
 TRIES_MIN: Final = 3
 """Minimum number of attempts before a retryable wrong answer counts, even on a slow machine."""
 PAUSE_S: Final = 0.05
@@ -57,7 +57,7 @@ VIEWS_MAX: Final = 100
 """Maximum number of entries that are kept from ``print_view``, which lists the elected leaders."""
 
 
-class SilentError(Exception):
+class ControlRequestError(Exception):
     """The program failed an essential request (reset, fail or recover); the message says which."""
 
 
@@ -82,7 +82,7 @@ class SetRun:
 
         Raises:
             ProgramError: the program has exited.
-            SilentError: it did not carry out a reset, fail or recover request.
+            ControlRequestError: it did not carry out a reset, fail or recover request.
         """
         await start_bank(self._program, self._topology, self._live, self._marks)
         for position, command in enumerate(self._set.commands, 1):
@@ -99,7 +99,7 @@ class SetRun:
 
     @property
     def _retry_timeout_s(self) -> float:
-        return PATIENCE_LOST_S if self._marks.lost else PATIENCE_S
+        return SHORT_RETRY_TIMEOUT_S if self._marks.lost else RETRY_TIMEOUT_S
 
     # --- commands ---------------------------------------------------------
 
@@ -123,7 +123,7 @@ class SetRun:
         self._executed.append((command.kind, (node,)))
         reply = await self._program.ask(command.kind, node=node)
         if reply.error:
-            raise SilentError(f"{command.kind} of n{node} was answered with {reply}")
+            raise ControlRequestError(f"{command.kind} of n{node} was answered with {reply}")
         (self._expected.fail if command.kind == "fail" else self._expected.recover)(node)
 
     async def _leader(self) -> int:
@@ -135,7 +135,8 @@ class SetRun:
     async def _transfer(self, transfer: Transfer) -> tuple[str, str] | None:
         """Send a transfer.
 
-        If its outcome is unknown although the clusters have majorities, retry with amount 1.
+        If its outcome is unknown although the clusters have majorities, send a transfer of 1 between the same
+        accounts, to see whether the clusters can decide.
         """
 
         async def attempt() -> tuple[Reply, Wrong | None]:
@@ -145,7 +146,7 @@ class SetRun:
             if wrong is not None and outcome_of(reply) == UNKNOWN:
                 transfer = transfer._replace(amount=1)
                 text = "the outcome of a transfer was unknown although its clusters had a majority"
-                self._program.remarks.add(f"{text}; another of 1 was sent to see whether they decide")
+                self._program.remarks.add(f"{text}; a transfer of 1 was sent to see whether they can decide")
             return reply, wrong
 
         return await repeat(attempt, self._retry_timeout_s)
@@ -186,7 +187,7 @@ class SetRun:
             self._marks.views = [msgspec.to_builtins(view) for view in reply.value.views[-VIEWS_MAX:]]
 
     def _reference(self, named: Sequence[int]) -> dict[int, dict[int, int]]:
-        """The balances expected under the course's rule, which is also used to check the report form."""
+        """The expected balances of the accounts ``named``, according to the test sets' reference model."""
         clusters, accounts = self._topology.clusters, self._topology.accounts
         oracle = Oracle(len(clusters), len(clusters[0].members), accounts, self._topology.initial_balance)
         balances = oracle.run(self._live, self._executed).balances
@@ -224,7 +225,7 @@ async def start_bank(program: Program, topology: Topology, live: Sequence[int], 
 
     Raises:
         ProgramError: the program has exited.
-        SilentError: the program did not carry out the reset.
+        ControlRequestError: the program did not carry out the reset.
     """
     size = BankSize(len(topology.clusters), len(topology.clusters[0].members))
     reply = await program.ask(
@@ -237,7 +238,7 @@ async def start_bank(program: Program, topology: Topology, live: Sequence[int], 
     )
     marks.began = reply.error != LATE
     if not isinstance(reply.value, Started):
-        raise SilentError(f"reset to {size} was answered with {reply}")
+        raise ControlRequestError(f"reset to {size} was answered with {reply}")
     return reply.value.pids
 
 
@@ -254,7 +255,7 @@ async def send(program: Program, transfer: Transfer) -> Reply:
 
 
 async def repeat(
-    attempt: Callable[[], Awaitable[tuple[Reply, Wrong | None]]], patience_s: float
+    attempt: Callable[[], Awaitable[tuple[Reply, Wrong | None]]], timeout_s: float
 ) -> tuple[str, str] | None:
     """Repeat a request while its answer is wrong and may still become right.
 
@@ -267,7 +268,7 @@ async def repeat(
             return None
         tries += 1
         waited_s = time.monotonic() - began
-        if not wrong.again or (waited_s >= patience_s and tries >= TRIES_MIN):
+        if not wrong.again or (waited_s >= timeout_s and tries >= TRIES_MIN):
             return wrong.possible, (wrong.came or str(reply))[:TEXT_MAX]
         await asyncio.sleep(pause_s)
         pause_s = min(2 * pause_s, PAUSE_MAX_S)

@@ -1,4 +1,4 @@
-"""The interface for observers of a judged program."""
+"""The interface for observing what the judge (autograder) does with a student's program."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class Client:
             return
         self._stray += 1
         if self._stray > STRAY_MAX:
-            raise MessageError(f"{STRAY_MAX:,} messages to {self.name} were no first answer to a request")
+            raise MessageError(f"{STRAY_MAX:,} messages to {self.name} were late, duplicate or unsolicited")
         if type(number) is not int or not 0 < number <= self._last_msg_id:
             rule = "a message to a client answers no request; copy the msg_id of the request to in_reply_to"
             self._remarks.add(rule, f"{message.src}: {short(msgspec.json.decode(message.body))}")
@@ -69,12 +69,12 @@ class Load:
     """
 
     def __init__(
-        self, workload: Workload, draw: random.Random, clock_ns: Callable[[], int], remarks: Remarks
+        self, workload: Workload, rng: random.Random, clock_ns: Callable[[], int], remarks: Remarks
     ) -> None:
         self.counts: dict[str, dict[str, int]] = {}
         """Number of requests by type and outcome."""
         self._workload = workload
-        self._rng = draw
+        self._rng = rng
         self._clock_ns = clock_ns
         self._remarks = remarks
         self._next_s = 0.0
@@ -101,7 +101,7 @@ class Load:
     async def operate(
         self, client: Client, node: str, request: Body, *, is_repeated: bool = False
     ) -> Operation:
-        """Send a request and have the workload judge the outcome; repeated requests are not counted."""
+        """Send a request and let the workload check it. With ``is_repeated``, leave it out of ``counts``."""
         operation = Operation(client.name, node, request, self._clock_ns())
         reply = await client.ask(node, request, self._workload.timeout_s)
         if reply is None:

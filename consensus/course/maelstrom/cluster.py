@@ -1,4 +1,4 @@
-"""Starts the node processes, forwards their messages, and kills them along with their children."""
+"""Starts a Maelstrom run's node processes, forwards their messages, and kills them and their children."""
 
 from __future__ import annotations
 
@@ -81,7 +81,9 @@ class NodeProcess:
     def _receive(self, message: Message) -> None:
         """Write a message to the node's standard input."""
         if self._stdin.transport.get_write_buffer_size() > UNREAD_MAX:
-            size = f"{UNREAD_MAX >> 20} MB wait on its standard input, the last of them from {message.src}"
+            size = (
+                f"{UNREAD_MAX >> 20} MB are waiting on its standard input, most recently from {message.src}"
+            )
             self._fail(f"reads less than it is sent: {size}")
             return
         # If the node has just exited, the task that reads its output detects that.
@@ -89,7 +91,7 @@ class NodeProcess:
             self._stdin.write(msgspec.json.encode(message) + b"\n")
 
     async def _run(self) -> None:
-        """Forward the node's output until it exits; its children may keep the output open for longer."""
+        """Forward the node's output until it exits; waiting for EOF could hang if a child holds stdout."""
         reading, ending = asyncio.create_task(self._read()), asyncio.create_task(exited(self.process))
         try:
             await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
@@ -130,7 +132,7 @@ class NodeProcess:
             return f"wrote a message that cannot be delivered: {error}: {excerpt}"
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             rule = "standard output carries messages only, as lines of JSON; logs belong on standard error"
-            return f"wrote a line that is no message ({error}): {excerpt}\n{rule}"
+            return f"wrote a line that is not a message ({error}): {excerpt}\n{rule}"
         return ""
 
     async def _read_errors(self) -> None:

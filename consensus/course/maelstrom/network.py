@@ -1,4 +1,4 @@
-"""Routes messages between nodes, services and clients: with delays, losses and partitions."""
+"""Routes a Maelstrom run's messages between nodes, services and clients, with delays, loss and partitions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import msgspec
 from consensus.node.faults import Faults
 from consensus.protocol.faults import LinkFault
 
-UNDER_WAY_MAX: Final = 64 << 20
+IN_FLIGHT_BYTES_MAX: Final = 64 << 20
 """Maximum bytes in flight to one receiver."""
 CONSTANT, UNIFORM, EXPONENTIAL = "constant", "uniform", "exponential"
 
@@ -45,11 +45,11 @@ class Conditions(msgspec.Struct, frozen=True):
     distribution: str = CONSTANT
     loss: float = 0.0
 
-    def delay_s(self, draw: random.Random) -> float:
+    def delay_s(self, rng: random.Random) -> float:
         mean_s = self.latency_ms / 1e3
         if self.distribution == UNIFORM:
-            return draw.uniform(0, 2 * mean_s)
-        return draw.expovariate(1 / mean_s) if self.distribution == EXPONENTIAL and mean_s else mean_s
+            return rng.uniform(0, 2 * mean_s)
+        return rng.expovariate(1 / mean_s) if self.distribution == EXPONENTIAL and mean_s else mean_s
 
 
 class Observer(Protocol):
@@ -76,12 +76,12 @@ class Network:
     """
 
     def __init__(
-        self, nodes: Sequence[str], conditions: Conditions, draw: random.Random, observer: Observer | None
+        self, nodes: Sequence[str], conditions: Conditions, rng: random.Random, observer: Observer | None
     ) -> None:
         self.between_nodes = 0
         self._node_indexes = {name: index for index, name in enumerate(nodes)}
         self._conditions = conditions
-        self._rng = draw
+        self._rng = rng
         self._observer = observer
         self._receivers: dict[str, Callable[[Message], None]] = {}
         self._clients: set[str] = set()
@@ -142,7 +142,7 @@ class Network:
             self._deliver(message, kind)
             return
         waiting = self._bytes_in_flight.get(message.dest, 0) + len(message.body)
-        if waiting > UNDER_WAY_MAX:
+        if waiting > IN_FLIGHT_BYTES_MAX:
             raise MessageError(f"{waiting >> 20} MB are on their way to {message.dest}; send less at a time")
         self._bytes_in_flight[message.dest] = waiting
         if is_held:

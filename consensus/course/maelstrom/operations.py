@@ -47,7 +47,7 @@ class Operation(msgspec.Struct, eq=False):
         return self.begin_ns if self.end_ns == FOREVER_NS else self.end_ns
 
     def answer(self, reply: Body, now_ns: int) -> None:
-        """Record the answer; an indefinite error leaves the outcome open."""
+        """Record the answer; an error that is not in ``DEFINITE`` leaves the outcome unknown."""
         self.reply = reply
         if reply.get("type") != "error":
             self.outcome, self.end_ns = "ok", now_ns

@@ -9,14 +9,14 @@ from collections.abc import Sequence
 from consensus.course.maelstrom.network import Network
 
 
-def draw_groups(nodes: Sequence[str], draw: random.Random) -> list[list[str]]:
+def draw_groups(nodes: Sequence[str], rng: random.Random) -> list[list[str]]:
     """Pick a random partition, as groups of nodes that can reach each other.
 
     It isolates one node, isolates a minority, or forms a ring of overlapping majorities.
     """
-    shuffled = draw.sample(nodes, len(nodes))
+    shuffled = rng.sample(nodes, len(nodes))
     majority = len(nodes) // 2 + 1
-    kind = draw.choice(("one", "minority", "ring") if len(nodes) > 3 else ("one",))
+    kind = rng.choice(("one", "minority", "ring") if len(nodes) > 3 else ("one",))
     if kind == "ring":  # each node reaches a majority, but no two reach the same majority
         reach = majority // 2
         indexes = range(len(nodes))
@@ -30,14 +30,14 @@ def draw_groups(nodes: Sequence[str], draw: random.Random) -> list[list[str]]:
 
 
 async def keep_partitioning(
-    network: Network, nodes: Sequence[str], interval_s: float, draw: random.Random
+    network: Network, nodes: Sequence[str], interval_s: float, rng: random.Random
 ) -> None:
     """Alternate between partitioning and healing, about every ``interval_s``. When cancelled, heal."""
     try:
         while True:
-            await asyncio.sleep(interval_s * draw.uniform(0.5, 1.5))
-            network.partition(draw_groups(nodes, draw))
-            await asyncio.sleep(interval_s * draw.uniform(0.5, 1.5))
+            await asyncio.sleep(interval_s * rng.uniform(0.5, 1.5))
+            network.partition(draw_groups(nodes, rng))
+            await asyncio.sleep(interval_s * rng.uniform(0.5, 1.5))
             network.partition([nodes])
     finally:
         network.partition([nodes])

@@ -22,7 +22,7 @@ from consensus.trace import events as trace
 OTHERS: Final = 1_000
 """Numbers of services and clients begin here."""
 PARTICIPANTS_MAX: Final = 120
-"""Messages of clients beyond this many participants are not recorded."""
+"""Maximum number of participants in a recording. Messages of further clients are left out."""
 EVENTS_MAX: Final = 150_000
 """Messages after this many events are not recorded."""
 KIND_MAX: Final = 40
@@ -97,7 +97,7 @@ class Recording:
     # --- the end -------------------------------------------------------------------------------
 
     def judged(self, findings: Sequence[tuple[str, int]]) -> None:
-        """Add the findings as (text, time), where time 0 means now; the page opens at the first finding."""
+        """Add a caption for each (text, time) finding; time 0 means now. Playback starts at the first one."""
         for text, at_ns in findings or [("Nothing wrong was found.", 0)]:
             self._insert({"k": "mark", "text": text}, at_ns or self._clock_ns())
 

@@ -117,24 +117,24 @@ class Run:
     maps the names of the services to their request handlers.
     """
 
-    def __init__(self, plan: Plan, workload: Workload, draw: random.Random) -> None:
+    def __init__(self, plan: Plan, workload: Workload, rng: random.Random) -> None:
         self.plan = plan
-        self.draw = draw
+        self.rng = rng
         self.workload = workload
         self.remarks = Remarks()
         self.nodes = [f"n{index}" for index in range(plan.nodes)]
         self._begin_ns = time.monotonic_ns()
-        offered = services(draw)
+        offered = services(rng)
         names = [f"c{index}" for index in range(plan.clients + 1)]
         self.recording: Recording | None = None
         if plan.recorded:
             title = f"Maelstrom {plan.workload}, {plan.nodes} node{'s' if plan.nodes > 1 else ''}"
             self.recording = Recording(title, self.nodes, [*offered, *names], self.clock_ns)
-        self.network = Network(self.nodes, plan.conditions, draw, self.recording)
+        self.network = Network(self.nodes, plan.conditions, rng, self.recording)
         self.first, *self.clients = (Client(name, self.network, self.remarks) for name in names)
         self.again = Client("c", self.network, self.remarks)
         """The client that repeats the final reads; its messages are not recorded."""
-        self.load = Load(workload, draw, self.clock_ns, self.remarks)
+        self.load = Load(workload, rng, self.clock_ns, self.remarks)
         self.offered = offered
 
     def clock_ns(self) -> int:
@@ -155,7 +155,7 @@ class Run:
         faults = None
         if plan.partition_s:
             interval_s = min(plan.partition_s, plan.seconds / FAULTS_MIN)
-            faults = asyncio.create_task(keep_partitioning(self.network, self.nodes, interval_s, self.draw))
+            faults = asyncio.create_task(keep_partitioning(self.network, self.nodes, interval_s, self.rng))
         try:
             await self.load.run(self.clients, self.nodes, plan.rate, plan.seconds)
         finally:
@@ -174,7 +174,7 @@ class Run:
             self.network.send(Message(message.dest, message.src, msgspec.Raw(msgspec.json.encode(reply))))
         except MessageError as error:
             cluster.fail(
-                f"{message.src} sends more requests to {message.dest} than it reads answers: {error}"
+                f"{message.src} sends requests to {message.dest} faster than it reads the answers: {error}"
             )
 
     async def _send_to_all(self, kind: str, bodies: dict[str, Body]) -> None:
@@ -192,7 +192,7 @@ class Run:
         requests = [send_one(node, body) for node, body in bodies.items()]
         for node, reply in zip(bodies, await asyncio.gather(*requests), strict=True):
             if reply is None:
-                rule = f"it answers with type {kind}_ok, and the msg_id of the request in in_reply_to"
+                rule = f"reply with type {kind}_ok, and copy the request's msg_id to in_reply_to"
                 raise NodeError(f"{node} did not answer {kind} within {START_S:g} s; {rule}")
             if reply.get("type") != f"{kind}_ok":
                 raise NodeError(f"{node} answered {kind} with {msgspec.json.encode(reply).decode()[:200]}")
@@ -218,7 +218,7 @@ class Run:
 
 
 async def play(
-    plan: Plan, workload: Workload, draw: random.Random, on_log: OnLog
+    plan: Plan, workload: Workload, rng: random.Random, on_log: OnLog
 ) -> tuple[Result, Recording | None]:
     """Run a plan.
 
@@ -227,7 +227,7 @@ async def play(
     Raises:
         OSError: a log cannot be written.
     """
-    run = Run(plan, workload, draw)
+    run = Run(plan, workload, rng)
     failure = ""
     try:
         async with (

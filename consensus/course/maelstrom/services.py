@@ -94,8 +94,8 @@ class LinearizableStore(Store):
 class SequentialStore(Store):
     """``seq-kv``: requests that change nothing may see an earlier state, but no client goes back in time."""
 
-    def __init__(self, draw: random.Random) -> None:
-        self._rng = draw
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
         self._state = 0
         """The number of changes so far."""
         self._values: dict[bytes, list[tuple[int, bytes | None]]] = {}
@@ -129,8 +129,8 @@ class SequentialStore(Store):
 class LastWriteWinsStore(Store):
     """``lww-kv``: replicas answer independently and gossip; the value with the later timestamp wins."""
 
-    def __init__(self, draw: random.Random) -> None:
-        self._rng = draw
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
         self._clocks = [0] * REPLICAS
         self._replicas: list[dict[bytes, tuple[int, bytes | None]]] = [{} for _ in range(REPLICAS)]
 
@@ -167,11 +167,11 @@ class TimestampOracle:
         return {"type": "ts_ok", "ts": self._next - 1}
 
 
-def services(draw: random.Random) -> dict[str, Callable[[str, Body], Body]]:
+def services(rng: random.Random) -> dict[str, Callable[[str, Body], Body]]:
     """The services by the name that nodes send their requests to."""
     return {
         "lin-kv": LinearizableStore().answer,
-        "seq-kv": SequentialStore(draw).answer,
-        "lww-kv": LastWriteWinsStore(draw).answer,
+        "seq-kv": SequentialStore(rng).answer,
+        "lww-kv": LastWriteWinsStore(rng).answer,
         "lin-tso": TimestampOracle().answer,
     }

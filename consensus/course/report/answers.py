@@ -22,18 +22,15 @@ class Filled(msgspec.Struct):
         case, title: number and name of the case.
         ok: whether the case has everything that the form asks for, and no error.
         wrong: a sentence for each error and each missing part.
-        inputs: the commands and live nodes of a set, or the options of each load.
+        inputs: the commands and live nodes of a set, or the options of each benchmark.
         sets: the reports of its test sets, in the format of ``manage.py testset --json``.
-        benches: the results of its loads, in the format of ``manage.py bench --json``.
-        reshard: the moves of PrintReshard, and the balances of some moved accounts afterwards.
-        seconds: how long the case took.
-        asks: the parts that the form asks for.
-        bank: the clusters and nodes of its bank.
-        notes: remarks about the run.
-        tables: PrintBalance for each cluster, or PrintDB.
-        views: each new leader's NEW-VIEW message with all its parameters, and its cause in ``why``.
-        reasons: explanations for the outcome of each command and each balance.
-        levels: the comparison of two consistency levels.
+        benches: the results of its benchmarks, in the format of ``manage.py bench --json``.
+        reshard: the account moves that PrintReshard lists, and the balances of some moved accounts
+        afterwards. seconds: how long the case took. asks: the parts that the form asks for. bank: the
+        clusters and nodes of its bank. notes: remarks about the run. tables: PrintBalance for each cluster,
+        or PrintDB. views: each new leader's NEW-VIEW message with all its parameters, and its cause in
+        ``why``. reasons: explanations for the outcome of each command and each balance. levels: the
+        comparison of two consistency levels.
     """
 
     case: int

@@ -20,7 +20,7 @@ class Part(StrEnum):
     REASONS = "the reasons"
     RESHARD = "PrintReshard and the balance of a moved account"
     PERFORMANCE = "Performance"
-    LEVELS = "Performance at two consistency levels, and how they are done"
+    LEVELS = "Performance at two consistency levels, and how they work"
 
 
 class Case(msgspec.Struct, frozen=True):

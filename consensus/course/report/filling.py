@@ -1,4 +1,4 @@
-"""Fills in one case of the form on a running bank."""
+"""Runs one case of the course's report form on a bank, and collects the outputs that the form asks for."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Fille
     filled.sets.append(report.to_json())
     size = len(topology.clusters[0].members)
     oracle = Oracle(len(topology.clusters), size, topology.accounts, topology.initial_balance)
-    # Nodes that this bank lacks have no effect on the others, so they get a remark, not an error.
+    # A set may name nodes that this bank does not have. That changes no result, so it is only a remark.
     lacking = [node for node in test_set.live if node not in topology.nodes]
     remarks = [f"this bank has no {nodes_text(lacking)}"] if lacking else []
     filled.notes += remarks
@@ -101,7 +101,7 @@ async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Fil
 
     async def measure(options: BenchOptions) -> dict[str, Any]:
         result = await run_bench(topology, bank.secret, options)
-        filled.wrong += _faults(result, options.transactions)
+        filled.wrong += _load_errors(result, options.transactions)
         return {**result, "parameters": _parameters(bank, options)}
 
     async with AdminClient(topology, bank.secret) as admin:
@@ -165,12 +165,12 @@ def as_options(parameters: dict[str, Any]) -> str:
     return " ".join(options)
 
 
-def _faults(result: dict[str, Any], wanted: int) -> list[str]:
+def _load_errors(result: dict[str, Any], wanted: int) -> list[str]:
     """Check the result of a load; returns a sentence for each error."""
     ended = result["committed"] + result["reads"] + sum(result["aborted"].values()) + result["unknown"]
     errors = [f"{ended:,} of {wanted:,} operations ended"] if ended != wanted else []
     if result["unknown"]:
-        errors.append(f"{result['unknown']} operations are unknown")
+        errors.append(f"{result['unknown']} operations have an unknown outcome")
     if not result["conserved"]:
         errors.append("money was not conserved")
     if not result["replicas_agree"]:

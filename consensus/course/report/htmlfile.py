@@ -1,4 +1,4 @@
-"""Writes the filled-in form as one self-contained HTML file, for the screen and for paper."""
+"""Renders the course's completed report form as one self-contained, printable HTML file."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from html import escape
 from typing import Any, Final
 
 COLUMNS_MAX: Final = 14
-"""The most columns of accounts that fit a printed page; further accounts follow in another table."""
+"""The number of account columns that fit on a printed page. More accounts continue in another table."""
 ACCOUNTS_SHOWN: Final = 140
 REASONS_SHOWN: Final = 100
 
@@ -53,7 +53,7 @@ def balances(found: dict[str, Any]) -> str:
             f"<tbody>{rows}</tbody></table></div>"
         )
     if len(accounts) > ACCOUNTS_SHOWN:
-        parts.append(f"<p>and {len(accounts) - ACCOUNTS_SHOWN} more accounts, which the JSON file has.</p>")
+        parts.append(f"<p>and {len(accounts) - ACCOUNTS_SHOWN} more accounts in the JSON file.</p>")
     return "".join(parts)
 
 
@@ -68,7 +68,7 @@ def _row(row: dict[str, Any], columns: slice) -> str:
 def why(reasons: dict[str, Any]) -> str:
     """Render the explanation of each balance."""
     explanations = [(str(account), escape(reason)) for account, reason in reasons["balances"].items()]
-    more = f"<p>and {len(explanations) - REASONS_SHOWN} more, which the JSON file has.</p>"
+    more = f"<p>and {len(explanations) - REASONS_SHOWN} more in the JSON file.</p>"
     footer = more if len(explanations) > REASONS_SHOWN else ""
     return f"<h3>Why nodes hold these balances</h3>{pairs(explanations[:REASONS_SHOWN])}{footer}"
 
@@ -79,7 +79,7 @@ def pairs(found: Iterable[tuple[str, str]]) -> str:
 
 
 def print_view(views: list[dict[str, Any]]) -> str:
-    """Render each NEW-VIEW message, with which a new leader announces itself, with all its parameters."""
+    """Render each NEW-VIEW message (a new leader's announcement) with all its parameters."""
     if not views:
         return "<h3>PrintView</h3><p>No NEW-VIEW: every cluster kept its first leader.</p>"
     rows = [
@@ -145,7 +145,7 @@ def _printed(rows: list[dict[str, Any]]) -> str:
 
 def performance(case: dict[str, Any]) -> str:
     """Render throughput and latency. Latency is measured from a client's request to its answer."""
-    figures = [("the set's commands", _of_set(result)) for result in case["sets"]]
+    figures = [("the set's commands", _set_metrics(result)) for result in case["sets"]]
     figures += [
         (f"<code>{escape(given['bench'])}</code>", result)
         for given, result in zip(case["inputs"], case["benches"], strict=False)
@@ -164,7 +164,7 @@ def performance(case: dict[str, Any]) -> str:
     return f"<h3>Performance</h3>{table(heads, rows, last_numbers=6)}"
 
 
-def _of_set(set_report: dict[str, Any]) -> dict[str, Any]:
+def _set_metrics(set_report: dict[str, Any]) -> dict[str, Any]:
     """A set's metrics, with its counts of committed and aborted transfers."""
     outcomes = [
         row["resolved"] or row["outcome"] for row in set_report["commands"] if row["kind"] == "transfer"

@@ -1,4 +1,4 @@
-"""Compares two consistency levels by alternating the same load between them, for several rounds."""
+"""Compares two consistency levels by running the same benchmark at each in turn, for several rounds."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ HOW: Final = {
     "linearizable": "The leader answers once a majority of its cluster has acknowledged it after the read "
     "arrived, and everything chosen by then is applied: the read sees every transfer that was answered "
     "before it.",
-    "eventual": "Any live node answers at once from what it has applied: the read sees a committed state, "
+    "eventual": "Any live node answers directly from what it has applied: the read sees a committed state, "
     "which may be old.",
 }
 """The levels that are compared, and how the bank implements them."""
@@ -49,7 +49,7 @@ async def compare(
     rounds: dict[str, list[Round]] = {level: [] for level in HOW}
     results = []
     for number in range(ROUNDS):
-        # The order alternates: a run may slow the next one down, for example by full disk buffers.
+        # Alternate the order, since a run may slow down the next one (for example by filling disk buffers).
         for level in list(HOW) if number % 2 else list(reversed(HOW)):
             options = msgspec.structs.replace(load, consistency=level, seed=number + 1)
             result = await measure(options)

@@ -18,13 +18,14 @@ from consensus.protocol.types import AccountId, NodeId
 ACCOUNTS_MAX: Final = 1_000
 """The most accounts in one table."""
 GAP_MAX: Final = 1
-"""If at most this many accounts lie between two accounts of a set, they are printed too."""
+"""Gaps of up to this many accounts are filled in: if a set uses accounts 3 and 5, account 4 is printed too.
+"""
 
 
 class Row(msgspec.Struct, frozen=True):
     """The balances on one node, with None for an account that it lacks.
 
-    ``down`` is true if it is not live.
+    ``down`` is true if the node is not live.
     """
 
     node: NodeId
@@ -33,7 +34,7 @@ class Row(msgspec.Struct, frozen=True):
 
 
 class Table(msgspec.Struct, frozen=True):
-    """PrintBalance of several accounts, or PrintDB."""
+    """The output of PrintBalance for several accounts, or of PrintDB."""
 
     accounts: list[AccountId]
     rows: list[Row]

@@ -16,7 +16,7 @@ from consensus.trace.words import in_words
 
 COMMITTED = "committed"
 BEFORE_THE_SET = "had failed before the set began and missed"
-"""The phrase between a node's name and the transfers that it missed, if it was down from the start."""
+"""Used in sentences like "n2 had failed before the set began and missed (3, 4, 1)"."""
 
 
 class Reasons(msgspec.Struct, frozen=True):
@@ -41,8 +41,8 @@ def explain(
 
     Args:
         test_set: the parsed set.
-        rows: the results of its commands; only ``outcome``, ``resolved``, ``reason`` and, for a failed
-            leader, ``node`` are read.
+        rows: the results of its commands; only ``outcome``, ``resolved`` and ``reason`` are read, plus
+            ``node`` for a command that fails the leader.
         balances: account → node → balance afterwards; keys are numbers or text.
         topology: the bank's topology, with the initial placement of the accounts.
     """

@@ -26,9 +26,9 @@ BALANCES_SHOWN: Final = 5
 async def print_reshard(
     fleet: AdminClient, transactions: Sequence[Sequence[AccountId]]
 ) -> tuple[dict[str, Any], list[str]]:
-    """Move accounts to suit ``transactions``, each given as its accounts.
+    """Move accounts so that fewer of ``transactions`` cross clusters. Each is a list of accounts.
 
-    Returns the form's entry and errors.
+    Returns the entry for the form, and a list of errors.
 
     Raises:
         PlanError: no plan could be made.
@@ -54,7 +54,10 @@ async def print_reshard(
 
 
 async def _missing_moves(admin: AdminClient) -> list[str]:
-    """Wait for live nodes of clusters with a majority to apply the moves; returns an error on timeout."""
+    """Wait for the live nodes to apply the moves, in each cluster that has a majority.
+
+    Returns a list with an error message on timeout, and an empty list otherwise.
+    """
     majority_clusters, live = await with_majority(admin)
     clusters = [cluster for cluster in admin.topology.clusters if cluster.id in majority_clusters]
     try:

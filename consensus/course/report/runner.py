@@ -32,7 +32,7 @@ SIZE: Final = BankSize(3, 3)
 BALANCE: Final = 10
 LOAD_BALANCE: Final = 100_000
 """Initial balance for loads, so that no transfer aborts for lack of money."""
-SIDE_BY_SIDE: Final = 2
+PARALLEL_BANKS: Final = 2
 """Number of banks that run concurrently. While one waits for a deadline, the other can use the CPU."""
 
 _CASE_ERRORS: Final = (
@@ -42,7 +42,7 @@ _CASE_ERRORS: Final = (
 
 
 class Listener(Protocol):
-    """Receives the progress of the form."""
+    """Notified when each case begins and ends."""
 
     def begins(self, case: Case) -> None: ...
 
@@ -67,10 +67,10 @@ class Stage(NamedTuple):
 async def fill(
     cases: Sequence[Case], sets: Iterable[TestSet], listener: Listener, accounts: int = ACCOUNTS
 ) -> list[Filled]:
-    """Fill in the cases, in any order; returns them in the given order.
+    """Run the cases, possibly out of order, and return their results in the given order.
 
-    ``accounts``: the number of accounts of each bank. An error, including a bank's failure to start, is
-    recorded in its case.
+    ``accounts`` is the number of accounts in each bank. Errors, such as a bank failing to start, are recorded
+    in the result of the affected case.
 
     Raises:
         TopologyError: a bank cannot have this many accounts.
@@ -108,7 +108,7 @@ def stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
             shape = Shape(bank_for(sets[case.number], SIZE)[0], BALANCE)
         (alone if case.measured else together).setdefault(shape, []).append(case)
     return [
-        *(Stage(shape, min(SIDE_BY_SIDE, len(group)), group) for shape, group in together.items()),
+        *(Stage(shape, min(PARALLEL_BANKS, len(group)), group) for shape, group in together.items()),
         *(Stage(shape, 1, group) for shape, group in alone.items()),
     ]
 

@@ -23,7 +23,7 @@ def with_causes(
     for view in views:
         previous, new_leader = leaders[view["cluster"]], view["leader"]
         if previous not in test_set.live:
-            cause = f"n{previous}, which leads a new bank, is not live in this set"
+            cause = f"n{previous}, the initial leader, is not live in this set"
         elif previous in failed:
             cause = f"n{previous}, which led before, failed"
         else:

@@ -1,4 +1,4 @@
-"""Compares the report of a test set with the results that the oracle expects."""
+"""Compares the report of a test set with the results that the oracle (a reference model) expects."""
 
 from __future__ import annotations
 

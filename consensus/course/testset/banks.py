@@ -31,14 +31,15 @@ _LARGER: Final = [
 def bank_for(test_set: TestSet, chosen: BankSize) -> tuple[BankSize, str]:
     """Choose the bank size for a set.
 
-    Returns it with a remark, which is empty if the size is ``chosen``.
+    Returns the size and a remark for the user. The remark is empty if the size is ``chosen``, the default.
 
     A set *fits* a bank if the bank has all nodes that the set mentions, and the live nodes give every cluster
     a majority. A set that does not fit ``chosen`` runs on the smallest bank that it fits, among those with
     three or more clusters of three or five nodes. If it fits none of them, for example because it
     deliberately leaves a cluster without a majority, it runs on ``chosen``.
 
-    A set that is written for one cluster runs on a cluster of five nodes, or more if it mentions more.
+    A set that is written for one cluster runs on a cluster of five nodes, or a larger one if it mentions more
+    nodes.
     """
     highest_node = max((*test_set.live, *(command.node for command in test_set.commands)), default=0)
     if test_set.one_cluster:

@@ -53,7 +53,7 @@ class Columns(NamedTuple):
 
     Attributes:
         places: indexes of the set number, command and live node columns.
-        named: the number of columns up to the last one with a name.
+        named: the table's width, ignoring unnamed columns at the end.
         first: index of the first row below the header.
     """
 
@@ -89,7 +89,7 @@ def find_columns(table: list[Row]) -> Columns:
 
 
 def is_list(text: str) -> bool:
-    """Whether a cell is a list of nodes. Some files have such an extra column for the leaders."""
+    """Whether a cell is a list of nodes. Some files have an extra column that lists the leaders."""
     return text[:1] in ("[", "{") and _LIST.match(text) is not None
 
 
@@ -144,7 +144,7 @@ def _all_indexes(names: dict[str, int], sample: list[Row], header: Row) -> tuple
             raise fault(header[down[0]], f"{cause}: {HEADER}")
         if not lists:
             raise _missing_column_error(LIVE, header)
-        # Of two lists of nodes, the shorter one names the leaders.
+        # If two columns list nodes, the shorter lists name the leaders and the longer ones the live nodes.
         names = names | {LIVE: max(lists, key=lambda i: sum(map(len, values[i])))}
     others = [i for i in lists if i != names[LIVE] and i not in named]
     if others and any(map(_LETTERS.match, values[names[COMMANDS]])):

@@ -1,8 +1,8 @@
 """Parses the commands of test sets.
 
-* ``(s, r, amt)``: a transfer; ``(s)`` or ``(s,)``: the balance of an account. Both accept a consistency level
-  as a last field: ``(s, eventual)``.
-* ``-1002``: the balance of 1002, because spreadsheets change ``(1002)`` to that.
+* ``(s, r, amt)`` transfers ``amt`` from account ``s`` to account ``r``. ``(s)`` or ``(s,)`` reads the balance
+  of ``s``. Both accept a consistency level as a last field: ``(s, eventual)``.
+* ``-1002`` means the same as ``(1002)``, because spreadsheets turn the parentheses into a minus sign.
 * ``F(n3)``, ``R(n3)``: node 3 fails or recovers. ``LF``: the leader fails
   (:mod:`~consensus.course.testset.failures`).
 
@@ -98,7 +98,7 @@ def read_commands(cell: Cell) -> list[Command]:
     """Parse a cell, which has one command or a list of them.
 
     Raises:
-        FaultError: the cell has something else; line and column are those of the wrong field.
+        FaultError: the cell is malformed; the line and column point to the invalid field.
     """
     text, line, column = cell
     match = _USUAL.fullmatch(text)
@@ -146,7 +146,7 @@ def parse_command(cell: Cell) -> Command:
     """Parse one command.
 
     Raises:
-        FaultError: the cell has no command, or several; the column is that of the wrong field.
+        FaultError: the cell has no command, or several; the column points to the invalid field.
     """
     commands = _commands(cell)
     if len(commands) != 1:
@@ -172,7 +172,7 @@ def _transfer_or_read(cell: Cell) -> Command:
             return Command(text, "read", line, column, accounts=(account,))
         raise fault(cell, f"{text!r:.40} may be a rounded number; write the balance of an account as (1002)")
     if _PRINTS.match(text):
-        raise fault(cell, f"{text!r:.40} is a command for after a set has run, not for its file; take it out")
+        raise fault(cell, f"{text!r:.40} is used after a set has run, not in its file; remove it")
     named = _NAMED.match(text)
     inner = part(cell, named.end() if named else 0, len(text))
     if not (_BARE.fullmatch(text) or (inner.text.startswith("(") and inner.text.endswith(")"))):

@@ -36,13 +36,13 @@ def decode(data: bytes) -> str:
         FaultError: the file is too large, or not text.
     """
     if len(data) > BYTES_MAX:
-        raise FaultError(1, 1, f"the file has {len(data)} bytes, more than {BYTES_MAX}; divide it")
+        raise FaultError(1, 1, f"the file has {len(data)} bytes, more than {BYTES_MAX}; split it")
     try:
         check_text(data)
     except NoTextError as error:
         raise FaultError(1, 1, f"the file {error}") from error
     if data.startswith(PACKED):
-        raise FaultError(1, 1, "the file is packed; unpack it")
+        raise FaultError(1, 1, "the file is compressed; unpack it")
     encoding = encoding_of(data)
     if encoding == "utf-8-sig":
         return data.decode(encoding, "surrogateescape")

@@ -34,7 +34,7 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
     if not text:
         raise fault(cell, "the live nodes are missing; write them as [n1, n2, …]")
     if any(text.count(opening) != text.count(closing) for opening, closing in _BRACKETS):
-        raise fault(cell, f"a bracket of {text!r:.40} is missing; live nodes are written [n1, n2, …]")
+        raise fault(cell, f"a bracket is missing in {text!r:.40}; live nodes are written [n1, n2, …]")
     offset, end = 0, len(text)
     nodes: dict[NodeId, None] = {}
     while (offset := _end(_BETWEEN, text, offset, end)) < end:
@@ -47,11 +47,9 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
             match, last = to, int(to[1])
         cell_part = part(cell, offset, match.end())
         if match.start(1) == offset and last > BARE_MAX:
-            raise fault(
-                cell_part, f"{cell_part.text!r:.40} is no node of a bank; nodes are written n1, n2, …"
-            )
+            raise fault(cell_part, f"{cell_part.text!r:.40} is not a node; nodes are written n1, n2, …")
         if not first <= last < first + RANGE_MAX:
-            raise fault(cell_part, f"{cell_part.text!r:.40} is no range of at most {RANGE_MAX} nodes")
+            raise fault(cell_part, f"{cell_part.text!r:.40} is not a range of at most {RANGE_MAX} nodes")
         for node in range(first, last + 1):
             if node in nodes:
                 raise fault(cell_part, f"node {node} occurs twice")

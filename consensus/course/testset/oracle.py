@@ -1,8 +1,9 @@
-"""Computes the expected results of a test set from the course's rule, without any code of the bank.
+"""Computes the expected results of a test set from the course's rule, without using the bank's code.
 
 A transfer commits exactly when each cluster that it touches has a majority and the sender has enough money. A
 command that moves no money from one account to another is not a transfer and has no effect. A failed node
-keeps its balances; a live one has every committed transfer, if its cluster has a majority.
+keeps the balances that it had. A live node has applied every committed transfer, provided that its cluster
+has a majority.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ class Expected:
     """The expected results.
 
     Attributes:
-        outcomes: for each command ``committed``, ``aborted`` (not enough money), ``ok``, or ``none``: nothing
-            commits, because a cluster has no majority or the command is not a transfer; the client may see
-            any other outcome.
+        outcomes: for each command, ``committed``, ``aborted`` (not enough money), ``ok`` or ``none``.
+            ``none`` means that the command cannot succeed, because a cluster has no majority or the transfer
+            moves no money. The client may then see an abort, a refusal or an unknown outcome.
         reads: for each command the balance read; None if no node may answer.
         balances: account → node → balance.
     """

@@ -26,13 +26,13 @@ from consensus.spreadsheets import whole_number
 __all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "parse_command"]
 
 COMMANDS_MAX: Final = 100_000
-TOO_MANY: Final = f"more than {COMMANDS_MAX:,} commands; divide the file"
+TOO_MANY: Final = f"more than {COMMANDS_MAX:,} commands; split the file"
 
 _BEFORE_NUMBER: Final = re.compile(r"(?:test)?\s*(?:set|case)?\s*#?\s*", re.IGNORECASE)
 
 
 class TestSet(msgspec.Struct, frozen=True):
-    """Commands to run on a bank after a reset, at first with only the ``live`` nodes up.
+    """Commands to run on a freshly reset bank. Only the ``live`` nodes are up at the start.
 
     ``line`` and ``live_column`` locate the list of live nodes in the file. ``one_cluster`` is true if the
     file is written for a bank of one cluster.
@@ -156,7 +156,7 @@ class _Reader:
             text = tidy(cell).text
             if text and not is_list(text):
                 cause = f"more than {self._columns.named} columns; put commas into quotes or brackets"
-                raise fault(tidy(cell), f"{cause}, and name columns of remarks")
+                raise fault(tidy(cell), f"{cause}, and give comment columns a heading")
         number, action, live = self._columns.places
         if width <= max(number, action, live):
             end = row[-1]
@@ -171,7 +171,7 @@ class _Reader:
         if self.sets and number == self.sets[-1].number:
             return
         if number in self._numbers:
-            raise fault(cell, f"set {number} occurs twice, with another between; give each its own number")
+            raise fault(cell, f"set {number} occurs twice, with other sets between; give each its own number")
         nodes = node_list(live)
         self._numbers.add(number)
         self._number_text = cell.text
@@ -185,7 +185,10 @@ class _Reader:
             self._up = self._up - {command.node} if command.node else None
 
     def _check_live_nodes(self, live: Cell, before: set[NodeId] | None) -> None:
-        """Check that a row lists the nodes that are live at the set's start, or before or after the row."""
+        """Check a list of live nodes in a later row of a set.
+
+        It must match the nodes that are live at the start of the set, just before this row, or just after it.
+        """
         nodes = set(node_list(live))
         if self._up is not None and nodes not in (set(self.sets[-1].live), before, self._up):
             cause = f"the live nodes of set {self.sets[-1].number} change here without F or R"

@@ -1,7 +1,8 @@
 """Parses a file of test sets in a separate process: ``python -m consensus.course.testset.parser_process``.
 
-The process reads the file from stdin and writes its sets to stdout, in frames of a few hundred commands, so
-that a busy event loop can decode them one by one. Frames are length-prefixed; length 0 marks the end.
+The process reads the file from stdin and writes its sets to stdout, in frames of a few hundred commands. That
+lets the caller decode them without blocking its event loop for long. Frames are length-prefixed; length 0
+marks the end.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ class CommandResult(msgspec.Struct):
 
 
 class SetReport(msgspec.Struct, frozen=True):
-    """The report of one set. ``notes``: remarks, for example about waits that timed out."""
+    """The report of one set. ``notes`` has remarks, for example about waits that timed out."""
 
     set: int
     live: list[int]

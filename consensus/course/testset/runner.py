@@ -35,9 +35,9 @@ LOST_DEADLINE_S: Final = 0.5
 LEADER_TIMEOUT_S: Final = 5.0
 """Timeout, at the start of a set, for each cluster with a majority to get its leader."""
 HOLD_S: Final = 60.0
-"""Elections are suspended from the reset to the first command.
+"""Maximum time for which elections are suspended at the start of a set.
 
-The suspension expires after this time, in case the runner exits before then.
+The runner normally resumes them before the first command. This limit applies if it exits before that.
 """
 ACCOUNTS_MAX: Final = 5_000
 """The most accounts in one request to a node."""
@@ -46,7 +46,7 @@ CONCURRENT_MAX: Final = 1_000
 
 
 def check(sets: Iterable[TestSet], topology: Topology) -> None:
-    """Check that every node named in the sets exists, for programs that need all of them.
+    """Check that every node named in the sets exists. Callers use this to reject such a file up front.
 
     :class:`SetRunner` itself skips missing nodes and notes them in the report.
 
@@ -91,7 +91,7 @@ class SetRunner:
         self._on_progress = on_progress or (lambda _: None)
 
     async def run(self, test_set: TestSet) -> SetReport:
-        """Reset the bank, run one set and return its report. Nodes that the set failed stay failed.
+        """Reset the bank, run one set and return its report. Nodes that are down at the end stay down.
 
         Raises:
             OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
@@ -209,7 +209,8 @@ class _Run:
             await self._admin.call(node, "fail")
             self._live.discard(node)
         else:
-            # Resolve first, or a transfer that is waiting for this node's cluster could still commit.
+            # Settle unknown outcomes first. Otherwise a transfer that is waiting for this node's cluster
+            # could commit once the node is back.
             if self._unresolved:
                 await self._resolve()
             await self._admin.call(node, "recover")
@@ -348,7 +349,7 @@ class _Run:
             self._answered.add(str(result.id))
 
     async def _resolve(self) -> None:
-        """Resolve unknown transfers whose clusters have a majority; the others stay unknown."""
+        """Get a final outcome for each unknown transfer whose coordinating cluster has a majority."""
         majority_clusters = self._clusters_with_majority()
         pending = [
             (row, result) for row, result in self._unresolved if result.clusters[0] in majority_clusters

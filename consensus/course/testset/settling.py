@@ -20,9 +20,9 @@ async def settle(
 ) -> None:
     """Wait until each decision in ``answered`` is applied on all ``live`` replicas of ``clusters``.
 
-    The log positions in an answer are not enough for this. For a participant of two-phase commit they give
-    the slot of its Prepare entry, and only that cluster knows the slot of the decision. So two conditions are
-    checked, in this order.
+    Waiting for the log positions in each answer would not be enough. For a participant in two-phase commit,
+    the answer gives only the slot of its Prepare entry, not the later slot of the decision. So two conditions
+    are checked, in this order.
 
     First, each cluster has an established leader with nothing in flight, and all its live replicas have
     applied the same slots. Then they have applied the Prepare of every answered transaction: the cluster

@@ -1,4 +1,4 @@
-"""Fast path for large test set files: parses a row with one plain transfer or read by a single regex."""
+"""Fast path for large test set files: a single regex parses each row that holds one plain command."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Checks recorded histories of the bank, using only replies and their times, and no state of a node."""
+"""Checks recorded histories of the bank, using only what clients saw, never the state of a node."""

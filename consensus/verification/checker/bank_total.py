@@ -35,7 +35,7 @@ def check(history: History) -> list[Anomaly]:
         elif operation.invoke.op == TRANSFER and operation.answer.reason == INSUFFICIENT and operation.seen:
             deltas = operation.deltas
             if all(seen.balance + deltas.get(a, 0) >= 0 for a, seen in operation.seen.items()):
-                text = f"{operation.id} was aborted for insufficient funds, but by its answer they sufficed"
+                text = f"{operation.id} was aborted for insufficient funds, but its answer shows enough"
                 anomalies.append(Anomaly("wrong_abort", text, (operation.words(),)))
     return anomalies
 

@@ -1,7 +1,7 @@
 """A graph of which operations must precede which, and a search for a short cycle in it.
 
-A cycle proves that no serial order explains the history. Edges run through *helper* nodes: "each of these
-precedes each of those" then needs one edge per operation instead of one per pair.
+A cycle proves that no serial order explains the history. Edges run through extra *helper* nodes. To say that
+m operations all precede n others, a helper needs m + n edges instead of m * n.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from consensus.verification.checker.search import Timed
 Item = TypeVar("Item", bound=Timed)
 
 STARTS_EACH_END: Final = 20
-"""The search for a short cycle starts from this many of the earliest and of the latest candidates."""
+"""The search for a short cycle tries this many of the earliest candidates, and as many of the latest."""
 CYCLE_MIN: Final = 2
 
 
@@ -41,7 +41,7 @@ class Graph(Generic[Item]):
         self._successors[before].append(after)
 
     def real_time(self) -> None:
-        """Add the order of real time: an answer comes before every later invocation."""
+        """Add real-time edges: A precedes B if A was answered before B was invoked."""
         ends = sorted(
             (item.end_ns, index) for index, item in enumerate(self.operations) if item.end_ns < FOREVER_NS
         )

@@ -23,7 +23,7 @@ ACKNOWLEDGED: Final = "committed"
 FOREVER_NS: Final = 2**62
 """End time of an operation without a known outcome."""
 UNVERSIONED: Final = -1
-"""Placeholder version for an answer without one; only the search for linearizability accepts it."""
+"""Placeholder for an answer that has no version. Only the ``linearizability`` module accepts it."""
 _DELTA_MAX: Final = 2**62
 
 
@@ -152,7 +152,7 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
         if event.op == GENESIS:
             if genesis is not None or event.type != "ok" or not event.accounts:
                 raise HistoryError(
-                    f"line {line}: only the first event is a genesis, of type ok with accounts"
+                    f"line {line}: the genesis must be the first event, with type ok and accounts"
                 )
             genesis = event.accounts
             continue

@@ -8,7 +8,7 @@ from consensus.verification.checker.history import TRANSFER, UNVERSIONED, Histor
 from consensus.verification.checker.search import explained
 
 OPERATIONS_MAX: Final = 40
-"""The search is exponential.
+"""Maximum length of a history, since the search takes exponential time.
 
 For longer histories, use :mod:`consensus.verification.checker.version_order`.
 """

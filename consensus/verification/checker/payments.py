@@ -1,9 +1,9 @@
 """Compares the answers to payments over REST with the balances.
 
 :mod:`~consensus.verification.checker.version_order` finds every change of a balance that no answer explains.
-This module identifies the payment behind it: one that ran twice, was lost, or ran although it was reported as
-failed. That is possible because each REST client has private accounts, uses a different amount for each
-payment, and switches to new accounts after a payment with an unknown outcome.
+This module identifies the payment behind such a change: one that ran twice, was lost, or ran although it was
+reported as failed. That is possible because each REST client has private accounts, uses a different amount
+for each payment, and switches to new accounts after a payment with an unknown outcome.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def check(history: History) -> list[Anomaly]:
                 anomalies.setdefault(operation.id, _anomaly_of(operation, gap, payments[account]))
         if account in last_read:
             for operation in _lost_payments(chain, last_read[account], payments[account]):
-                text = f"{operation.id} was acknowledged, and its money did not move"
+                text = f"{operation.id} was acknowledged, but its money did not move"
                 evidence = (operation.words(), last_read[account].words())
                 anomalies.setdefault(operation.id, Anomaly("payment_lost", text, evidence))
     return list(anomalies.values())
@@ -64,7 +64,7 @@ def _explaining_payments(gap: VersionGap, account: int, payments: list[Operation
 def _anomaly_of(operation: Operation, gap: VersionGap, payments: list[Operation]) -> Anomaly:
     evidence = [operation.words()] + ([] if gap.source is None else [gap.source.words()])
     if operation.outcome != "fail":
-        text = f"{operation.id} was acknowledged once at most, and moved its money twice"
+        text = f"{operation.id} was acknowledged at most once, but moved its money twice"
         return Anomaly("paid_twice", text, tuple(evidence))
     resent = [
         payment
@@ -72,7 +72,7 @@ def _anomaly_of(operation: Operation, gap: VersionGap, payments: list[Operation]
         if payment.invoke.legs == operation.invoke.legs and payment.outcome == "ok"
     ]
     if not resent:
-        text = f"{operation.id} was reported as not done, and its money moved"
+        text = f"{operation.id} was reported as not done, but its money moved"
         return Anomaly("told_aborted", text, tuple(evidence))
     text = f"{operation.id} was reported as not done and sent again as {resent[0].id}; both moved the money"
     return Anomaly("paid_twice", text, (evidence[0], resent[0].words()))

@@ -40,7 +40,8 @@ def explained(
         needed: whether an operation is known to have taken effect; the others may be left out.
         begin: the state before all of them.
         apply: the state after an operation, or None when its answer contradicts the state before it.
-        memory: returns a key that distinguishes states reached by the same set of operations.
+        memory: returns a state's memoization key. Two orders of the same operations count as equivalent if
+            their states have the same key.
         states_max: the search gives up after this many states and returns None.
     """
     operations = sorted(operations, key=lambda item: item.begin_ns)

@@ -11,8 +11,8 @@ class Anomaly(msgspec.Struct, frozen=True):
     """A finding that is impossible in a strictly serializable bank.
 
     Attributes:
-        kind: the name of the anomaly, as docs/explanation/checker.md lists them.
-        text: what is wrong, a sentence.
+        kind: the name of the anomaly; docs/explanation/checker.md lists the names.
+        text: a sentence that says what is wrong.
         evidence: the operations that prove it, each with the reason why it precedes the next.
     """
 

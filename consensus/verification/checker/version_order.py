@@ -1,10 +1,11 @@
 """Checks strict serializability by version order, in time proportional to the history.
 
 Every reply includes account versions, so the order of an account's writers is known and need not be searched
-(Adya, Weak Consistency, 1999, 4.2; Kingsbury and Alvaro, Elle, 2020). Each account gives a chain: the writer
-of a version precedes its readers, which precede the writer of the next version. Real time adds a second
-order. If the two orders together have no cycle, a topological order is a serial execution that respects real
-time. A replay of the balances proves that the bank could have produced it.
+(Adya, Weak Consistency, 1999, section 4.2; Kingsbury and Alvaro, Elle, 2020). The operations on each account
+form a chain: the writer of a version precedes its readers, which precede the writer of the next version. Real
+time adds a second order. If the two orders together have no cycle, a topological order is a serial execution
+that respects real time. Checking the balances along each chain then proves that this execution gives the
+recorded answers.
 """
 
 from __future__ import annotations
@@ -18,11 +19,17 @@ from consensus.verification.checker.history import TRANSFER, History, Operation
 from consensus.verification.checker.verdict import Anomaly
 
 SUBSET_MAX: Final = 12
-"""Up to this many unanswered transfers of an account are matched by amount; beyond that, by count only."""
+"""Limit for trying subsets of an account's unanswered transfers to explain a gap in its versions.
+
+With more such transfers, the check only requires that there are enough of them to fill the gap.
+"""
 
 
 class VersionGap(NamedTuple):
-    """The versions above ``low``, up to and including ``high``, for which no writer is known."""
+    """The versions above ``low``, up to and including ``high``, for which no writer is known.
+
+    ``change`` is the balance change across the gap. ``source`` is the operation that revealed ``high``.
+    """
 
     low: int
     high: int
@@ -131,14 +138,14 @@ def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
 def check(history: History) -> list[Anomaly]:
     """Find anomalies in the chains, and a cycle in version order combined with real time.
 
-    Every reported anomaly is real. Without unanswered transfers, every anomaly is reported. With them, a
-    version that several of them could have made is not attributed, and an anomaly may be missed.
+    Every reported anomaly is real. If all transfers were answered, no anomaly is missed. Otherwise one may
+    be: a version is left without a writer if several unanswered transfers could have written it.
     """
     chains = chains_of(history, history.genesis)
     anomalies = [anomaly for chain in chains.values() for anomaly in chain.anomalies]
     cycle = _graph(history, chains).smallest_cycle()
     if cycle:
-        text = f"{len(cycle)} operations form a cycle: each must precede the next, and the last the first"
+        text = f"{len(cycle)} operations form a cycle: each must precede the next"
         lines = tuple(f"{operation.words()}; precedes the next by {why}" for operation, why in cycle)
         anomalies.append(Anomaly("cycle", text, lines))
     return anomalies

@@ -26,7 +26,7 @@ KINDS: Final = (*NODE_KINDS, *SITE_KINDS)
 CUTS: Final = {
     "cut": "no message passes between n{} and the others",
     "in": "no message reaches n{}",
-    "out": "no message of n{} arrives",
+    "out": "no message from n{} arrives",
 }
 """Directions in which a node is cut off."""
 PARTITIONS: Final = (*CUTS, *(argument.name for argument in LINK_ARGUMENTS if argument.name not in CUTS))
@@ -86,7 +86,7 @@ class Injector:
                 return
             if time.monotonic() > until_s:
                 raise TimeoutError(
-                    f"n{node} does not take part {BACK_S:g} s after its fault; it says {status}"
+                    f"n{node} has not rejoined {BACK_S:g} s after its fault; its status is {status}"
                 )
             await asyncio.sleep(0.05)
 

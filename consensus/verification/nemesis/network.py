@@ -27,9 +27,9 @@ class NetworkError(RuntimeError):
 def enter_own_network() -> None:
     """Move this process, with every process and thread it starts later, into a new network namespace.
 
-    Root needs only the capability for this; other users also get a user namespace, if the system allows it.
-    The move is irreversible; call this before creating any socket. It also tests a filter, so a successful
-    return means that packets can be dropped.
+    Root can do this directly. Other users also need a new user namespace, which the system may forbid.
+    The move is irreversible; call this before creating any socket. The function also tries out a packet
+    filter, so a successful return means that packets can be dropped.
 
     Raises:
         NetworkError: the namespace or the filter cannot be set up.
@@ -38,9 +38,7 @@ def enter_own_network() -> None:
         raise NetworkError(f"{_OPTION}: only Linux has network namespaces; run it there, {_INSTEAD}")
     for program in ("ip", "tc"):
         if shutil.which(program) is None:
-            raise NetworkError(
-                f"{_OPTION}: there is no program {program}; install iproute2 with it, {_INSTEAD}"
-            )
+            raise NetworkError(f"{_OPTION}: {program} was not found; install iproute2, {_INSTEAD}")
     _unshare()
     _run("ip", "link", "set", "lo", "up")
     _run("tc", "qdisc", "add", "dev", "lo", "clsact")
@@ -91,7 +89,10 @@ def _program(ports: Collection[int]) -> str:
 
 
 def _unshare() -> None:
-    """Call unshare(2). A non-root user also enters a user namespace as its root, to own the new network."""
+    """Call unshare(2).
+
+    A non-root user becomes root in a new user namespace, in order to own the new network.
+    """
     user, group = os.geteuid(), os.getegid()
     flags = _CLONE_NEWNET if user == 0 else _CLONE_NEWNET | _CLONE_NEWUSER
     if ctypes.CDLL(None, use_errno=True).unshare(flags):

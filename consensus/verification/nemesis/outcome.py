@@ -28,7 +28,7 @@ class Period(msgspec.Struct, frozen=True):
 
 
 class Outage(msgspec.Struct, frozen=True):
-    """A time in which no majority of these clusters could be reached, so that they could not answer."""
+    """A period in which none of these clusters had a reachable majority, so they could not answer."""
 
     clusters: tuple[ClusterId, ...]
     begin_s: float
@@ -70,8 +70,8 @@ class Outcome(msgspec.Struct):
     def unavailable_ms(self) -> dict[str, float]:
         """For each kind of fault, the longest gap between commits in a cluster that had such a fault.
 
-        Gaps during no fault are reported under ``none``. The part of a gap that falls into an :class:`Outage`
-        does not count, since no cluster can commit without a majority.
+        Gaps that overlap no fault are reported under ``none``. The part of a gap that falls into an
+        :class:`Outage` does not count, since no cluster can commit without a majority.
         """
         worst: dict[str, float] = {}
         for cluster, gaps in self.gaps.items():

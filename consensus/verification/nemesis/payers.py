@@ -36,7 +36,7 @@ PAUSE_S: Final = 0.05
 TIMEOUTS_S: Final = (4.0, 15.0)
 """The request timeouts of the clients: a short one, and one that exceeds the site's database timeout."""
 AGAIN_SHARE: Final = 0.1
-"""Probability that a client, after a request, resends an earlier finished request under the same key."""
+"""Probability of following a request with a repeat of an earlier, finished one, under its old key."""
 EARLIER_MAX: Final = 20
 FINISH_S: Final = 60.0
 """How long after the last fault an answer may take to become final."""
@@ -206,7 +206,7 @@ class Payer:
             self._recorder.paid(name, {"outcome": UNKNOWN, "reason": "no answer", "positions": []})
         next_pair = next(self._pairs, None)
         if next_pair is None:
-            self.has_keys = True  # no accounts left; with keys, no more payments stay open
+            self.has_keys = True  # no fresh accounts left; keys prevent further unknown outcomes
         else:
             self._accounts = next_pair
 

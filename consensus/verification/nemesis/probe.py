@@ -1,4 +1,4 @@
-"""Measures how long a cluster is unavailable, by transfers between two accounts that no other client uses."""
+"""Measures how long a cluster is unavailable, by repeating a transfer between two reserved accounts."""
 
 from __future__ import annotations
 

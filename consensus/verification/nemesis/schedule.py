@@ -1,6 +1,6 @@
 """Schedules the faults of a run.
 
-Each cluster, the site and the network get one fault after another.
+Each cluster has its own sequence of faults, and so do the site and the network.
 
 At most a minority of a cluster is under a fault at any time, and the cluster's next fault begins only after
 the previous target has rejoined. So every cluster keeps a healthy majority, and the bank must stay available.
@@ -39,7 +39,7 @@ from consensus.verification.nemesis.site import SiteProcess
 SPAN_S: Final = (0.4, 1.5)
 """The shortest and the longest duration of a node's fault."""
 CALM_S: Final = (0.2, 0.8)
-"""The range of the pause between a node's rejoining and the next fault in its cluster."""
+"""The shortest and longest pause after a node has rejoined, before the next fault in its cluster."""
 LEADER_SHARE: Final = 0.4
 SITE_SPAN_S: Final = (0.5, 4.0)
 SITE_CALM_S: Final = (1.0, 6.0)

@@ -49,7 +49,7 @@ def environment_of(bank: LocalBank, inherited: Mapping[str, str]) -> dict[str, s
 
 
 class SiteProcess:
-    """The site of ``bank`` on ``port`` of loopback. Clients sign in with ``token``."""
+    """The site of ``bank`` on a loopback ``port``. Clients sign in with ``token``."""
 
     def __init__(self, bank: LocalBank, port: int) -> None:
         self.port = port
@@ -167,9 +167,7 @@ class SiteProcess:
     async def _fill_disk(self) -> Undo:
         """Limit the size of files to 0, so that each write of the site fails as on a full disk."""
         pid = self._child.pid
-        assert pid is not None, (
-            "faults of the site come one at a time, and each ends with a site that answers"
-        )
+        assert pid is not None, "the site is running, because its previous fault has been undone"
         soft, hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)
         resource.prlimit(pid, resource.RLIMIT_FSIZE, (0, hard))
 

@@ -76,7 +76,7 @@ def test_an_isolated_program_sees_no_other(judge, folder: Path) -> None:
 
 
 def test_memory_counts_over_all_processes(judge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "LOOK_S", 0.1)
+    monkeypatch.setattr(limits, "POLL_S", 0.1)
     program = tmp_path / "greedy"
     program.write_text(
         "#!/usr/bin/env python3\nimport os, sys\nos.fork()\nheap = b'x' * 80_000_000\nsys.stdin.read()\n",
@@ -89,8 +89,8 @@ def test_memory_counts_over_all_processes(judge, tmp_path: Path, monkeypatch: py
 
 
 def test_a_system_without_a_sandbox_says_so(judge, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(judge_command, "why_not", lambda: "there is no program bwrap")
+    monkeypatch.setattr(judge_command, "why_not", lambda: "bwrap was not found")
     status, _, errors = judge(PROGRAMS / "bank.py", sets="1", isolate=True)
-    assert (status, errors) == (2, "judge: --isolate: there is no program bwrap\n")
+    assert (status, errors) == (2, "judge: --isolate: bwrap was not found\n")
     status, _, errors = judge(folder, sets="1")
-    assert errors.startswith("the programs run as you, with your network: there is no program bwrap\n")
+    assert errors.startswith("the programs run as you, with your network: bwrap was not found\n")

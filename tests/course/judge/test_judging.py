@@ -16,8 +16,8 @@ PROGRAMS = Path(__file__).parent / "programs"
 @pytest.fixture
 def judge(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch):
     """Runs ``manage.py judge``; returns its exit status, its document and what it wrote to stderr."""
-    monkeypatch.setattr(set_run, "PATIENCE_S", 0.3)
-    monkeypatch.setattr(set_run, "PATIENCE_LOST_S", 0.1)
+    monkeypatch.setattr(set_run, "RETRY_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(set_run, "SHORT_RETRY_TIMEOUT_S", 0.1)
 
     def run(program: object, **options: object):
         given = {

@@ -70,7 +70,7 @@ def test_a_program_takes_the_load(bench: Bench) -> None:
         (
             "def change(self, account, delta): super().change(account, min(delta, 0))",
             {"conserved", "balances_right"},
-            "but the answers to its transfers make that",
+            "but its transfers' outcomes imply",
         ),
         (
             "def transfer(self, **fields): return {'result': 'committed'}",
@@ -170,7 +170,7 @@ def test_a_transfer_without_an_outcome_allows_both() -> None:
     ledger.unknown((2, -4, 3, 4))
     assert [ledger.bounds(account) for account in (1, 2, 3, 4)] == [(7, 7), (9, 13), (10, 14), (10, 10)]
     assert not ledger.fault(2, 9)
-    assert ledger.fault(2, 8) == "account 2 holds 8, but the answers to its transfers make that 9 to 13"
+    assert ledger.fault(2, 8) == "account 2 holds 8, but its transfers' outcomes imply 9 to 13"
     assert (ledger.used, ledger.unsettled) == ([1, 2, 3], [2, 3])
 
 

@@ -108,9 +108,9 @@ async def test_wrong_answers(judged: Judged) -> None:
         replies = await asyncio.gather(*(ask(one) for _ in range(7)))
     assert [reply.error for reply in replies] == [LATE, LATE, LATE, "malformed", "invalid", LATE, ""]
     garbage, list_, stranger, twice = judged.remarks.take()
-    assert garbage.startswith("a line was no answer") and garbage.endswith("(first: hello)")
+    assert garbage.startswith("a line was not an answer") and garbage.endswith("(first: hello)")
     assert list_.startswith("an answer has no valid id and ok: Expected `object`, got `array`")
-    assert stranger.startswith("an answer has an id that was not asked")
+    assert stranger.startswith("an answer has an id that no request had")
     assert twice.startswith("a request was answered twice")
 
 
@@ -129,7 +129,7 @@ async def test_an_answer_after_its_limit(judged: Judged) -> None:
     async with judged.answering(answer) as one:
         assert (await ask(one)).error == LATE
         await asyncio.sleep(1)
-    assert "came after its limit" in judged.remarks.take()[0]
+    assert "arrived after the timeout" in judged.remarks.take()[0]
 
 
 async def test_processes_that_are_left_behind(judged: Judged) -> None:
@@ -147,7 +147,7 @@ async def test_processes_that_are_left_behind(judged: Judged) -> None:
         left = one.descendants.alive()
         assert len(left) == 3
     assert not any(process.is_running() and process.status() != psutil.STATUS_ZOMBIE for process in left)
-    assert "processes still ran 1.5 s after the end of standard input" in judged.remarks.take()[0]
+    assert "processes were still running 1.5 s after standard input closed" in judged.remarks.take()[0]
 
 
 async def test_a_program_that_cannot_start(tmp_path: Path) -> None:

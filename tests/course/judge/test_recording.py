@@ -32,8 +32,8 @@ GIVEN = {
 @pytest.fixture
 def saved(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Any:
     """Judges a program; returns the folder of its recordings and what the command printed."""
-    monkeypatch.setattr(set_run, "PATIENCE_S", 0.3)
-    monkeypatch.setattr(set_run, "PATIENCE_LOST_S", 0.1)
+    monkeypatch.setattr(set_run, "RETRY_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(set_run, "SHORT_RETRY_TIMEOUT_S", 0.1)
 
     def run(program: Path, write_page: Any = None, **options: object) -> tuple[Path, str]:
         folder = tmp_path / "saved"
@@ -62,7 +62,7 @@ def test_a_failing_set_is_recorded_with_what_was_possible_and_what_came(saved: A
         "n7 failed",
         "The judge asked for PrintBalance(7417): n7 : 11, n8 : 11, n9 : 11",
         "The judge asked for the balance of 7418: 10",
-        "Lost mark: after the set, balance of 7418: possible was 8; the program answered 10",
+        "Lost mark: after the set, balance of 7418: expected 8; the program answered 10",
         "8 of 10 marks",
     ]
     places = [next(at for at, words in enumerate(said) if words.startswith(begin)) for begin in wanted]
@@ -123,7 +123,7 @@ def test_processes_and_missing_answers_are_recorded(tmp_path: Path) -> None:
         "Status of nodes at the end of 0 ms",
         "n2 is down: the judge killed its process",
         "n5 is paused: its process stands still",
-        "n5 is up: its process goes on",
+        "n5 is up: its process resumes",
         "Transfer of 3 from 1 to 2 arrived",
         "3 from 1 to 2 unknown: late: no answer to transfer within 5 s",
         "The judge asked for PrintBalance(1): n1 : 7, n2 : 10",

@@ -28,8 +28,8 @@ SETS = ("--sets", "1,2,105", "--seed", "1", "--json")
 @pytest.fixture
 def judge(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch):
     """Runs the command with these words, and returns its standard output."""
-    monkeypatch.setattr(set_run, "PATIENCE_S", 0.3)
-    monkeypatch.setattr(set_run, "PATIENCE_LOST_S", 0.1)
+    monkeypatch.setattr(set_run, "RETRY_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(set_run, "SHORT_RETRY_TIMEOUT_S", 0.1)
     parser = argparse.ArgumentParser()
     judge_command.add_arguments(parser)
 

@@ -79,7 +79,7 @@ async def test_other_nodes_reach_a_node_once_it_has_its_name() -> None:
 
 
 async def test_what_is_under_way_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(networks, "UNDER_WAY_MAX", 100)
+    monkeypatch.setattr(networks, "IN_FLIGHT_BYTES_MAX", 100)
     arrivals = Arrivals(Conditions(latency_ms=60_000))
     for _ in range(8):  # of 12 bytes
         arrivals.send("n0", "n1")

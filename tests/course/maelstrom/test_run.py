@@ -68,7 +68,7 @@ async def test_a_wrong_node_is_found(workload: str, tmp_path: Path, monkeypatch:
 
 BROKEN = {
     "ends": ("raise SystemExit(3)", "ended with exit status 3"),
-    "prints no JSON": ("print('ready', flush=True); input(); input()", "wrote a line that is no message"),
+    "prints no JSON": ("print('ready', flush=True); input(); input()", "wrote a line that is not a message"),
     "answers nothing": ("import time; time.sleep(600)", "did not answer init within"),
     "writes to nobody": (
         'print(\'{"src":"n0","dest":"n9","body":{}}\', flush=True); input(); input()',
@@ -76,7 +76,7 @@ BROKEN = {
     ),
     "floods a client": (
         'while True: print(\'{"src":"n0","dest":"c1","body":{}}\')',
-        "were no first answer to a request",
+        "were late, duplicate or unsolicited",
     ),
     "floods a node that reads nothing": (
         'while True: print(\'{"src":"n0","dest":"n0","body":{"x":"\' + \'x\' * 60000 + \'"}}\')',

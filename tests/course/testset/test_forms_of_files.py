@@ -69,13 +69,13 @@ def test_nodes_that_are_down_are_not_taken_for_live_ones(name: str) -> None:
 @pytest.mark.parametrize(
     ("row", "cause"),
     [
-        ("R(1001)", "'1001' is no node"),
+        ("R(1001)", "'1001' is not a node"),
         ('"F(1, 2, 3)"', "may be nodes or accounts"),
-        ("PrintBalance(32)", "a command for after a set has run"),
-        ("(32),123", "'123' is no node"),
+        ("PrintBalance(32)", "is used after a set has run"),
+        ("(32),123", "'123' is not a node"),
         ("#REF!", "not a command: '#REF!'"),
         ("#N/A", "not a command: '#N/A'"),
-        ('(32),"[n1, n2"', "a bracket of .* is missing"),
+        ('(32),"[n1, n2"', "a bracket is missing in"),
     ],
 )
 def test_what_could_be_a_misreading_is_refused(row: str, cause: str) -> None:

@@ -31,8 +31,8 @@ def test_spellings(text: str, nodes: tuple[int, ...]) -> None:
         ("[n1, n0]", 10, "not a node: 'n0'"),
         ("[n1, 2nd]", 10, "not a node: '2nd'"),
         ("[n1-n3, n2]", 13, "node 2 occurs twice"),
-        ("[n3-n1]", 6, "no range"),
-        ("[n1-n99999]", 6, "no range"),
+        ("[n3-n1]", 6, "not a range"),
+        ("[n1-n99999]", 6, "not a range"),
     ],
 )
 def test_what_is_no_list(text: str, column: int, cause: str) -> None:

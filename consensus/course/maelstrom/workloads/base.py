@@ -15,7 +15,7 @@ from consensus.course.maelstrom.operations import Body, Findings, Operation
 class Workload(ABC):
     """Generates the requests of a run and judges the answers.
 
-    ``draw`` is the run's random number generator. Memory use is proportional to the number of requests.
+    Memory use is proportional to the number of requests.
 
     Attributes:
         replies: the fields that the answer to each request must have.
@@ -28,8 +28,8 @@ class Workload(ABC):
     timeout_s: ClassVar[float] = 5.0
     last: ClassVar[Body | None] = None
 
-    def __init__(self, draw: random.Random, concurrency: int) -> None:
-        self.draw = draw
+    def __init__(self, rng: random.Random, concurrency: int) -> None:
+        self.rng = rng
         self.concurrency = concurrency
         self.findings = Findings()
 
@@ -70,7 +70,7 @@ class Workload(ABC):
                 raise msgspec.ValidationError(f"its type is not {wanted}")
             msgspec.convert(operation.reply, self.replies[operation.kind])
         except msgspec.ValidationError as error:
-            text = f"{operation.node} answered {operation.kind} with a message of another form: {error}"
+            text = f"{operation.node} answered {operation.kind} with a malformed message: {error}"
             self.findings.add("malformed_reply", text, operation)
             operation.outcome = "info"
             return False

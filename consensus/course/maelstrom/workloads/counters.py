@@ -24,8 +24,8 @@ class Counter(Workload):
     last: ClassVar = {"type": "read"}
     deltas = range(-5, 6)
 
-    def __init__(self, draw: random.Random, concurrency: int) -> None:
-        super().__init__(draw, concurrency)
+    def __init__(self, rng: random.Random, concurrency: int) -> None:
+        super().__init__(rng, concurrency)
         self._sum = 0
         """The sum of the acknowledged deltas."""
         self._open: list[int] = []
@@ -34,9 +34,9 @@ class Counter(Workload):
         """Lower and upper bounds on any value that the counter can have had."""
 
     def request(self) -> Body:
-        if self.draw.random() < 0.5:
+        if self.rng.random() < 0.5:
             return {"type": "read"}
-        delta = self.draw.choice(self.deltas)
+        delta = self.rng.choice(self.deltas)
         self._least += min(0, delta)
         self._most += max(0, delta)
         return {"type": "add", "delta": delta}
@@ -60,7 +60,7 @@ class Counter(Workload):
             sums |= sums << delta if delta >= 0 else sums >> -delta
         for read in reads:
             if read.outcome != "ok":
-                findings.add("no_last_read", f"{read.node} answered no read at the end", read)
+                findings.add("no_last_read", f"{read.node} did not answer the final read", read)
                 continue
             bit = read.reply["value"] - self._sum - least
             if bit < 0 or not sums >> bit & 1:

@@ -22,8 +22,8 @@ class Model(NamedTuple):
     """A consistency model, defined by the ordering constraints that it enforces.
 
     Attributes:
-        reads_before_writes: a transaction that has read a list without a value comes before the one that
-            appended the value, and it sees one state of the database, with its own appends.
+        reads_before_writes: if A reads a list and misses a value that B appends, A must come before B.
+            Each transaction must also see a single state of the database, plus its own appends.
         real_time: a transaction that was answered comes before every transaction that began later.
     """
 
@@ -92,7 +92,7 @@ class Lists:
                 key in earlier_reads and earlier_reads[key] != before
             ):
                 if self.model.reads_before_writes:
-                    text = f"a transaction read {short(values)} from key {key}, against its own earlier steps"
+                    text = f"a transaction read {short(values)} from key {key}, contradicting its own steps"
                     self.findings.add("internal", text, operation)
                 before = [element for element in values if element not in own_appends]
             earlier_reads[key] = before
@@ -117,7 +117,7 @@ class Lists:
         """Whether every value of a read was appended once, by a transaction that was not refused."""
         total = self.findings.counts.total()
         if any(isinstance(element, list | dict) or element not in writers for element in read.found):
-            text = f"a read of key {key} shows a value that nobody has appended: {short(read.found)}"
+            text = f"a read of key {key} shows a value that was never appended: {short(read.found)}"
             self.findings.add("invented_value", text, read.operation)
             return False
         if len(set(read.found)) < len(read.found):
@@ -162,7 +162,7 @@ def _intermediate_reads(key: Key, lists: Lists, findings: Findings) -> None:
             continue
         writer = lists.writers[key][read.found[-1]]
         if writer is not read.operation and appended[id(writer)][-1] != read.found[-1]:
-            text = f"a read of key {key} shows {read.found[-1]}, but not what its transaction appended next"
+            text = f"a read of key {key} shows {read.found[-1]}, but not its writer's next append"
             findings.add("intermediate_read", text, writer, read.operation)
 
 
@@ -194,13 +194,13 @@ def _connect(
             edge(writers[len(found) - 1], operation, f"the next one read its value in key {key}")
         if lists.model.reads_before_writes:
             for after in writers[len(found) : len(found) + 1] or unread:
-                edge(operation, after, f"it read key {key} without the value of the next one")
+                edge(operation, after, f"it read key {key} and missed the next one's append")
 
 
 def _report(cycle: list[tuple[Operation, str]], findings: Findings) -> None:
     lines = [Link(*link) for link in cycle]
     if len(cycle) == 2 and _lose_an_update(cycle[0][0], cycle[1][0]):
-        text = "two transactions read the same list and appended to it, each without the value of the other"
+        text = "two transactions read the same list and appended to it, each missing the other's value"
         findings.add("lost_update", text, *lines)
     else:
         findings.add("cycle", "no order of these transactions explains their answers", *lines)

@@ -38,13 +38,13 @@ class Key:
 
 
 class Registers(Workload):
-    """Clients read, write, and compare and set a few keys at a time."""
+    """Clients send reads, writes and compare-and-sets, to a few keys at a time."""
 
     replies: ClassVar = {"read": Value, "write": Done, "cas": Done}
     timeout_s = 2.0
 
-    def __init__(self, draw: random.Random, concurrency: int) -> None:
-        super().__init__(draw, concurrency)
+    def __init__(self, rng: random.Random, concurrency: int) -> None:
+        super().__init__(rng, concurrency)
         count = max(2, -(-concurrency // CLIENTS_PER_KEY))
         self._keys = [Key(number) for number in range(count)]
         self._keys_created = count
@@ -52,18 +52,18 @@ class Registers(Workload):
         self._undecided = 0
 
     def request(self) -> Body:
-        index = self.draw.randrange(len(self._keys))
+        index = self.rng.randrange(len(self._keys))
         key = self._keys[index]
         if key.asked >= OPERATIONS_MAX or key.open >= OPEN_MAX:
             key = self._keys[index] = Key(self._keys_created)
             self._keys_created += 1
         key.asked += 1
-        chance, value = self.draw.random(), self.draw.randrange(VALUES)
+        chance, value = self.rng.random(), self.rng.randrange(VALUES)
         if chance < 0.5 and key.asked > 1:
             return {"type": "read", "key": key.number}
         if chance < 0.75 or key.asked == 1:
             return {"type": "write", "key": key.number, "value": value}
-        expected = key.value if self.draw.random() < 0.7 else self.draw.randrange(VALUES)
+        expected = key.value if self.rng.random() < 0.7 else self.rng.randrange(VALUES)
         return {"type": "cas", "key": key.number, "from": expected, "to": value}
 
     def answered(self, operation: Operation) -> None:
@@ -97,13 +97,13 @@ class Registers(Workload):
             self._undecided += is_linearizable is None
             if is_linearizable is False:
                 prefix = shortened(operations)
-                text = f"no order of the operations on key {key} explains all answers and keeps to real time"
+                text = f"no order of the operations on key {key} explains all answers and respects real time"
                 self.findings.add("not_linearizable", text, *prefix[-EVIDENCE_MAX:])
 
     def figures(self) -> dict[str, str]:
         figures = {"keys judged": f"{len(self._operations) - self._undecided:,}"}
         if self._undecided:
-            figures["keys with too many operations at a time to judge"] = f"{self._undecided:,}"
+            figures["keys with too many concurrent operations to judge"] = f"{self._undecided:,}"
         return figures
 
 

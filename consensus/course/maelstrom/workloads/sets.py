@@ -35,8 +35,8 @@ class GrowOnlySet(Workload):
     add, value, values = "add", "element", "value"
     """The type of the add request, its value field, and the read reply's field that lists all values."""
 
-    def __init__(self, draw: random.Random, concurrency: int) -> None:
-        super().__init__(draw, concurrency)
+    def __init__(self, rng: random.Random, concurrency: int) -> None:
+        super().__init__(rng, concurrency)
         self._next = 0
         self._refused: set[int] = set()
         self._known: dict[int, int] = {}
@@ -45,7 +45,7 @@ class GrowOnlySet(Workload):
         """For each known value, the start time of the latest read that missed it."""
 
     def request(self) -> Body:
-        if self.draw.random() < 0.5:
+        if self.rng.random() < 0.5:
             return {"type": "read"}
         self._next += 1
         return {"type": self.add, self.value: self._next - 1}
@@ -62,7 +62,7 @@ class GrowOnlySet(Workload):
         valid = self._valid_values(operation)
         invented = [value for value in listed if type(value) is not int or not 0 <= value < self._next]
         for kind, wrong, what in (
-            ("invented_value", invented, "which nobody has sent"),
+            ("invented_value", invented, "which no client sent"),
             ("refused_value", sorted(valid & self._refused), "whose request was answered with an error"),
         ):
             if wrong:
@@ -82,7 +82,7 @@ class GrowOnlySet(Workload):
         findings = Findings()
         for read in reads:
             if read.outcome != "ok":
-                findings.add("no_last_read", f"{read.node} answered no read at the end", read)
+                findings.add("no_last_read", f"{read.node} did not answer the final read", read)
                 continue
             lost = sorted(self._known.keys() - self._valid_values(read))
             if lost:
@@ -99,7 +99,7 @@ class GrowOnlySet(Workload):
 
 
 class Broadcast(GrowOnlySet):
-    """Messages that every node receives."""
+    """The same checks as for a set: every node must eventually receive every message."""
 
     replies: ClassVar = {"broadcast": Done, "read": BroadcastRead}
     add, value, values = "broadcast", "message", "messages"

@@ -26,11 +26,11 @@ class Echo(Workload):
     replies: ClassVar = {"echo": EchoOk}
 
     def request(self) -> Body:
-        return {"type": "echo", "echo": f"Please echo {self.draw.randrange(1_000)}"}
+        return {"type": "echo", "echo": f"Please echo {self.rng.randrange(1_000)}"}
 
     def answered(self, operation: Operation) -> None:
         if operation.reply["echo"] != operation.request["echo"]:
-            self.findings.add("wrong_echo", f"{operation.node} returned another value", operation)
+            self.findings.add("wrong_echo", f"{operation.node} returned a different value", operation)
 
 
 class UniqueIds(Workload):
@@ -38,8 +38,8 @@ class UniqueIds(Workload):
 
     replies: ClassVar = {"generate": GenerateOk}
 
-    def __init__(self, draw: random.Random, concurrency: int) -> None:
-        super().__init__(draw, concurrency)
+    def __init__(self, rng: random.Random, concurrency: int) -> None:
+        super().__init__(rng, concurrency)
         self._nodes: dict[bytes, str] = {}
         """The node that returned each id, by a digest of the id."""
 

@@ -27,20 +27,20 @@ class Transactions(Workload):
     replies: ClassVar = {"txn": TxnOk}
     model: Model = STRICT
 
-    def __init__(self, draw: random.Random, concurrency: int) -> None:
-        super().__init__(draw, concurrency)
+    def __init__(self, rng: random.Random, concurrency: int) -> None:
+        super().__init__(rng, concurrency)
         self._keys = list(range(KEYS))
         self._keys_created = KEYS
         self._appends = dict.fromkeys(self._keys, 0)
         self._operations: list[Operation] = []
 
     def request(self) -> Body:
-        return {"type": "txn", "txn": [self._step() for _ in range(self.draw.randint(1, STEPS_MAX))]}
+        return {"type": "txn", "txn": [self._step() for _ in range(self.rng.randint(1, STEPS_MAX))]}
 
     def _step(self) -> list[Any]:
-        index = self.draw.randrange(KEYS)
+        index = self.rng.randrange(KEYS)
         key = self._keys[index]
-        if self.draw.random() < 0.5:
+        if self.rng.random() < 0.5:
             return ["r", key, None]
         self._appends[key] += 1
         step = ["append", key, self._appends[key]]
@@ -55,7 +55,7 @@ class Transactions(Workload):
         if _is_completed(operation):
             self._operations.append(operation)
             return
-        text = f"{operation.node} returned another transaction than it was sent"
+        text = f"{operation.node} returned a different transaction from the one it was sent"
         self.findings.add("malformed_reply", text, operation)
         operation.outcome = "info"
         self._operations.append(operation)
