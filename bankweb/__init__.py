@@ -1,3 +1,3 @@
-"""The site: pages, REST, live sockets, and their database. The bank itself is in ``consensus``."""
+"""The Django site: pages, REST API, websockets and database. The bank itself is in ``consensus``."""
 
 import consensus  # noqa: F401  (installs the import hook for the former names of the site's modules)

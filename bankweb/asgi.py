@@ -69,9 +69,9 @@ class Handler(ASGIHandler):
     """Django's handler, without a new thread for each request.
 
     Django starts a thread for the synchronous code of each request and waits for it to finish. That takes
-    longer than the rest of a small request. Here, all requests share asgiref's single thread, and they do not
-    use it before they are answered. For that reason, unusable database connections are closed at the end of a
-    request instead of at its start.
+    longer than the rest of a small request. Here, all requests share asgiref's single thread instead. So that
+    a response does not have to wait for that thread, unusable database connections are closed only at the end
+    of a request, not also at its start.
     """
 
     def __init__(self) -> None:
@@ -84,8 +84,8 @@ class Handler(ASGIHandler):
             await self.handle(scope, receive, send)
             return
         # This is Django's ``handle`` with two parts removed. There is no task that waits for the client to
-        # disconnect, because requests run to completion anyway. Database connections are not closed in a
-        # thread, because the views use those of ``bankweb.store``.
+        # disconnect, because requests run to completion anyway. There is also no switch to a thread to close
+        # database connections, because the views use the connections of ``bankweb.store``.
         try:
             body = await self.read_body(receive)
         except RequestAborted:
@@ -173,13 +173,15 @@ async def _tune_garbage_collector() -> None:
     gc.set_threshold(*GC_THRESHOLDS)
 
 
-# The store's writer thread must not wait five milliseconds for the GIL while the event loop is busy.
+# The store's writer thread needs the GIL while the event loop is busy. The default wait, 5 ms, is too long.
 sys.setswitchinterval(0.001)
+# These three calls create the objects that listen to the nodes' reports.
 live_feed()
 steps.steps()
 owners.watch()
 redistributions().start()
 runs.runs().restore()
+# These run when the first node (a "worker") connects.
 at_first_worker(lazy_imports.import_soon)
 at_first_worker(_tune_garbage_collector)
 at_first_worker(trigger().begin)

@@ -1,14 +1,15 @@
 """Describes errors of the site's database and their remedies, in texts that any visitor may read.
 
 The driver's own messages contain hosts, ports and user names, so only the log and signed-in users get them.
+In the texts below, "it" is the database.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-_FULL: Final = "its disk is full; free some space there, then it goes on by itself"
-_LOCKED: Final = "another process holds it locked; it goes on once that has ended"
+_FULL: Final = "its disk is full; free some space there, and it will resume by itself"
+_LOCKED: Final = "another process holds it locked; it will resume when the lock is released"
 _READ_ONLY: Final = "it is read-only; let the site's user write to its file and folder"
 _DAMAGED: Final = "its file is damaged; stop the site and put a copy from a backup in its place"
 _BY_SQLITE: Final = {
@@ -17,7 +18,7 @@ _BY_SQLITE: Final = {
     "SQLITE_LOCKED": _LOCKED,
     "SQLITE_READONLY": _READ_ONLY,
     "SQLITE_PERM": _READ_ONLY,
-    "SQLITE_CANTOPEN": "its file cannot be opened; look whether its folder is there and may be written to",
+    "SQLITE_CANTOPEN": "its file cannot be opened; check that its folder exists and is writable",
     "SQLITE_CORRUPT": _DAMAGED,
     "SQLITE_NOTADB": _DAMAGED,
     "SQLITE_IOERR": "its device reports an input/output error; check the disk",
@@ -25,9 +26,9 @@ _BY_SQLITE: Final = {
 """Texts by SQLite's primary result code. The suffix of an extended code is ignored."""
 _BY_SQLSTATE: Final = {
     "53100": _FULL,
-    "53300": "it has no connection left for the site; end some others or raise its limit",
+    "53300": "it has no connection left for the site; close other connections or raise its limit",
     "28": "it refuses the site's user or password; compare PAXOS_BANK_DATABASE with the server's accounts",
-    "25006": "it takes reads only; the site needs the primary",
+    "25006": "it accepts only reads; the site needs the primary",
     "55P03": _LOCKED,
 }
 """Texts by PostgreSQL's SQLSTATE, or by its class."""

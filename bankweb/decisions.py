@@ -1,7 +1,7 @@
 """Helpers for storing a user's decision (such as "pause this run") before it is carried out.
 
 The database connection may break after the commit, so a write that reports an error may still have succeeded.
-These functions find out which it was, or repeat the write.
+These functions check whether it did, or repeat the write.
 """
 
 from __future__ import annotations
@@ -70,6 +70,6 @@ async def decided(work: Coroutine[Any, Any, T]) -> T:
     done, _ = await asyncio.wait((task,), timeout=ANSWER_S)
     if not done:
         task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
-        detail = "the site's database does not say whether this is stored; if it is, it will be done"
+        detail = "the site's database has not confirmed this request; it will be carried out if it was stored"
         raise Problem("unavailable", detail)
     return task.result()

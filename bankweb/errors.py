@@ -1,7 +1,7 @@
 """Responses for errors outside of views: problem documents under ``/api/``, pages elsewhere.
 
 The templates ``403.html``, ``404.html``, ``500.html`` and ``503.html`` get two context keys. ``reason`` is a
-sentence. ``back`` is the page of a refused form, or "".
+sentence. ``back`` is the URL of the page whose form was refused, or "".
 """
 
 from __future__ import annotations
@@ -50,14 +50,14 @@ def not_found(request: HttpRequest, exception: Any = None) -> HttpResponse:
     detail = (
         str(exception.args[0]) if exception and exception.args and isinstance(exception.args[0], str) else ""
     )
-    return _answer(request, "not_found", detail or "nothing is known under this address")
+    return _answer(request, "not_found", detail or "there is nothing at this address")
 
 
 def internal(request: HttpRequest) -> HttpResponse:
     """Django's ``handler500``, called while the exception is being handled.
 
-    A full, locked or unreachable database is not an error of the site, but some pages need it, such as the
-    sign-in page. The response then says what to do, in a text that any visitor may read.
+    Some pages, such as the sign-in page, fail if the database is full, locked or unreachable. That is not a
+    bug in the site, so the response is a 503 that says what to do, in a text that any visitor may read.
     """
     error = sys.exception()
     if isinstance(error, DatabaseError | StoreError):

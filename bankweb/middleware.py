@@ -1,10 +1,10 @@
 """Runs Django's middlewares on the event loop.
 
 Under ASGI, Django runs the synchronous hooks of middlewares in a thread, twice per request for each
-middleware. The hooks here do no I/O, because sessions and users are read later, on demand. So switching
-threads takes longer than the hooks themselves, and too long for 300 requests a second with nine nodes on the
-same two cores. :class:`Inline` calls the hooks on the event loop. It also skips browser-only middlewares for
-REST requests with a token.
+middleware. The hooks here do no I/O, because sessions and users are read later, on demand. Switching threads
+therefore takes longer than the hooks themselves. With that cost, the site could not serve 300 requests a
+second while it shares two cores with nine nodes. :class:`Inline` calls the hooks on the event loop. It also
+skips browser-only middlewares for REST requests with a token.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ class Authentication(Inline, AuthenticationMiddleware):
 
 class Csrf(Inline, CsrfViewMiddleware):
     async def process_view(self, request: HttpRequest, callback: Any, args: Any, kwargs: Any) -> Any:
-        # With a refused body, the CSRF token of the form is missing, too.
+        # If the body was refused as too large, its CSRF token was not read. Report the size error instead.
         if refused_at(request) is not None:
             return refusal(request, callback)
         return super().process_view(request, callback, args, kwargs)
@@ -121,7 +121,7 @@ class StaticFiles(WhiteNoiseMiddleware):
         markcoroutinefunction(self)
 
     def add_files(self, root: str, prefix: str | None = None) -> None:
-        """Ignore ``STATIC_ROOT``. The finders have the same files, and theirs are never out of date."""
+        """Ignore ``STATIC_ROOT``. Django's static file finders serve the originals, which are never stale."""
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
         static_file = self.files.get(request.path_info)
@@ -156,7 +156,7 @@ class Nonce:
 
 
 class SecureHeaders:
-    """Headers that keep pages from loading, or being embedded in, content of other sites.
+    """Adds security headers: pages cannot load content from other sites, or be embedded in them.
 
     A view may set ``response.csp`` to a dict of directives that replace the default ones.
     ``request.csp_nonce`` is the nonce of inline scripts, created when a template uses it.

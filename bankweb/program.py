@@ -20,7 +20,7 @@ WITHOUT_APPS: Final = frozenset(
         *("backup", "restore", "replace", "rollout", "grow"),
     )
 )
-"""Commands that use none of Django's apps, whose import takes longer than the rest of startup."""
+"""Commands that skip loading Django's apps, which takes longer than the rest of startup."""
 DJANGOS_OPTIONS: Final = frozenset(
     ("--version", "--verbosity", "--settings", "--pythonpath", "--traceback", "--no-color", "--force-color")
 )
@@ -41,7 +41,8 @@ def data_folder(arguments: list[str]) -> str:
 def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None) -> None:
     """Run a command. ``arguments`` begin with the name of the program.
 
-    ``run`` is the function that runs the command. By default, Django's command line does.
+    ``run`` is the function that runs the command. The default is Django's command line, or :func:`run_own`
+    for the commands in :data:`WITHOUT_APPS`.
     """
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     folder = data_folder(arguments[1:])

@@ -29,7 +29,7 @@ class BusySocket(AsyncWebsocketConsumer):
     """A consumer whose messages do not use the database.
 
     Channels normally closes old database connections before each message, in another thread. This class skips
-    that. With nine nodes reporting for an open page, it would take a fifth of the site's CPU time.
+    that step. While a page is open and nine nodes report, the step would take a fifth of the site's CPU time.
     """
 
     async def dispatch(self, message: dict[str, Any]) -> None:

@@ -124,7 +124,7 @@ class Writer:
                 for write in group:
                     self._commit([write])
                 return
-            # The database is locked or missing, so all writes fail. Retrying each would only time out again.
+            # If the database is locked or missing, retrying each write separately would only fail again.
             names = ", ".join(sorted({write.handler.__qualname__ for write in group}))
             _log.error("%d writes failed (%s): %s", len(group), names, error)
             results = [_failure(error) for _ in group]

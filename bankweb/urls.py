@@ -1,4 +1,4 @@
-"""The URLs of the site. Each app defines those below its prefix."""
+"""The URLs of the site. Each app has ``urls`` for its pages and ``api_urls`` for its REST API."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """REST: benchmarks. They run one after the other.
 
-A benchmark runs on a ``private`` bank that is started for it, or on the live bank, which the site shows. The
-value for the live bank is ``shown``.
+The field ``bank`` selects where a benchmark runs. ``private`` is a temporary bank that is started for the
+run. ``shown`` is the live bank: the one that the site's pages show.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
 
 
 def _check_engine(parameters: dict[str, Any]) -> None:
-    """Check that an engine other than the bank supports the parameters.
+    """Check that the chosen engine (the system to measure) supports the parameters.
 
     Raises:
         Problem: it does not (400).
@@ -86,7 +86,7 @@ def _check_engine(parameters: dict[str, Any]) -> None:
 
 
 def checked(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
-    """Check the request; returns its parameters and the bank.
+    """Validate the request, and return its parameters and its ``bank`` value.
 
     Raises:
         Problem: something is wrong, or the engine is not installed (400).
@@ -99,8 +99,8 @@ def checked(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
         if problem.field in from_file:
             raise invalid("workload", problem.detail) from problem
         raise
-    if lacking := missing().get(parameters.get("engine", PAXOS)):
-        raise invalid("engine", lacking)
+    if install_hint := missing().get(parameters.get("engine", PAXOS)):
+        raise invalid("engine", install_hint)
     return parameters, bank
 
 
@@ -284,7 +284,7 @@ class BenchmarkJson(BankView):
         "A benchmark's result as a file", {(200, "application/json"): OpenApiTypes.OBJECT}, errors=(404, 409)
     )
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """The document of `bench --json`, as a file."""
+        """The output of `bench --json`, as a file."""
         read_query(request)
         row = await _with_result(benchmark)
         content = await asyncio.to_thread(json.dumps, row.result, ensure_ascii=False, indent=1)

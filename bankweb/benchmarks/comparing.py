@@ -1,4 +1,4 @@
-"""Compares runs: their titles, the parameters in which they differ, and the result in a sentence."""
+"""Compares benchmark runs: finds the parameters that differ, and sums up the result in a sentence."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NOISE_FACTOR: Final = 1.05
 
 
 def title(row: dict[str, Any]) -> str:
-    """The id and name of a run, plus the engine's name if the engine is not the bank."""
+    """The id and name of a run, plus the name of the measured system if that is not Paxos Bank."""
     system = TITLES[row["parameters"].get("engine", PAXOS)]
     is_named = system == TITLES[PAXOS] or system in row["name"]
     return f"{row['id']}: {row['name']}" if is_named else f"{row['id']}: {row['name']} on {system}"

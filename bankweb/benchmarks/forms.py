@@ -19,7 +19,7 @@ TEXT_CHARS_MAX = 64 << 20
 
 
 class EngineField(forms.ChoiceField):
-    """The engines that the site can start; user-supplied commands are refused."""
+    """The choice of the system to measure (the engine). A user-supplied command is refused."""
 
     def validate(self, value: Any) -> None:
         if str(value).startswith(COMMAND):
@@ -28,7 +28,7 @@ class EngineField(forms.ChoiceField):
 
 
 class BenchmarkForm(forms.Form):
-    """A field for each parameter. REST checks the values again; each error is shown at its field."""
+    """A field for each parameter. The REST code checks the values again; errors appear at their fields."""
 
     data: Any
     name = forms.CharField(max_length=100, required=False, label="Name")
@@ -65,23 +65,23 @@ class BenchmarkForm(forms.Form):
 
     def _offer_engines(self) -> None:
         """Offer the installed engines; the help text says what to install for the others."""
-        lacking = missing()
+        install_hints = missing()
         self.fields["engine"] = EngineField(
             choices=[
                 ("", TITLES[PAXOS]),
                 *(
                     (name, f"{TITLES[PAXOS]}, then {TITLES[name]}")
                     for name in ENGINES
-                    if name != PAXOS and name not in lacking
+                    if name != PAXOS and name not in install_hints
                 ),
             ],
             required=False,
             label="On",
-            help_text=" ".join(f"{text}." for text in lacking.values()),
+            help_text=" ".join(f"{text}." for text in install_hints.values()),
         )
 
     def show(self, plan: Plan) -> None:
-        """Show the value that will be used as the placeholder of each empty field."""
+        """Set each field's placeholder to the value that applies if the field stays empty."""
         for name in ("preset", *names(LOAD), *names(DRAWN), *names(BANK), "speed"):
             field = self.fields[name]
             if isinstance(field, forms.ChoiceField):
@@ -126,8 +126,8 @@ class BenchmarkForm(forms.Form):
                 f"{upload.name} has more than {TEXT_CHARS_MAX >> 20} MB when unpacked"
             )
         text = printable(content)
-        # The first byte is not valid UTF-8. Accept the file only if that byte is a letter in a legacy code
-        # page; otherwise it is probably binary.
+        # If the first byte is not valid UTF-8, accept the file only if that byte is a letter in a legacy code
+        # page. Otherwise the file is probably binary.
         if "\udc80" <= content[:1] <= "\udcff" and not text[:1].isalpha():
             raise forms.ValidationError("must be text in UTF-8 or UTF-16")
         return text
@@ -138,9 +138,9 @@ class BenchmarkForm(forms.Form):
         self.data["preset"] = ""
 
     def bodies(self, given: dict[str, Any] | None = None) -> list[dict[str, Any]]:
-        """The equivalent REST bodies: one for the bank and, if another engine is chosen, one for that engine.
+        """The equivalent REST bodies: one for Paxos Bank, and one for the other system if one is chosen.
 
-        Pass ``given`` to use it instead of :attr:`given`, when an uploaded file has changed the values.
+        If an uploaded file has changed the form's values, pass the changed values as ``given``.
         """
         body = self.given if given is None else given
         if "engine" not in body:

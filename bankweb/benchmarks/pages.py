@@ -57,9 +57,10 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         rows: newest first, as :func:`bankweb.benchmarks.api.summary`.
         unfinished: whether any run is queued or running; the page then refreshes the rows.
 
-    A POST starts a run and redirects to its page. A form with errors comes back with status 422. In three
-    cases nothing starts and the page shows the plan instead: the form has the field ``look`` (preview), its
-    preset has values that the page did not show, or its file cannot run without changes.
+    A POST starts a run and redirects to its page. A form with errors comes back with status 422. The page
+    shows the plan instead of starting a run in three cases: the user asked for a preview (the field
+    ``look``), chose a preset whose values the page had not shown yet, or uploaded a file that cannot run
+    unchanged.
 
     With ``HX-Request``, a GET returns ``partials/benchmark_rows.html`` with ``rows`` and ``unfinished``. A
     POST returns ``partials/benchmark_plan.html`` with ``form``, ``plan`` and ``file``.
@@ -94,7 +95,7 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         "rows": rows,
         "unfinished": unfinished,
     }
-    # In a thread: rendering thirty fields would block other requests.
+    # Render in a thread, because thirty fields take long enough to delay other requests.
     status = 422 if form.errors else 200
     return await asyncio.to_thread(render, request, "benchmarks.html", context, status=status)
 
@@ -163,7 +164,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         half: the median latency, with its unit.
         snippets: the request as curl and Python, and the equivalent shell command.
 
-    ``HX-Request``: ``partials/benchmark_state.html``.
+    With ``HX-Request``, the response is ``partials/benchmark_state.html``.
     """
     try:
         row = api.detail(await records.find(benchmark))
@@ -199,7 +200,7 @@ def _kinds(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
     kinds = [
         (label, metrics[name]) for name, label in KINDS if metrics[name]["latency_ms"]["mean"] is not None
     ]
-    # Results stored before there were mixes have no "by_operation".
+    # Results that older releases stored have no "by_operation".
     return kinds + [
         (name.replace("_", " "), figures) for name, figures in result.get("by_operation", {}).items()
     ]
@@ -214,7 +215,7 @@ def _sentences(row: dict[str, Any]) -> list[str]:
 
 @require_POST
 async def cancel(request: HttpRequest, benchmark: int) -> HttpResponse:
-    """``/benchmarks/<id>/cancel/``: no fields; goes back to its page."""
+    """``/benchmarks/<id>/cancel/``: cancels the run and redirects to its page."""
     try:
         await service().cancel(await records.find(benchmark), actor_of(request))
     except Problem as problem:
@@ -224,7 +225,7 @@ async def cancel(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_POST
 async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
-    """``/benchmarks/<id>/again/``: repeat the run; no fields; goes to the new run's page."""
+    """``/benchmarks/<id>/again/``: repeats the run and redirects to the new run's page."""
     try:
         row = await records.find(benchmark)
         body = {**row.parameters, "bank": row.bank, "name": row.name}

@@ -28,7 +28,7 @@ NAME: Final = re.compile(r"[0-9a-f]{16}\.csv")
 RUN_MAX_S: Final = 3_600.0
 """Maximum duration of a replay, since it holds up the queue."""
 UNUSED_S: Final = 3_600.0
-"""A file that no benchmark uses is deleted at this age. A newer file's run may not be stored yet."""
+"""An unused file is deleted at this age. A newer file may belong to a run that is not stored yet."""
 
 
 def path(name: str) -> Path:
@@ -49,7 +49,8 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
     """
     parameters = parameters or {}
     name, trace = look(text, parameters)
-    # Files in the project's own format (numeric accounts) are exempt, as in the first release.
+    # The time limit does not apply to files in the project's own format (numeric accounts), because the first
+    # release accepted them at any length.
     if trace.accounts and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
         proposed = proposal(trace.length_s).replace("--", "")
         raise invalid(
@@ -59,7 +60,7 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
 
 
 def look(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trace]:
-    """Store a file as :func:`take` does, and return its name and a description. Blocks.
+    """Like :func:`take`, but without the time limit. Returns the file's name and a summary of its content.
 
     Raises:
         Problem: it cannot be replayed with these parameters (400). If the only problem is that some columns
@@ -128,7 +129,7 @@ def prune() -> None:
 
 
 def check(parameters: dict[str, Any]) -> None:
-    """Raise Problem (400) for a parameter that the file determines."""
+    """Raise Problem (400) if the request sets a parameter that the file already determines."""
     for name in ("preset", "rate", "duration", "mix", "read_only", "cross_shard", "sweep"):
         if name in parameters:
             raise Problem(

@@ -43,7 +43,7 @@ class BenchmarkDetail(Benchmark):
         list[list[float | None]],
         about("[seconds, operations per second, p50 ms, p99 ms] of each half second while it ran."),
     ]
-    result: Annotated[Document | None, about("The document of `bench --json`.")]
+    result: Annotated[Document | None, about("The output of `bench --json`.")]
 
 
 BenchmarkPage = page_of(Benchmark)
@@ -60,7 +60,8 @@ class BenchmarkLoad(RequestBody):
             str,
             Meta(min_length=1),
             about(
-                "CSV of transfers to replay (time,from,to,amount, or others), or the name of a stored file."
+                "Transfers to replay: CSV text with columns such as time,from,to,amount, "
+                "or the name of a stored file."
             ),
         ]
         | None
@@ -68,7 +69,7 @@ class BenchmarkLoad(RequestBody):
     workload: (
         Annotated[
             str,
-            about("A property file of YCSB (`workloada` …), as text; parameters in the body override it."),
+            about("The text of a YCSB property file, such as `workloada`. Other parameters override it."),
         ]
         | None
     ) = None

@@ -23,7 +23,7 @@ from consensus.benchmark.ycsb_file import PropertyFile, is_workload, parse_workl
 NAME_MAX: Final = 100
 COLUMNS: Final = {"from": "Who pays", "to": "Who is paid", "amount": "How much", "time": "When"}
 """The four columns of a transfer, as the form asks for them."""
-DECIDED: Final = ("preset", "rate", "duration", "mix", "read_only", "cross_shard")
+SET_BY_FILE: Final = ("preset", "rate", "duration", "mix", "read_only", "cross_shard")
 """Parameters that a file of transfers determines."""
 BY_FILE: Final = "by the file"
 
@@ -51,7 +51,7 @@ def facts(found: PropertyFile) -> list[tuple[str, str]]:
 
 @dataclass
 class WorkloadFile:
-    """A property file of YCSB. The other fields of the form override it."""
+    """A YCSB property file. The other fields of the form override it."""
 
     kind: ClassVar = "workload"
     name: str
@@ -83,7 +83,7 @@ class WorkloadFile:
 
 @dataclass
 class TransferFile:
-    """A table of transfers. ``kept`` is the name under which it is stored, or "" if it is not stored."""
+    """A table of transfers. ``name`` is the uploaded file's name, and ``kept`` is its name on disk or ""."""
 
     kind: ClassVar = "transfers"
     name: str
@@ -93,9 +93,9 @@ class TransferFile:
     """Its :class:`consensus.benchmark.replay.trace.Trace`; None if it cannot be replayed yet."""
     names: list[str] = field(default_factory=list)
     found: dict[str, str] = field(default_factory=dict)
-    """The names of the recognised columns, by field."""
+    """The column that was detected for each key of :data:`COLUMNS`."""
     chosen: dict[str, str] = field(default_factory=dict)
-    """The columns that the visitor chose, by field."""
+    """The column that the user chose for each key of :data:`COLUMNS`."""
 
     @property
     def columns(self) -> list[tuple[str, str, str, str]]:
@@ -126,7 +126,7 @@ class TransferFile:
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
         plan = planned({})
-        values = {**plan.values, **dict.fromkeys(DECIDED, BY_FILE), "speed": f"{self.speed}"}
+        values = {**plan.values, **dict.fromkeys(SET_BY_FILE, BY_FILE), "speed": f"{self.speed}"}
         values["transactions"] = "all of the file"
         if self.trace is None:
             return Plan("The file cannot be replayed yet.", values)
@@ -185,7 +185,7 @@ def file_of_form(
 
 
 def unrecognised(problem: Problem, sent: Mapping[str, str], name: str) -> TransferFile | None:
-    """The table of a ``problem`` about unrecognised columns, so that the user can assign them; else None."""
+    """The file whose columns the user must assign by hand; None if ``problem`` is about something else."""
     if "columns" not in problem.extra:
         return None
     kept, names, found = (problem.extra[key] for key in ("replay", "columns", "found"))

@@ -1,6 +1,6 @@
 """Writes the action log, which records every action that changes something, with its user and result.
 
-Single transactions are not in it: the site stores them with their user (``ledger.models.Kept``).
+Individual bank transactions are not in this log. They are stored with their user in ``ledger.models.Kept``.
 """
 
 from __future__ import annotations

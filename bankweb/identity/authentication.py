@@ -1,4 +1,4 @@
-"""Passes the decision of :mod:`bankweb.identity.gate` on to DRF and to the OpenAPI document."""
+"""Connects the site's authentication (:mod:`bankweb.identity.gate`) to DRF and the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -29,6 +29,6 @@ class BankAuthenticationScheme(OpenApiAuthenticationExtension):
             "type": "apiKey",
             "in": "header",
             "name": "Authorization",
-            "description": "`Token <token>`: the bank's, which its start prints, or one of your own "
+            "description": "`Token <token>`: the bank's token, which is printed at startup, or your own "
             "from the page `/tokens/`.",
         }

@@ -1,8 +1,8 @@
 """Access control for the whole site: a middleware that enforces the role that each view requires.
 
 The URLconf marks each view with its role, using the ``open_to_…`` functions of :mod:`bankweb.identity.roles`.
-A request needs a session or a token in its ``Authorization`` header. ``?token=…`` in a page's URL opens a
-session and redirects to the URL without the token.
+A request needs a session or a token in its ``Authorization`` header. If a page's URL has ``?token=…``, the
+middleware opens a session and redirects to the URL without the token.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Gate:
                 if person.user is sign_in.HOLDER and request.path_info.startswith("/admin/"):
                     # Django's admin checks permissions and logs who made each change, so it needs a user row.
                     person = person._replace(user=await sign_in.holders_row())
-                _enter(request, person)
+                _set_user(request, person)
                 # A page of another site cannot make a browser send this header, so CSRF is impossible.
                 request._dont_enforce_csrf_checks = True
             else:
@@ -55,7 +55,7 @@ class Gate:
         else:
             person = await sign_in.signed_in(request)
             if person is not None:
-                _enter(request, person)
+                _set_user(request, person)
         response = await self.get_response(request)
         if Role.NOBODY < request.role < Role.ADMIN:
             disabled_forms.disable(request, response, Person(request.user, request.role))
@@ -72,7 +72,7 @@ class Gate:
         if is_api(request):
             has_header = "HTTP_AUTHORIZATION" in request.META
             detail = (
-                "the token is not the one of this bank, nor a valid one of a person"
+                "the token is neither this bank's token nor a valid personal token"
                 if has_header
                 else "send the bank's token in the header `Authorization: Token …`"
             )
@@ -102,7 +102,7 @@ def page_of(request: HttpRequest) -> str:
 
 
 def _url_after_sign_in(request: HttpRequest) -> str:
-    """The URL to open after sign-in; it carries a transfer form's values, so no JavaScript is needed."""
+    """The URL to open after sign-in. It keeps the values of a transfer form sent without JavaScript."""
     from bankweb.ledger.unsent import is_transfer, resumed  # needs Django's apps to be loaded
 
     is_htmx = "HX-Request" in request.headers
@@ -111,7 +111,7 @@ def _url_after_sign_in(request: HttpRequest) -> str:
     return resumed(request)
 
 
-def _enter(request: HttpRequest, person: Person) -> None:
+def _set_user(request: HttpRequest, person: Person) -> None:
     request.user, request.role = person
     request.actor = person.user.username
 

@@ -2,8 +2,8 @@
 
 A **viewer** sees everything and changes nothing. An **operator** also uses the bank: transfers, faults,
 benchmarks, test sets, redistributions, recordings, the lab. An **admin** may do everything, and manages
-people in ``/admin/``. Superusers and the holder of the bank's token are admins; the other roles are Django's
-groups of the same name.
+people in ``/admin/``. Superusers are admins, and so is anyone who has the bank's shared token. Viewers and
+operators are the members of the Django groups ``viewer`` and ``operator``.
 
 The URLconfs and the websocket routes mark each URL with one of the ``open_to_…`` functions. An unmarked URL
 is open to admins only.
@@ -55,7 +55,7 @@ class Person(NamedTuple):
 def open_to_all(view: Any) -> Any:
     """Make ``view`` accessible without signing in.
 
-    Django's own mark (``login_not_required``) cannot be used, since DRF sets it on all of its views.
+    Django's own ``login_not_required`` cannot be used, since DRF sets it on all of its views.
     """
     return _marked(view, Needs(Role.NOBODY, Role.NOBODY))
 

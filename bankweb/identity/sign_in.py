@@ -54,8 +54,8 @@ async def sign_in(request: HttpRequest, token: str) -> bool:
         return False
     person = await signed_in(request)
     if person is not None and person.user.username == settings.BANK_ACTOR:
-        # The URL was opened again in another tab, so keep the session. With a new one, the site would refuse
-        # the forms of the first tab, and signing out would not end that tab's session.
+        # The ``?token=…`` URL was opened again in another tab, so keep the session. With a new session, the
+        # site would refuse the first tab's forms, and signing out would not end that tab's session.
         return True
     await _open(request, await holders_row(), digest())
     return True
@@ -135,6 +135,6 @@ def person_in(session_key: str) -> Person | None:
 
 
 def is_current(session: Mapping[str, Any]) -> bool:
-    """Whether a loaded session was opened with a password, or with the bank's present token."""
+    """Whether a loaded session was opened with a password, or with the bank's current token."""
     opened_with = str(session.get(OPENED_WITH, ""))
     return opened_with == PASSWORD or hmac.compare_digest(opened_with, digest())

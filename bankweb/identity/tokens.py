@@ -1,4 +1,4 @@
-"""The bank's token, which permits everything."""
+"""The bank's token: a shared secret that gives admin rights to anyone who has it."""
 
 from __future__ import annotations
 

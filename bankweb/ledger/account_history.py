@@ -61,7 +61,7 @@ async def history_of(account: AccountId) -> History:
 
 
 def seen_from(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
-    """Add one account's view to a stored transaction (see :func:`bankweb.ledger.history.describe`).
+    """Add its effect on ``account`` to a transaction (see :func:`bankweb.ledger.history.describe`).
 
     ``why`` is the reason why it did not commit, or "". ``delta`` is the change to this account, and
     ``others`` lists the other accounts. ``balance`` and ``version`` are the account's values after the

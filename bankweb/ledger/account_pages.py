@@ -1,4 +1,4 @@
-"""The page of an account. It works without JavaScript, and updates live with it."""
+"""The page of an account. It works without JavaScript; with JavaScript, it also updates live."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from bankweb.rest.problems import Problem
 
 ROWS: Final = 50
 MISSED_MAX: Final = 3
-"""Maximum number of transactions that are listed as missing on a node."""
+"""The page lists at most this many changes that a lagging replica has not applied."""
 
 
 @require_safe

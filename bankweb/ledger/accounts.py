@@ -152,7 +152,7 @@ class AccountDetail(BankView):
         """Returns the balance, the version and the slot of the read, as fresh as `consistency` guarantees.
 
         Followers answer `ryw`, `bounded` and `eventual` reads when they can. A 503 with the reason `in_doubt`
-        means that a cross-cluster transfer has locked the account and was not decided in time.
+        means that the account is locked by a cross-cluster transfer that was not decided in time.
         """
         query = read_query(request, CONSISTENCY, MAX_AGE)
         owner_of(account)

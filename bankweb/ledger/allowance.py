@@ -1,7 +1,7 @@
-"""Decides for which single transactions the nodes record every step as trace events.
+"""Decides which transactions are traced in full, so that their pages can show every step.
 
-All transactions from forms are recorded. Single REST calls are recorded up to a rate limit, because recording
-them all would slow the site down (ADR 75).
+All transactions from forms are recorded. REST calls with a single transaction are recorded up to a rate
+limit, because recording them all would slow the site down (ADR 75).
 """
 
 from __future__ import annotations

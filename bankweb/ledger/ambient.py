@@ -38,7 +38,7 @@ ACCOUNTS: Final = 20
 SPARED: Final = 30
 """The number of accounts at the end of a cluster's range that are never used.
 
-Users tend to try the first and the last accounts, so ambient traffic stays away from both.
+Users tend to try the first and the last accounts of a range, so ambient traffic stays away from both ends.
 """
 CROSS_SHARE: Final = 0.25
 """The fraction of transfers that cross clusters."""
@@ -51,7 +51,7 @@ OTHERS_TPS: Final = 100.0
 RATE_WINDOW_S: Final = 3.0
 """The time over which other traffic is counted."""
 SWITCH: Final = "ambient"
-FOLLOW_S: Final = 1.0
+SWITCH_POLL_S: Final = 1.0
 """Polling interval after the database has failed to confirm a change of the switch."""
 
 OFF, ON, SILENT, YIELDING, WAITING = "off", "on", "silent", "yielding", "waiting"
@@ -124,8 +124,8 @@ class Ambient:
     async def begin(self) -> None:
         """Set the switch at startup.
 
-        ``BANK_AMBIENT`` ``on`` or ``off`` overrides the stored switch. If nothing is stored, ``fresh`` means
-        on.
+        If the setting ``BANK_AMBIENT`` is ``on`` or ``off``, it decides. Otherwise the value in the database
+        applies. If there is none, the traffic is on only if the setting is ``fresh``.
         """
         setting = settings.BANK_AMBIENT
         stored = None if setting in ("on", "off") else await switches.read(SWITCH)
@@ -147,7 +147,7 @@ class Ambient:
             polling = start(self._apply_if_stored(on))
             self._in_flight.add(polling)
             polling.add_done_callback(self._in_flight.discard)
-            await asyncio.wait((polling,), timeout=FOLLOW_S)
+            await asyncio.wait((polling,), timeout=SWITCH_POLL_S)
             if self.switched_on is not on:
                 raise
         else:
@@ -159,7 +159,7 @@ class Ambient:
             try:
                 stored = await switches.read(SWITCH)
             except DatabaseError:
-                await asyncio.sleep(FOLLOW_S)
+                await asyncio.sleep(SWITCH_POLL_S)
             else:
                 if stored is on:
                     self._set_switch(on)
@@ -169,7 +169,7 @@ class Ambient:
         self.switched_on = on
         if not on:
             self._stop()
-            self._show(OFF)
+            self._announce_mode(OFF)
         elif self._task is None or self._task.done():
             self._task = asyncio.ensure_future(self._run())
 
@@ -205,7 +205,7 @@ class Ambient:
             # Missed transfers are not made up for.
             due = max(due + self._rng.uniform(0.5, 1.5) / RATE_TPS, time.monotonic())
             await asyncio.sleep(due - time.monotonic())
-            self._show(*self._current_mode())
+            self._announce_mode(*self._current_mode())
             if self.mode == ON and len(self._in_flight) < IN_FLIGHT_MAX:
                 task = asyncio.ensure_future(self._transfer(*self._pair()))
                 self._in_flight.add(task)
@@ -269,7 +269,7 @@ class Ambient:
         for cluster in result.clusters:
             self._skipped_until[cluster] = time.monotonic() + BACKOFF_S
 
-    def _show(self, mode: str, why: str = "") -> None:
+    def _announce_mode(self, mode: str, why: str = "") -> None:
         if (mode, why) != (self.mode, self.why):
             self.mode, self.why = mode, why
             event = {"k": "ambient", "n": 0, "mode": mode, "rate": RATE_TPS, "why": why}

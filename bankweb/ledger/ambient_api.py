@@ -16,7 +16,7 @@ from bankweb.rest.views import BankView, answer
 class AmbientTraffic(BankView):
     @documented("Ambient traffic", schemas.Ambient)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Ten transfers per second by the site itself, so that pages always show activity."""
+        """The site itself sends ten transfers per second, so that pages always show activity."""
         read_query(request)
         return answer(ambient().row())
 

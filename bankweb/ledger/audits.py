@@ -24,7 +24,7 @@ class Audit(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Every cluster logs the cut. A transaction is included in all of its clusters or in none.
+        """Each cluster logs a cut marker. A transaction counts in all of its clusters or in none.
 
         The total is exact even during transfers. The cut does not preserve real-time order: if two
         transactions share no account, it may include either one without the other. Returns 503 while a

@@ -44,7 +44,7 @@ class TransferForm(forms.Form):
             if (values.get(name) or 1) > last:
                 self.add_error(name, f"Accounts are numbered 1 to {last}.")
         if sender is not None and sender == receiver:
-            self.add_error("receiver", "Choose another account than the sender.")
+            self.add_error("receiver", "Choose an account other than the sender.")
         return values
 
     def transfer(self) -> Legs:

@@ -53,10 +53,10 @@ client_factory: Callable[[], Any] = _bank_client
 class Reservation:
     """Reserved transaction ids, whose outcomes the bank keeps until the site has stored them.
 
-    A client tells the bank the number below which it has received all outcomes, and the bank deletes those
-    outcomes. The guard is an id below ``tx_ids`` that is never submitted. Until the guard is released, the
-    bank therefore keeps the outcomes of ``tx_ids``. If the site is killed before it has stored an outcome,
-    the next process can still request it.
+    The ids of a session are numbered. The client regularly tells the bank its lowest id that is still open,
+    and the bank deletes the outcomes of all lower ids. To delay that, a reservation also holds a *guard*: an
+    id below ``tx_ids`` that is never submitted, and so stays open until :meth:`release`. If the site is
+    killed before it has stored an outcome, the next process can still request it.
     """
 
     def __init__(self, client: Any, guard: TxId, tx_ids: list[TxId]) -> None:
@@ -116,11 +116,12 @@ class Gateway:
                 tx_ids = [client.new_tx_id(keep=keep) for _ in range(count)]
                 if guard.session == tx_ids[0].session:
                     return Reservation(client, guard, tx_ids)
-                # The client started a new session after the guard. Try again in the new session.
+                # The client switched to a new session right after it issued the guard. Try again in the new
+                # session.
                 Reservation(client, guard, tx_ids).drop()
 
     async def may_be_stored(self, reservation: Reservation, items: Sequence[Legs], wait_s: float) -> bool:
-        """Whether another process could resolve the reserved ids.
+        """Whether the reserved ids are safe to store, because another process could look up their outcomes.
 
         That is true once the payers' clusters have opened the session. Waits up to ``wait_s`` for that (see
         :meth:`BankClient.wait_open`).
@@ -198,9 +199,9 @@ class Gateway:
     ) -> TxResult:
         """Get the final outcome of a transaction (see :meth:`BankClient.resolve`).
 
-        The result is still ``unknown`` if the bank cannot provide the outcome. The request includes the
-        payer, so that only the current owner of that account can resolve the transaction. Any other cluster
-        would store an abort, although the transaction may have committed.
+        The result is still ``unknown`` if the bank cannot provide the outcome. The request names the paying
+        account, so that only the cluster that now owns that account answers. Any other cluster would find no
+        outcome and store an abort, although the transaction may have committed.
 
         If ``legs`` is empty, the payer is unknown. The request is then sent to the first of ``clusters``,
         which come from the transaction's first answer.

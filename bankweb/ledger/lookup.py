@@ -36,7 +36,7 @@ async def _resolved(tx_id: TxId, transaction: dict[str, Any]) -> dict[str, Any]:
     if result.final:
         await unstored().keep(ended)
     elif result.reason in FORGOTTEN:
-        # Another request may have resolved and stored the outcome, after which the bank deletes it.
+        # The bank may have deleted the outcome because another request has already fetched and stored it.
         stored = await history.find(str(tx_id))
         if stored is not None and stored["outcome"] != UNKNOWN:
             return stored

@@ -131,7 +131,7 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
         raise Http404(
             f"No transaction {tx_id[:80]} is known here. The site keeps the last {history.kept_max():,}"
             " transfers that were sent through its forms and its REST interface. Those of scenarios,"
-            " test sets and benchmarks are in the recordings, as far as these reach back."
+            " test sets and benchmarks are in the recordings, unless they are too old."
         )
     context = {"transaction": details, "snippets": snippets(request, details)}
     template = "partials/transaction.html" if request.headers.get("HX-Request") else "transaction.html"

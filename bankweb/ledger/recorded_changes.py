@@ -1,7 +1,7 @@
 """Finds an account's transactions that are in the site's current recording but not in its database.
 
 The database has the transactions that users send through the site. Those of scenarios, test sets, benchmarks
-and background (ambient) traffic appear only in the recording of trace events. It has all scenario
+and background (ambient) traffic appear only in the recording of trace events. The recording has all scenario
 transactions and a sample of the others.
 """
 

@@ -58,7 +58,7 @@ class Claimed(msgspec.Struct, frozen=True):
 
 
 class Ended(msgspec.Struct, frozen=True, tag=True):
-    """A transaction from a form or a single call, and its answer.
+    """A transaction that was sent on its own (by a form or a REST call), and its answer.
 
     If ``is_final`` is true, the outcome is committed or aborted, and ``body`` becomes the response to every
     repeat under the same Idempotency-Key. ``position`` is the Session-Position header of that response.
@@ -98,7 +98,7 @@ class BatchEnded(msgspec.Struct, frozen=True, tag=True):
     singles: list[Ended] = []
 
 
-# Raw SQL: these run for every single call, and the ORM would take longer than the query itself.
+# Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT_CLAIM: Final = """
     INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, position, created)
     VALUES (%s, %s, %s, %s, '', %s)
@@ -128,11 +128,11 @@ def _now() -> datetime.datetime:
 # --- keys ----------------------------------------------------------------------------------------
 
 
-def claim(wishes: list[Claiming]) -> list[Claimed]:
+def claim(attempts: list[Claiming]) -> list[Claimed]:
     """Claim each key unless it is already claimed, and return the claim that now holds it."""
     now = connection.ops.adapt_datetimefield_value(_now())
-    rows = [(w.actor, w.key, w.body_hash, _encode(w.tx_ids).decode(), now) for w in wishes]
-    keys = sorted({attempt.key for attempt in wishes})
+    rows = [(w.actor, w.key, w.body_hash, _encode(w.tx_ids).decode(), now) for w in attempts]
+    keys = sorted({attempt.key for attempt in attempts})
     placeholders = ", ".join(["%s"] * len(keys))
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT_CLAIM, rows)
@@ -140,7 +140,7 @@ def claim(wishes: list[Claiming]) -> list[Claimed]:
         stored = {(actor, key): (row, tx_ids) for row, actor, key, tx_ids in cursor.fetchall()}
     return [
         _claimed(attempt, *stored[attempt.actor, attempt.key], tx_ids)
-        for attempt, (_, _, _, tx_ids, _) in zip(wishes, rows, strict=True)
+        for attempt, (_, _, _, tx_ids, _) in zip(attempts, rows, strict=True)
     ]
 
 
@@ -162,13 +162,13 @@ def _claimed(attempt: Claiming, row_id: int, tx_ids: str, own_tx_ids: str) -> Cl
     return Claimed(row_id, False, row.actor, row.key, row.body_hash, spans, answer, row.position, row.created)
 
 
-def release(wishes: list[Claiming]) -> list[None]:
+def release(attempts: list[Claiming]) -> list[None]:
     """Delete the claims of requests that had no effect, unless an answer has been stored for them since."""
-    for attempt in wishes:
+    for attempt in attempts:
         ids = _encode(attempt.tx_ids).decode()
         unanswered = Claim.objects.filter(answer__isnull=True, batch__isnull=True)
         unanswered.filter(actor=attempt.actor, key=attempt.key, tx_ids=ids).delete()
-    return [None] * len(wishes)
+    return [None] * len(attempts)
 
 
 # --- outcomes ------------------------------------------------------------------------------------
@@ -191,7 +191,7 @@ def end(ended: list[Ended]) -> list[None]:
         for item in ended
     ]
     legs = [(account, item.tx) for item in ended for account in item.legs[::2]]
-    # The key is compared, too: in a restored older database, the id may belong to another key.
+    # The key is compared, too: if the database was restored from a backup, the id may belong to another key.
     answers = [
         (item.body, item.position, item.claim.id, item.claim.key)
         for item in ended

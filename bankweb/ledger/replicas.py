@@ -13,9 +13,9 @@
 ``balance``, ``version``, ``epoch``
     from the leader's replica, or else from the newest replica; None if no node reports the account.
 ``moving_to``
-    the cluster that it is moving to, or None.
+    the cluster that the account is moving to, or None.
 ``trouble``
-    the reason why its cluster cannot serve it, else "".
+    why the cluster cannot serve the account; "" if it can.
 """
 
 from __future__ import annotations

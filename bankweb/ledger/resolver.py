@@ -29,18 +29,18 @@ _log = logging.getLogger(__name__)
 RESOLVING_MAX: Final = 1_000
 """Maximum number of transactions that are resolved concurrently."""
 INHERITED_MAX: Final = 20_000
-"""Maximum number of unknown transactions that are taken over from earlier processes."""
+"""Maximum number of unresolved transactions that are taken over from earlier processes."""
 FIRST_WAIT_S: Final = 1.0
 WAIT_MAX_S: Final = 30.0
 DEADLINE_S: Final = 2.0
 """The deadline of one request; the next round of requests waits for it to finish."""
 
 _tasks: set[asyncio.Task[None]] = set()
-"""At most one task, which ends when no transaction is unknown."""
+"""At most one task, which ends when every transaction is resolved."""
 
 
 class _Unresolved(msgspec.Struct, eq=False):
-    """An unknown transaction. ``due_s``: the time of the next request, on the monotonic clock."""
+    """A transaction with an unknown outcome. ``due_s`` is the monotonic time of the next attempt."""
 
     ended: Ended
     due_s: float
@@ -48,7 +48,7 @@ class _Unresolved(msgspec.Struct, eq=False):
 
 
 class Resolver:
-    """The unknown transactions of this process, by id."""
+    """Keeps requesting the outcomes that this process does not know yet."""
 
     def __init__(self) -> None:
         self._open: dict[str, _Unresolved] = {}
@@ -73,7 +73,7 @@ class Resolver:
             if not due:
                 await asyncio.sleep(min(FIRST_WAIT_S, *(entry.due_s - now for entry in self._open.values())))
                 continue
-            # New ones first, since thousands may wait for a cluster that is down.
+            # Try the newest first, because thousands of older ones may be waiting for a cluster that is down.
             due.sort(key=lambda entry: entry.wait_s)
             for entry in due[:RESOLVING_MAX]:
                 entry.wait_s = min(2 * entry.wait_s, WAIT_MAX_S)
@@ -99,7 +99,7 @@ def unknown_outcomes() -> Resolver:
 
 
 async def take_up() -> None:
-    """Take over transactions that earlier processes left without an outcome, or did not store."""
+    """Start to resolve the transactions that earlier site processes left with the outcome ``unknown``."""
     unknown_outcomes().add(ended for ended, _ in unstored().newest() if ended.outcome == UNKNOWN)
     rows = await read(records.unknown, INHERITED_MAX)
     unknown_outcomes().add(records.ended_of(row) for row in rows)

@@ -89,7 +89,7 @@ class Transaction(Body):
     positions: list[Position]
     accounts: Annotated[
         dict[str, AccountVersion],
-        about("Version and balance of each account after the transaction; before it, if it aborted."),
+        about("Version and balance of each account after the transaction (unchanged if it aborted)."),
         example({"21": {"version": 3, "balance": 8}}),
     ]
     epoch: Annotated[int, about("The number of ownership changes known to the node that answered.")]
@@ -206,7 +206,7 @@ class Audit(Body):
     incarnation: int
     total: Annotated[int, about("All money, including `in_flight`.")]
     expected: Annotated[int, about("The sum of the initial balances.")]
-    in_flight: Annotated[int, about("Money in transit: from decided transactions and moving accounts.")]
+    in_flight: Annotated[int, about("Money between clusters, in decided transactions or moving accounts.")]
     cut: list[ClusterCut]
     accounts: (
         Annotated[

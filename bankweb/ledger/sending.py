@@ -4,7 +4,7 @@ A request first *claims* its key: it stores the key together with the ids reserv
 then does it submit them, and the bank keeps their outcomes until the answer is stored. If the process exits
 in between, a repeated request finds the ids and gets their outcomes from the bank.
 
-Once money may have moved, an error of the site's database never changes the answer (see
+After a transaction is submitted, the client gets its outcome even if the site's database fails (see
 :mod:`bankweb.ledger.unstored`). A request runs to completion even if its client disconnects.
 """
 
@@ -37,11 +37,11 @@ from consensus.protocol.types import TxId
 from consensus.trace.words import in_words
 
 STILL_RUNNING_S: Final = 2.0
-"""A margin on top of the client's deadline.
+"""A margin that is added to the bank client's deadline.
 
-Until both have passed, an unanswered request may still be running in another process.
+An unanswered request that is younger than their sum may still be running in another process.
 """
-_UNKNOWN: Final = b'"outcome":"unknown"'
+_UNKNOWN_OUTCOME_JSON: Final = b'"outcome":"unknown"'
 
 
 class Answer(NamedTuple):
@@ -117,8 +117,8 @@ async def _with_key(actor: str, legs: Legs, key: str, digest: str, source: str) 
     try:
         return await _send(reservation, legs, actor, source, is_traced, claimed)
     except Problem:
-        # The request had no effect, so it may run again.
-        await unstored().keep(_claiming(claimed), reservation.drop)
+        # The request had no effect, so release its key for a retry.
+        await unstored().keep(_release_of(claimed), reservation.drop)
         raise
 
 
@@ -186,7 +186,7 @@ def _position_header(position: str) -> dict[str, str]:
 
 
 async def _reserve(items: Sequence[Legs], actor: str, key: str, *, keep: bool = False) -> Reservation:
-    """Reserve ids that can be stored with a key: if this process is killed, the next one can resolve them.
+    """Reserve ids, and wait until another process could resolve them if this one is killed.
 
     Raises:
         Problem: the cluster of a paying account does not answer (503); nothing was done.
@@ -222,7 +222,8 @@ async def _claim(reservation: Reservation, actor: str, key: str, digest: str) ->
         try:
             claimed = await writer().write(records.claim, attempt)
         except StoreError as error:
-            # The claim may be stored nevertheless, so the ids stay reserved until it is deleted.
+            # The claim may have been stored despite the error. Queue its deletion, and keep the ids reserved
+            # until that is done.
             start(unstored().keep(attempt, reservation.drop))
             detail = f"{error}; nothing was sent, and under its Idempotency-Key it is safe to send again"
             raise Problem("unavailable", detail) from error
@@ -251,7 +252,8 @@ def _claimed_in_memory(actor: str, key: str) -> Claimed | None:
     return None
 
 
-def _claiming(claimed: Claimed) -> Claiming:
+def _release_of(claimed: Claimed) -> Claiming:
+    """The item to pass to ``unstored().keep`` in order to delete a claim, which frees its key."""
     return Claiming(claimed.actor, claimed.key, claimed.body_hash, claimed.tx_ids)
 
 
@@ -264,7 +266,7 @@ async def _repeat(claimed: Claimed, legs: Legs, actor: str, source: str) -> Answ
     if stored is None:
         _require_expired(claimed)
     elif stored.outcome == REFUSED:
-        await unstored().keep(_claiming(claimed))
+        await unstored().keep(_release_of(claimed))
         raise Problem("refused", "the first request with this Idempotency-Key was refused; send it again")
     if stored is None or not stored.is_final:
         result = await gateway().resolve(tx_id, legs)
@@ -316,7 +318,7 @@ async def _run_batch(
         unstored().require_room()
     except Problem:
         if reservation is not None and claimed is not None:
-            await unstored().keep(_claiming(claimed), reservation.drop)
+            await unstored().keep(_release_of(claimed), reservation.drop)
         raise
     results = await gateway().submit_all(items, None if reservation is None else reservation.tx_ids)
     committed = sum(result.outcome == COMMITTED for result in results)
@@ -363,12 +365,12 @@ async def _repeat_batch(claimed: Claimed, items: list[Legs]) -> Answer:
     if claimed.answer is None:
         _require_expired(claimed)
         parts = [b""] * len(items)
-    elif _UNKNOWN not in claimed.answer:
+    elif _UNKNOWN_OUTCOME_JSON not in claimed.answer:
         return Answer(200, claimed.answer, {})
     else:
         parts = [bytes(part) for part in records.results_of(claimed.answer)]
     tx_ids = tx_ids_of(claimed.tx_ids)
-    unknown_indexes = [index for index, part in enumerate(parts) if not part or _UNKNOWN in part]
+    unknown_indexes = [index for index, part in enumerate(parts) if not part or _UNKNOWN_OUTCOME_JSON in part]
     bodies = await history.final([str(tx_ids[index]) for index in unknown_indexes])
     to_resolve = [index for index in unknown_indexes if str(tx_ids[index]) not in bodies]
     results = await asyncio.gather(*(gateway().resolve(tx_ids[index], items[index]) for index in to_resolve))

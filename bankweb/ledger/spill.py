@@ -1,4 +1,4 @@
-"""A small file beside the site's database, for data that the database cannot store at the moment.
+"""A small file next to the site's database, for data that the database cannot store at the moment.
 
 :mod:`bankweb.ledger.unstored` writes answers here when the database is locked, full or unreachable. Each
 change is synced before :meth:`Spill.change` returns, so the next process finds the answers if the site exits.
@@ -30,7 +30,7 @@ class Spill:
         self._thread: ThreadPoolExecutor | None = None
 
     def load(self) -> dict[str, bytes]:
-        """The stored items in insertion order. Blocks, unless there is no file."""
+        """The stored items in insertion order. This blocks while it reads the file."""
         if not self._path.exists():
             return {}
         try:

@@ -1,6 +1,6 @@
 """Collects the trace events of single transactions from the nodes, and stores them with the transaction.
 
-A *kept* transaction has an id that starts with ``KEPT_PREFIX``. Nodes report its events at every trace level
+If a transaction's id starts with ``KEPT_PREFIX``, the nodes report all its events, whatever the trace level
 (see docs/trace.md, "Kept transactions"). The reports of different nodes arrive at different times, so the
 events are stored once no new one has arrived for :data:`QUIET_S`.
 """
@@ -91,9 +91,9 @@ class Steps:
             task.add_done_callback(self._tasks.discard)
 
     async def _store_when_quiet(self, tx: str, buffer: _Buffer) -> None:
-        """Store the events of ``tx``; tries a few times, since its row may be stored later."""
+        """Store the events of ``tx``. Retry a few times, because the transaction's row may not exist yet."""
         for _ in range(TRIES_MAX):
-            while (wait_s := buffer.reported_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110 (for quiet)
+            while (wait_s := buffer.reported_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
             count = len(buffer.events)
             body = zlib.compress(_encode(_sorted_by_time(buffer.events)), 1)

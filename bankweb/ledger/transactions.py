@@ -63,7 +63,7 @@ class Transactions(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Transactions from forms and single REST calls, newest first. The oldest are deleted."""
+        """Transactions from forms and single REST calls, newest first. Old ones are not kept."""
         query = read_query(request, OUTCOME, ACCOUNT, CURSOR, LIMIT)
         cursor = "" if query["cursor"] is None else str(query["cursor"])
         page = await history.page(query, cursor, query["limit"])
@@ -106,6 +106,6 @@ class TransactionDetail(BankView):
         transaction = await look_up(tx_id)
         if transaction is None:
             raise Problem(
-                "not_found", "no transaction with this id was sent through this site, or it was dropped"
+                "not_found", "no transaction with this id was sent through this site, or it is too old"
             )
         return answer(transaction)

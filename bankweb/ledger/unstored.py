@@ -1,4 +1,4 @@
-"""Holds answers until the site's database has stored them.
+"""Holds the bank's answers to transactions until the site's database has stored them.
 
 By the time an answer is stored, the money has already moved. So a database that is locked, full or
 unreachable must not change the answer. :meth:`Unstored.keep` waits up to :data:`WAIT_S` for the write, then
@@ -42,7 +42,7 @@ BYTES_MAX: Final = 256 << 20
 FILE: Final = "unstored.sqlite3"
 
 
-Known = tuple[Ended, datetime.datetime]
+TimedEnded = tuple[Ended, datetime.datetime]
 """A transaction and when it was answered."""
 
 
@@ -71,7 +71,7 @@ class Unstored:
     def __init__(self, spill: Spill) -> None:
         self._spill = spill
         self._held: dict[str, Held] = {}
-        self._by_tx: dict[str, Known] = {}
+        self._by_tx: dict[str, TimedEnded] = {}
         self._by_key: dict[tuple[str, str], Held] = {}
         self._failed: list[Held] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -102,8 +102,8 @@ class Unstored:
             held.on_stored.append(on_stored)
         previous = self._held.get(held.name)
         if previous is not None and _is_final(previous.item) and not _is_final(item):
-            # Never replace a final outcome: the bank may have deleted it, so a later request can get
-            # "unknown".
+            # Never replace a final outcome with "unknown", which the bank returns after it has deleted the
+            # outcome.
             previous.on_stored += held.on_stored
             return True
         self._hold(held)
@@ -217,14 +217,14 @@ class Unstored:
             Problem: there is no room (503); nothing was done.
         """
         if self._bytes > BYTES_MAX:
-            detail = "the site's database has taken no answers for too long; nothing was done, send it again"
+            detail = "the site's database has stored nothing for too long; nothing was done, send it again"
             raise Problem("overloaded", detail)
 
-    def find(self, tx: str) -> Known | None:
+    def find(self, tx: str) -> TimedEnded | None:
         """A pending transaction by its id. For the results inside a batch, use :meth:`find_in_batch`."""
         return self._by_tx.get(tx)
 
-    def newest(self) -> list[Known]:
+    def newest(self) -> list[TimedEnded]:
         """All transactions that :meth:`find` can return, newest first."""
         return list(reversed(self._by_tx.values()))
 

@@ -18,7 +18,7 @@ from consensus.trace.recorder import Recorder
 _log = logging.getLogger(__name__)
 
 QUEUE_BATCHES_MAX: Final = 400
-"""Maximum number of batches (20 a second) queued for the disk. Further ones leave a gap in the recording."""
+"""Maximum number of batches (20 a second) queued for the disk. Further ones are dropped."""
 
 Batch = tuple[bytes, int, dict[str, Any]] | dict[str, Any]
 """Either (encoded events, their count, the state after them) or a ``gap`` event."""

@@ -1,4 +1,4 @@
-"""REST: recordings. Times are UTC microseconds."""
+"""REST: recordings of the nodes' trace events. Times are UTC microseconds."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ async def _read(function: Any, *arguments: Any) -> Any:
 class RecordingList(BankView):
     @documented("List recordings", schemas.RecordingPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Newest first: runs of this site, saved and uploaded recordings."""
+        """The site's automatic recordings, and saved and uploaded ones, newest first."""
         read_query(request)
         return answer({"results": await asyncio.to_thread(recordings.listed)})
 
@@ -160,7 +160,7 @@ class RecordingDetail(BankView):
         body = await described(await path_of(recording))
         if not await asyncio.to_thread(recordings.remove, recording):
             raise Problem(
-                "conflict", "only a saved recording can be deleted; old runs are dropped by themselves"
+                "conflict", "only a saved recording can be deleted; the site deletes old runs itself"
             )
         await action_log.record(actor_of(request), "recording-delete", {"id": recording}, "ok")
         return answer(body)
@@ -174,7 +174,10 @@ class RecordingEvents(BankView):
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Events in recorded order. Node clocks differ, so an event's time is the highest `ts` up to it."""
+        """Events in recorded order.
+
+        Node clocks differ, so `ts` can go backwards. The time filters therefore use the highest `ts` so far.
+        """
         query = read_query(request, _FROM, _TO, _KINDS, _AFTER, _LIMIT)
         kinds = frozenset(query["kinds"]) if query["kinds"] else None
         path = await path_of(recording)
@@ -214,7 +217,10 @@ class RecordingTransactions(BankView):
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Newest first. A live run has transactions from forms and single calls, and a sample of the rest."""
+        """Newest first.
+
+        The site records transactions from forms and single REST calls, and a sample of the others.
+        """
         query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _ROWS)
         rows, left_out = await _read(recordings.transaction_rows, await path_of(recording))
         matching = (

@@ -2,9 +2,9 @@
 
 A node's trace reports and its answers to requests share one socket. If the site is short of CPU time, answers
 queue behind reports and time out. Every second, this module sends a short request to the node that reported
-most recently. If several answers in a row are late although reports arrive, the site is overloaded. The nodes
-then leave out per-slot and per-transaction events for a while. They still send exact counts and events about
-nodes.
+most recently. If several answers in a row are late while reports keep arriving, the site is overloaded. The
+nodes then leave out per-slot and per-transaction events for a while. They still send exact counts and events
+about nodes.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ HOLD_MIN_S: Final = 5.0
 HOLD_MAX_S: Final = 60.0
 """Cap on the throttling period, which doubles each time full reports overload the site again."""
 NOTICES: Final = {
-    True: "The site lacks processor time: slots and most transactions are counted, not shown singly",
-    False: "Slots and transactions are shown singly again",
+    True: "The site is short of CPU time: slots and most transactions are only counted, not shown",
+    False: "Individual slots and transactions are shown again",
 }
 
 

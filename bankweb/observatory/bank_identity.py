@@ -1,11 +1,12 @@
 """Detects that the bank's history differs from the one shown on pages, as after restoring a backup.
 
-Restoring an older backup rolls back slots and balances, and an open page would then mix two histories. Chosen
-slots are never lost, so a leader with a majority has proposed every slot that was ever chosen. If its last
-proposal is below a slot that a page has shown as chosen, the history has changed.
+Restoring an older backup rolls back slots and balances, and an open page would then mix two histories. Within
+one history, chosen slots are never lost, so the current leader's last proposed slot is at least the last
+chosen one. If it is below a slot that a page has shown as chosen, the history has changed.
 
-Earlier reports prove nothing, because a deposed leader keeps reporting for a moment. So this module requests
-a fresh status from each node. An *incarnation* is the period between two resets of the bank.
+The nodes' periodic reports cannot prove this, because a deposed leader keeps reporting as leader for a
+moment. So this module requests a fresh status from each node, and trusts only a leader that has a majority.
+An *incarnation* is the period between two resets of the bank.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ from bankweb.orchestration.node_connections import connections
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, Slot, majority
 
-RESET: Final = "The bank was reset: every account has its initial balance. The display starts anew."
+RESET: Final = "The bank was reset: every account has its initial balance. The display starts over."
 
 
 class Past(NamedTuple):
-    """The state that pages have shown."""
+    """How far the bank had advanced in the history that pages have shown."""
 
     incarnation: int
     slots: Mapping[ClusterId, Slot]
@@ -60,7 +61,7 @@ async def change(past: Past) -> str | None:
     )
     if newest < past.incarnation:
         return (
-            _change_message(f"its life {past.incarnation} is gone, this is life {newest}")
+            _change_message(f"it was in incarnation {past.incarnation} and is now in incarnation {newest}")
             if has_majorities
             else None
         )
@@ -72,15 +73,15 @@ async def change(past: Past) -> str | None:
             undecided = True
         elif proposed < shown_slot:
             return _change_message(
-                f"cluster {cluster.id} was at slot {shown_slot:,} and is at slot {proposed:,}"
+                f"cluster {cluster.id} was at slot {shown_slot:,} and is now at slot {proposed:,}"
             )
     return None if undecided else ""
 
 
 def _change_message(difference: str) -> str:
     return (
-        f"This is another state of the bank than before: {difference}. "
-        "An older backup was restored, or the bank was created anew. The display starts anew."
+        f"The bank has gone back to an earlier state: {difference}. "
+        "An older backup was restored, or the bank was recreated. The display starts over."
     )
 
 

@@ -55,8 +55,8 @@ class Browser:
             self._needs_keyframe = True
         self._ready.set()
 
-    def begin_anew(self) -> None:
-        """Drop frames of a run that is over; the next frame is the keyframe of the new run."""
+    def start_over(self) -> None:
+        """Drop the queued frames, because the feed has started over. The next message is a keyframe."""
         self._frames.clear()
         self._gap = None
         self._needs_keyframe = True

@@ -44,7 +44,7 @@ async def watch() -> None:
 
 
 async def watch_disks(watch: disks.Watch) -> None:
-    """Send an event when a disk gets full, and when it has room again, until cancelled."""
+    """Send an event whenever a disk fills up or has room again. Runs until cancelled."""
     while True:
         event = await watch.look()
         if event is not None:

@@ -16,7 +16,7 @@ from bankweb.sockets import BusySocket
 
 CLOSE_MALFORMED: Final = 4400
 MESSAGE_BYTES_MAX: Final = 8_000
-"""Large enough for a ``seen`` message, which has one slot per cluster, with hundreds of clusters."""
+"""The largest message, ``seen``, has an entry per cluster. This limit allows hundreds of clusters."""
 COMPARE_EVERY_S: Final = 1.0
 
 
@@ -50,7 +50,7 @@ class LiveConsumer(BusySocket):
                 await self.send_encoded(frame)
 
     async def _compare(self, past: bank_identity.Past) -> None:
-        """Once enough nodes answer, notify the browser if the bank's history is not the one it showed."""
+        """Once enough nodes answer, notify the browser if the bank has been reset or rolled back."""
         while (change := await bank_identity.change(past)) is None:  # noqa: ASYNC110  (it sends requests)
             await asyncio.sleep(COMPARE_EVERY_S)
         if change:

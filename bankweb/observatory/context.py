@@ -16,7 +16,7 @@ Keys of every page:
     Active faults, a list of ``{"kind": "failed|killed|paused|link", "node": int, "to": int | None,
     "text": str}``; ``to`` is set for links only. Empty without faults.
 ``disks``
-    Sentences about full disks and what to do (:mod:`bankweb.orchestration.disks`). Empty without any.
+    Sentences about full disks and what to do (:mod:`bankweb.orchestration.disks`); usually empty.
 ``experiments``
     Experiments (such as benchmarks) that are running or queued on the site's bank. See
     :meth:`bankweb.orchestration.experiments.Experiments.row`.
@@ -25,7 +25,7 @@ Keys of every page:
 ``live_path``
     ``/ws/live/``, the websocket path of :mod:`bankweb.observatory.consumers`.
 ``actor``
-    Name of the signed-in person; "" without one. ``role`` is ``viewer``, ``operator`` or ``admin``.
+    The name of the signed-in user, or "". ``role`` is ``viewer``, ``operator`` or ``admin``.
 ``navigation``
     :data:`NAVIGATION`; ``here`` is the entry that the page belongs to, None for pages outside of it.
 

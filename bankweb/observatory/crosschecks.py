@@ -5,7 +5,7 @@
     after the other, so a difference counts only if it occurs twice in a row.
 ``locks drained``
     no prepared transaction holds its locks for longer than :data:`HELD_S` while all its clusters have
-    leaders. If one of them has no majority, the locks must stay.
+    leaders. If one of the clusters has no majority, holding the locks is correct.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from bankweb.orchestration.nodes import cluster_row
 from consensus.protocol.types import ClusterId, NodeId
 
 HELD_S: Final = 15.0
-"""Longer than a transaction waits for its votes, even with a new election."""
+"""The longest acceptable lock time. It exceeds the wait for 2PC votes, even if that includes an election."""
 REMEMBERED_MAX: Final = 10_000
 """Maximum number of transaction ids that are remembered, to avoid counting a transaction twice."""
 
@@ -74,7 +74,7 @@ class Atomic:
             return verdict("2PC atomic", "; ".join(mismatches[key] for key in confirmed[:3]), ok=False)
         if not self._count:
             return None
-        return verdict("2PC atomic", f"{self._count} transactions ended alike in all their clusters")
+        return verdict("2PC atomic", f"{self._count} transactions had the same outcome in all their clusters")
 
     def _count_once(self, tx: str) -> None:
         if tx in self._compared:
@@ -88,8 +88,8 @@ class Atomic:
 def differs(row: dict[str, Any], known: dict[str, Any]) -> bool:
     """Whether a participant's outcome (``row``) contradicts the coordinator's decision (``known``).
 
-    An abort of an earlier attempt does not contradict the commit of a later attempt that is still in
-    progress.
+    A transaction can be retried, and ``number`` identifies the attempt. A participant may still show the
+    abort of an earlier attempt after the coordinator has committed a later one. That is not a contradiction.
     """
     if row["commit"] == known["commit"]:
         return False

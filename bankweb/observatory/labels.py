@@ -1,6 +1,6 @@
 """Names of recordings: given by a user, or derived from the contents.
 
-A small file beside each recording, called its label, stores the given name and a summary of the contents. If
+A small file next to each recording, called its label, stores the given name and a summary of the contents. If
 the label is missing or damaged, the recording has a generic name until it is summarized again.
 """
 

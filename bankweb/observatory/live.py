@@ -1,4 +1,4 @@
-"""The live feed: numbers the trace events of all nodes, applies them to one state, and sends them on.
+"""The live feed: merges the trace events of all nodes into one stream and one state, for browsers to show.
 
 Applying events to the displayed state is called *folding*. Each event gets a sequence number, ``q``. A
 *keyframe* is a snapshot of the whole state. A *run* is one continuous history with its own recording. An
@@ -23,13 +23,14 @@ Browsers send these messages to the site:
   a gap and a keyframe. A browser that never acknowledges gets frames as fast as its connection accepts them,
   with the same queue limit.
 * ``{"type":"seen","inc":int,"slots":{"<cluster>":int}}``: the incarnation and the last chosen slot of each
-  cluster that the browser had displayed before it got the keyframe of another run. If the bank now has a
-  different history, the site answers ``{"type":"history","text":str}``
-  (see :mod:`bankweb.observatory.bank_identity`).
+  cluster, as the browser last displayed them. It sends this when it gets the keyframe of another run. If the
+  bank now has a different history, the site answers ``{"type":"history","text":str}`` (see
+  :mod:`bankweb.observatory.bank_identity`).
 * ``{"type":"watch","level":1|2}``: sets the level of detail. At level 2, the nodes also report individual
   protocol messages (``msg.*``).
 
-The close code 4401 means that the user is not signed in, or no longer. 4400 means a malformed message.
+The close code 4401 means that the user is not signed in or has been signed out. 4400 means a malformed
+message.
 
 :mod:`consensus.trace.events` defines the events. The site itself adds these:
 
@@ -70,11 +71,11 @@ TICK_S: Final = 1 / 20
 EVENTS_PER_FRAME_MAX: Final = 1_000
 """Maximum events per tick; the rest are dropped and counted. Priority events get twice the limit."""
 QUIET_S: Final = 1.0
-"""Seconds without an event after which an empty frame shows that the connection works."""
+"""After this many seconds without an event, an empty frame is sent as a heartbeat."""
 BUSY_HZ: Final = 2.0
 """The report rate that is requested from each node while this process is overloaded."""
 RECORD_AGAIN_S: Final = 10.0
-"""Seconds before a recording stopped by a full disk is restarted, if there is space again."""
+"""If a full disk has stopped the recording, the site tries to restart it at this interval."""
 _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 """Parts of a state that do not come from the bank's nodes."""
 
@@ -130,7 +131,7 @@ class LiveFeed:
         self.run, self.header = _new_run()
         self.state = {**state, "run": self.run}
         for browser in self._browsers:
-            browser.begin_anew()
+            browser.start_over()
         if self.recording is not None:
             asyncio.get_running_loop().run_in_executor(None, self.recording.close)
             self._record()
@@ -170,8 +171,8 @@ class LiveFeed:
         self._dropped += dropped
         for event in reported:
             if event.get("k") == "agg" and (reading := clocks().reading(node)) is not None:
-                # The clock error applies to all events of the node. Attaching it to the periodic "agg" events
-                # is enough.
+                # "err" bounds the offset between the node's clock and the site's. It applies to all events of
+                # the node, so it is enough to attach it to the periodic summaries ("agg").
                 event["err"] = reading.error_us
             self._add(event)
         self._statuses[node] = status
@@ -217,7 +218,7 @@ class LiveFeed:
         try:
             self.state = fold.fold_all(self.state, numbered)
         except (KeyError, TypeError, ValueError, AttributeError) as error:
-            _log.warning("an event is not of the schema: %r; what came with it is checked one by one", error)
+            _log.warning("an event does not match the schema: %r; checking its batch event by event", error)
             numbered = self._fold_one_by_one(numbered)
         lines = lines_of(numbered)
         if self.recording is not None:
@@ -296,7 +297,7 @@ class LiveFeed:
         loop = asyncio.get_running_loop()
         due = loop.time()
         while True:
-            # Missed ticks are not made up for, since that would send many frames at once.
+            # Missed ticks are not made up for, since that would send a burst of frames.
             due = max(due + TICK_S, loop.time())
             await asyncio.sleep(due - loop.time())
             self.tick()

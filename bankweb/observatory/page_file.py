@@ -23,7 +23,7 @@ def write_page(recording: Path, page: Path) -> None:
     from bankweb.observatory.recordings import described
     from bankweb.observatory.saved_page import saved_page
 
-    # Work on a copy, because reading a recording creates an index file beside it.
+    # Work on a copy, because reading a recording creates an index file next to it.
     with tempfile.TemporaryDirectory(prefix="paxos-bank-page-") as folder:
         path = Path(folder) / f"{page.stem}{SEGMENT_SUFFIX}"
         shutil.copyfile(recording, path)

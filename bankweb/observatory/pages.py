@@ -34,7 +34,7 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         ambient: as :meth:`bankweb.ledger.ambient.Ambient.row`.
         stories: the scenario cards, from :func:`bankweb.lab.cards.cards`.
         link_faults: :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
-        hosts, exposed, waiting, older, conflict: the results of the functions in
+        hosts, exposed, waiting, older, conflict: the hosts of a multi-host bank and warnings about them, from
             :mod:`bankweb.orchestration.hosts`.
 
     With ``HX-Request``, the response is ``partials/nodes.html`` with only ``clusters``. With

@@ -29,7 +29,7 @@ from consensus.trace.recorder import SEGMENT_SUFFIX
 
 SUMMARY_TIMEOUT_S: Final = 0.7
 """How long a page waits for recordings to be summarized before it uses their last known names."""
-_UNKNOWN: Final[dict[str, Any]] = {
+_UNKNOWN_NODE_STATUS: Final[dict[str, Any]] = {
     **dict.fromkeys(NODE_STATUS, 0),
     "state": "unknown",
     "role": "",
@@ -172,7 +172,7 @@ async def delete(request: HttpRequest, recording: str) -> HttpResponse:
         await action_log.record(actor_of(request), "recording-delete", {"id": recording}, "ok")
         messages.success(request, f"{recording} is deleted.")
     else:
-        messages.error(request, f"There is no saved recording {recording}; runs are dropped by themselves.")
+        messages.error(request, f"There is no saved recording {recording}; the site deletes old runs itself.")
     return redirect("recordings")
 
 
@@ -185,7 +185,7 @@ async def recording(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 async def cluster(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/?recording=<id>&t=&q=``: the Cluster page on a recording. Template ``cluster.html``.
+    """``/?recording=<id>&t=&q=``: the Cluster page, showing a recording. Template ``cluster.html``.
 
     The context is the result of :func:`with_nodes`.
     """
@@ -267,7 +267,9 @@ def cluster_rows(topology: dict[str, Any]) -> list[dict[str, Any]]:
             "last_account": cluster["last"],
             "leader": 0,
             "ballot": None,
-            "nodes": [{**_UNKNOWN, "id": node, "cluster": cluster["id"]} for node in cluster["nodes"]],
+            "nodes": [
+                {**_UNKNOWN_NODE_STATUS, "id": node, "cluster": cluster["id"]} for node in cluster["nodes"]
+            ],
         }
         for cluster in topology["clusters"]
     ]

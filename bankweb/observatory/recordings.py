@@ -42,7 +42,7 @@ SPANS_MAX: Final = 256
 """Maximum number of entries in the cache of :func:`_span`."""
 STEPS_MAX: Final = 500
 """Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
-QUIET_LINES: Final = 50_000
+UNRELATED_EVENTS_MAX: Final = 50_000
 """The search for a transaction's events ends after this many unrelated events in a row."""
 LISTS_MAX: Final = 4
 """Maximum number of recordings whose transaction lists are cached."""
@@ -208,7 +208,9 @@ def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
     if transaction is None:
         return None
     # Messages between nodes may be reported a little before the first event of the transaction itself.
-    events = recording.having(tx.encode(), max(0, transaction.first_event - QUIET_LINES), QUIET_LINES)
+    events = recording.having(
+        tx.encode(), max(0, transaction.first_event - UNRELATED_EVENTS_MAX), UNRELATED_EVENTS_MAX
+    )
     steps = list(islice((event for event in events if event.get("tx") == tx), STEPS_MAX))
     nodes = {cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]}
     row = transaction.to_json()
@@ -318,7 +320,10 @@ def _store(head: dict[str, Any], lines: Iterable[bytes]) -> Path:
 
 
 def trim_saved(prefix: str, keep: int) -> None:
-    """Delete the oldest saved recordings whose id starts with ``prefix``, until ``keep - 1`` remain."""
+    """Delete the oldest saved recordings whose id starts with ``prefix``, to make room for a new one.
+
+    Including the new one, there will be at most ``keep``.
+    """
     saved = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
     for path in sorted(saved, key=lambda path: path.stat().st_mtime)[: max(0, len(saved) - keep + 1)]:
         _unlink(path)
@@ -341,6 +346,6 @@ def remove(name: str) -> bool:
 
 def _unlink(path: Path) -> None:
     path.unlink()
-    # Deleted after the recording, so that a thread still reading it cannot recreate label or index.
+    # Deleted after the recording, so that a thread that still reads it cannot recreate these files.
     labels.forget(path)
     index_file.forget(path)

@@ -29,7 +29,7 @@ class Recording(Body):
     id: str
     name: Annotated[str, about("Given by a user, else made from its contents.")]
     opens: Annotated[
-        int, about("Time at which playback starts: once all nodes are known, shortly before activity.")
+        int, about("Where playback starts: after all nodes have reported, shortly before any activity.")
     ]
     run: Annotated[str, about("Id in its header.")]
     src: Annotated[str, words(SOURCES)]

@@ -70,7 +70,7 @@ class OpenSockets:
         try:
             ended = await store.read(_ended_sessions, list(self._ends))
         except DatabaseError as error:
-            _log.warning("sessions of live pages are looked at again later: %s", error)
+            _log.warning("sessions of live pages could not be checked; will retry: %s", error)
             return
         for session_key in ended:
             self._end(session_key)

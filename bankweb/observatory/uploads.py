@@ -28,7 +28,7 @@ _log = logging.getLogger(__name__)
 
 LISTED_S: Final = 600.0
 """An upload stays on the page this long after it has finished."""
-UNDER_WAY_MAX: Final = 4
+CONCURRENT_CHECKS_MAX: Final = 4
 """Maximum number of concurrent checks. Each occupies a core and keeps a copy of its file on disk."""
 
 
@@ -90,9 +90,10 @@ class Uploads:
         """Copy ``body`` and start its check; the returned upload gets the result."""
         upload = Upload(name)
         self._uploads[upload.key] = upload
-        if sum(not other.is_over for other in self.rows()) > UNDER_WAY_MAX:
+        if sum(not other.is_over for other in self.rows()) > CONCURRENT_CHECKS_MAX:
             self._end(
-                upload, f"{UNDER_WAY_MAX} files are being checked already; send it again once one is done"
+                upload,
+                f"{CONCURRENT_CHECKS_MAX} files are being checked already; send it again once one is done",
             )
             return upload
         try:
@@ -100,7 +101,7 @@ class Uploads:
         except (UnreadablePostError, ValueError) as error:
             # ValueError: the request was closed while it was read.
             _log.warning("the upload %s did not arrive: %s", upload.name, error)
-            self._end(upload, "the file did not arrive whole; send it again")
+            self._end(upload, "the file did not arrive completely; send it again")
             return upload
         except OSError as error:
             self._end(upload, _write_error_text(error))

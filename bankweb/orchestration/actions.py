@@ -35,7 +35,7 @@ _RESULT_TEXTS: Final = {
     "kill": "is killed and stays down until restart",
     "restart": "is being started",
     "pause": "is paused",
-    "resume": "runs on",
+    "resume": "is running again",
 }
 _EVENTS: Final = {"pause": "node.pause", "resume": "node.up"}
 """Trace events that the site emits itself, because a paused process cannot report them."""
@@ -118,7 +118,7 @@ async def _heal() -> None:
         state = state_of(node)
         if state in ("paused", "killed"):
             work.append(_revive(node, "resume" if state == "paused" else "restart"))
-        # A node that is down is only relevant if it may return with link faults.
+        # Skip a node that is down, unless it has link faults that it could bring back when it reconnects.
         elif state != "down" or node in faulty:
             work.append(_heal_node(node, is_failed=state == "failed"))
     results = await asyncio.gather(*work, return_exceptions=True)
@@ -167,7 +167,7 @@ async def reset(actor: str, scenario: str = "") -> str:
     reported = [int(view.status.get("incarnation") or 0) for view in connections().nodes.values()]
     incarnation = max(reported, default=0) + 1
     await _run_logged(actor, "reset", {"incarnation": incarnation}, partial(_reset, incarnation), scenario)
-    return f"The bank begins anew (incarnation {incarnation})."
+    return f"The bank was reset (incarnation {incarnation})."
 
 
 async def _reset(incarnation: int) -> None:

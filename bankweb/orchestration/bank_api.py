@@ -1,4 +1,4 @@
-"""REST: views, performance, links, faults, reset."""
+"""REST: operations on the whole bank: leader changes (Paxos views), performance, faults and reset."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from consensus.protocol.topology import Cluster
 class Views(BankView):
     @documented("NEW-VIEWs of every cluster (PrintView)", schemas.ViewsPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Every NEW-VIEW since the last reset of the bank (at most the last 1,000), and each node's state."""
+        """The leader changes (NEW-VIEWs) since the last reset, at most 1,000, and each node's state."""
         read_query(request)
         await processes.refresh()
         rows = await asyncio.gather(*(_cluster_views(cluster) for cluster in topology().clusters))
@@ -124,7 +124,7 @@ class Links(BankView):
             if node not in topology().nodes:
                 raise invalid(name, f"there is no node {node}")
         if link.source == link.target:
-            raise invalid("to", "must be another node than `from`")
+            raise invalid("to", "must differ from `from`")
         wanted = directions(link.source, link.target, link.fault(), both=link.both)
         result = await actions.set_link(actor_of(request), wanted, actions.scenario_of(request))
         return answer({"result": result})

@@ -1,4 +1,4 @@
-"""Measures the offset of each node's wall clock from the site's, and the error of event times.
+"""Measures the offset of each node's wall clock from the site's, which bounds the error of event times.
 
 The site requests a node's time, and the node reads its clock somewhere between request and answer. The offset
 is the node's time minus the midpoint of that interval, with an error of at most half the round trip
@@ -52,7 +52,7 @@ class Clocks:
         self._readings: dict[NodeId, deque[Reading]] = {}
 
     def reading(self, node: NodeId) -> Reading | None:
-        """The most exact reading of the last minute, or None."""
+        """The most accurate reading of the last minute, or None."""
         return min(self._readings.get(node, ()), key=lambda reading: reading.within_us, default=None)
 
     async def read(self, node: NodeId) -> None:

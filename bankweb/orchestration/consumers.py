@@ -1,4 +1,4 @@
-"""``/ws/worker/``: the control connections of nodes.
+"""``/ws/worker/``: the websockets over which nodes (workers) report to the site and get its commands.
 
 Frames are binary, encoded by :mod:`consensus.protocol.codec`. The protocol is the one that operator tools use
 to send commands to a node, except that here the node opens the connection. The node sends ``Hello`` and gets
@@ -85,7 +85,7 @@ class WorkerConsumer(BusySocket):
                 continue
             self._connection.incarnation = incarnation
             if not connections().received(self._connection, message):
-                await self._refuse(CLOSE_MALFORMED, f"{type(message).__name__} is nothing a worker sends")
+                await self._refuse(CLOSE_MALFORMED, f"{type(message).__name__} is not a worker's message")
                 return
 
     async def _hello(self, message: Any) -> bool:
@@ -100,7 +100,7 @@ class WorkerConsumer(BusySocket):
             hello = f"version {message.version}, role {message.role!r}, node {message.node}"
             await self._refuse(CLOSE_HELLO, f"the hello is not acceptable ({hello})")
             return False
-        # The life is the node's generation number. A replacement for a lost machine has a higher one.
+        # ``life`` is the node's generation number, which increases when a lost machine is replaced.
         life = message.place.life if message.place is not None else 0
         view = connections().nodes[message.node]
         if life < view.life:

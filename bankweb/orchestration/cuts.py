@@ -16,7 +16,7 @@ from consensus.protocol.types import NodeId
 from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
 
 CALLERS_MAX: Final = 20
-"""Maximum number of waiting callers. Cuts are made one at a time, since a new cut replaces the last."""
+"""Maximum number of waiting callers. Cuts are made one at a time, since a node keeps only its latest cut."""
 
 _callers = 0
 

@@ -78,7 +78,7 @@ def _find_troubles() -> Iterator[Trouble]:
         folder = folders[on_disk[0]]
         free = _free(folder)
         exited = [process for process in on_disk if processes.disk_failure(process)]
-        # A running node has reserved its space; one that has exited needs space for a new journal segment.
+        # A running node has preallocated its journal segment. One that has exited needs room for a new one.
         needed = ROOM_BYTES + topology().limits.segment_bytes
         if free < (needed if exited else ROOM_BYTES):
             who = _names(on_disk if free < ROOM_BYTES else exited)

@@ -2,10 +2,10 @@
 
 An experiment is a benchmark, a redistribution, a test set or a scenario. Only a benchmark and a
 redistribution may share the bank, because a redistribution needs traffic. Any other experiment either waits
-in a queue (:meth:`Experiments.turn`) or is refused with the name of the running one
+in a queue (:meth:`Experiments.turn`) or is refused with an error that names the running one
 (:meth:`Experiments.take`).
 
-Commands that are run with ``--bank`` are experiments too. They use the same locks as the site
+Shell commands that use this bank (option ``--bank``) are experiments too. They use the same locks as the site
 (:mod:`consensus.supervisor.experiment_lock`). Pages show the running experiments in a banner, which they get
 from the template context and from ``experiment`` events.
 """

@@ -40,7 +40,7 @@ def exposed_nodes() -> list[NodeId]:
 
 
 def waiting_nodes() -> list[NodeId]:
-    """The nodes that wait for the command ``init``."""
+    """The nodes that wait for ``paxos-bank init`` to form the bank."""
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]
 
 

@@ -59,7 +59,7 @@ class Pulse:
     def beat(self, now_s: float, silent_s: float = SILENT_S) -> None:
         """Record a message from the node.
 
-        If it arrives just after the timeout ``silent_s``, the node is slow.
+        If it arrives later than ``silent_s`` but within :data:`SLOW_NODE_TIMEOUT_S`, the node counts as slow.
         """
         if silent_s < now_s - self._last_s <= SLOW_NODE_TIMEOUT_S:
             self._slow_at_s = now_s

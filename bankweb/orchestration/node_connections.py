@@ -78,9 +78,9 @@ class NodeView:
     def __init__(self, node: NodeId) -> None:
         self.node = node
         self.life = 0
-        """The highest generation number that has connected.
+        """The highest generation number with which this node has connected.
 
-        A node that replaces a lost one has a higher one.
+        The number increases when a lost machine is replaced, so that the old process can be refused.
         """
         self.feature_level = FEATURE_LEVEL
         self.connection: Connection | None = None
@@ -163,9 +163,9 @@ class NodeConnections:
             if silent:
                 await processes.refresh()
             for node in silent:
-                self._give_up(node)
+                self._close_if_silent(node)
 
-    def _give_up(self, node: NodeId) -> None:
+    def _close_if_silent(self, node: NodeId) -> None:
         view = self.nodes[node]
         if processes.state(node) == "paused":
             view.pulse.rest(self.listening.seconds())

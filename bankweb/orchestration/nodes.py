@@ -138,7 +138,7 @@ def cluster_rows() -> list[dict[str, Any]]:
 
 
 def best_node(cluster: ClusterId) -> NodeId:
-    """The node of ``cluster`` with the newest state: its leader, else the connected node furthest ahead.
+    """The node of ``cluster`` with the newest state: its leader, or else the most up-to-date connected node.
 
     Raises:
         Problem: no node of the cluster is connected (503).

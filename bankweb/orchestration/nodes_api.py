@@ -90,7 +90,7 @@ class NodeDatabase(BankView):
         errors=(404, 409, 503),
     )
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
-        """Accounts with a version above 0, by number, as this node has applied them."""
+        """The accounts that have changed (version above 0) on this node, sorted by account number."""
         query = read_query(request, NONZERO, CURSOR, LIMIT)
         _require_node(node)
         after, limit = query["cursor"] or 0, query["limit"]
@@ -134,7 +134,8 @@ class NodeWal(BankView):
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
         """For each account that a prepared transaction locks, the change that an abort undoes.
 
-        It also lists this cluster's decisions as coordinator that a participant has not acknowledged yet.
+        It also lists the decisions that this cluster made as coordinator and that some participant has not
+        acknowledged yet.
         """
         read_query(request)
         _require_node(node)

@@ -26,7 +26,7 @@ STEADY_S: Final = 15.0
 """A restarted process counts as healthy after this time. On a full disk it would have exited by then."""
 
 _states: dict[NodeId, str] = {}
-_ends: dict[NodeId, tuple[int | None, str]] = {}
+_last_exits: dict[NodeId, tuple[int | None, str]] = {}
 """The status and reason of each node's last unexpected exit, kept until it has run for STEADY_S again."""
 _asked_at = 0.0
 
@@ -45,12 +45,12 @@ def state(node: NodeId) -> str:
 
 def reason(node: NodeId) -> str:
     """The supervisor's reason for the process's last unexpected exit; "" once it runs steadily again."""
-    return _ends.get(node, (None, ""))[1]
+    return _last_exits.get(node, (None, ""))[1]
 
 
 def disk_failure(node: NodeId) -> str:
     """Like :func:`reason`, but returns "" unless the process exited because of a disk failure."""
-    status, text = _ends.get(node, (None, ""))
+    status, text = _last_exits.get(node, (None, ""))
     return text or "its disk failed" if status == DISK_FAILURE else ""
 
 
@@ -105,14 +105,14 @@ def start_command(nodes: list[NodeId]) -> str:
 def _update(node: NodeId, status: dict[str, Any]) -> None:
     _states[node] = _state_name(status)
     if _states[node] == "down":
-        _ends[node] = (status.get("exit"), str(status.get("reason") or ""))
+        _last_exits[node] = (status.get("exit"), str(status.get("reason") or ""))
     elif _states[node] == "killed" or float(status.get("uptime_s") or 0.0) >= STEADY_S:
-        _ends.pop(node, None)
+        _last_exits.pop(node, None)
 
 
 def _clear() -> None:
     _states.clear()
-    _ends.clear()
+    _last_exits.clear()
 
 
 def _state_name(status: dict[str, Any]) -> str:

@@ -31,7 +31,7 @@ class FirstWorker:
         try:
             await self._work()
         except Exception:
-            _log.exception("the work of an earlier process could not be continued")
+            _log.exception("a startup task failed")
 
     def on_disconnect(self, node: NodeId) -> None: ...
 

@@ -1,1 +1,1 @@
-"""Redistribution: analyses the traffic, makes plans for the placement of accounts, and carries them out."""
+"""Redistribution: moves accounts between clusters, so that fewer transactions cross clusters."""

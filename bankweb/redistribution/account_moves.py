@@ -85,10 +85,10 @@ async def _move_row(row: Redistribution, move: list[int]) -> dict[str, Any]:
 
 def _reason_text(row: Redistribution, source: int, target: int, saved: int, in_old: int, in_new: int) -> str:
     if row.undoes:
-        return f"An earlier move was taken back, to cluster {target}."
+        return f"An earlier move was undone, returning it to cluster {target}."
     return (
         f"{in_new:,} of its transactions were with accounts of cluster {target}, {in_old:,} with those of"
-        f" cluster {source}, where it was. After the move {saved:,} fewer cross clusters."
+        f" cluster {source}, where it was. After the move, {saved:,} fewer transactions cross clusters."
     )
 
 

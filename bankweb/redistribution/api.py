@@ -23,7 +23,7 @@ from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
 CELLS = Param("cells", "int", "How many cells the map has at most.", 9_000, 1, CELLS_MAX)
-_TRIGGER: Final = ("high_pct", "low_pct", "load_high_pct", "window_s", "cooldown_s")
+_TRIGGER_SETTINGS: Final = ("high_pct", "low_pct", "load_high_pct", "window_s", "cooldown_s")
 
 
 class Redistributions(BankView):
@@ -106,7 +106,7 @@ class RedistributionMove(BankView):
 class RedistributionLevels(BankView):
     @documented("The partitioner's search", schemas.PartitionerLevels, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
-        """The levels, passes, moves and gains of the search, and the part of the hypergraph that is drawn."""
+        """How the partitioner found the plan, step by step, and the part of the traffic graph to draw."""
         read_query(request)
         row = await records.find(redistribution)
         plan = records.unpacked(row.plan)
@@ -168,7 +168,7 @@ def trigger_document(settings: Any) -> dict[str, Any]:
     """The trigger's settings and state."""
     return {
         "on": settings.on,
-        **{name: getattr(settings, name) for name in _TRIGGER},
+        **{name: getattr(settings, name) for name in _TRIGGER_SETTINGS},
         "armed": trigger().armed,
         "said": trigger().decision,
     }

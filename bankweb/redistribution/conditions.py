@@ -49,7 +49,7 @@ def why_not_as_predicted(
         return []
     first = (
         f"{measured:,.0f} transactions a second were measured and {forecast:,.0f} predicted. The prediction"
-        " assumes the load and the processor time that the bank had before."
+        " assumes the same load and CPU time as before the plan."
     )
     sentences = [first]
     sentences += _explain_load(before.get("load"), observed.get("load"))
@@ -59,13 +59,13 @@ def why_not_as_predicted(
         sentences.append(f"{left:,} accounts of the plan did not move.")
     if abs(share - expected) < SHARE_TOLERANCE_PCT:
         sentences.append(
-            f"It is not the placement: {share:.1f} % of the transactions cross clusters, {expected:.1f} %"
-            " were predicted."
+            f"The placement is not the cause: {share:.1f} % of the transactions cross clusters,"
+            f" {expected:.1f} % were predicted."
         )
     else:
         sentences.append(
             f"{share:.1f} % of the transactions cross clusters, not {expected:.1f} % as predicted: accounts"
-            " trade with others than when the plan was made."
+            " have changed their trading partners since the plan was made."
         )
     return sentences
 
@@ -77,11 +77,11 @@ def _explain_load(before: str | None, after: str | None) -> list[str]:
         return [f"The load “{before}” had ended by then, so fewer transactions were sent."]
     if not before:
         return [f"The load “{after}” began only after the plan was made."]
-    return [f"Another load ran: “{after}”, before it “{before}”."]
+    return [f"The load changed from “{before}” to “{after}”."]
 
 
 def _explain_cpu_usage(before: float | None, after: float | None) -> list[str]:
     if before is None or after is None or after <= BUSY_LOAD_AVERAGE:
         return []
-    demand = f"{after:.1f} processes wanted each of its processors, {before:.1f} before the plan"
+    demand = f"its load average per CPU was {after:.1f}, compared with {before:.1f} before the plan"
     return [f"The machine of this site was busy: {demand}."]

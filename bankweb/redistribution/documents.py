@@ -64,7 +64,7 @@ def detail(row: Redistribution) -> dict[str, Any]:
 
 
 def moves(row: Redistribution) -> list[dict[str, Any]]:
-    """The moves in order, with their reasons: partners in both clusters, weight saved, load."""
+    """The moves in order, with the figures that explain each (see :class:`.schemas.Move`)."""
     plan = records.unpacked(row.plan)
     names = ("account", "from", "to", "saved", "partners_here", "partners_there", "load")
     return [dict(zip(names, move, strict=True)) for move in plan["moves"]] if plan else []
@@ -73,10 +73,10 @@ def moves(row: Redistribution) -> list[dict[str, Any]]:
 def search(row: Redistribution) -> list[dict[str, Any]]:
     """The partitioner's search as one row per method and level, coarsest level first.
 
-    Level 0 has the individual accounts. ``moves`` and ``saved`` are the number of moves and the weight that
-    they saved. They count only moves that were sent as events (see ``planning.MOVES_TRACED_MAX``). ``means``
-    describes the method. ``trial`` marks the rows of the trial plan, which is computed from a part of the
-    traffic and evaluated on the rest.
+    Level 0 has the individual accounts, and each higher level merges them into larger groups. ``moves`` is
+    the number of moves, and ``saved`` is the cross-cluster traffic that they remove. They count only moves
+    that were sent as events (see ``planning.MOVES_TRACED_MAX``). ``means`` describes the method. ``trial``
+    marks the rows of the trial plan, which is computed from a part of the traffic and evaluated on the rest.
     """
     plan = records.unpacked(row.plan)
     if not plan or "scale" not in plan:

@@ -46,7 +46,7 @@ class PartitionForm(forms.Form):
 
     file = forms.FileField(label="hMETIS file (.hgr or .hgr.gz)", widget=LimitedFileInput)
     parts = _number("Parts", "parts")
-    imbalance_pct = _number("A part may be heavier than the mean by, %", "imbalance_pct")
+    imbalance_pct = _number("Allowed weight above the mean, in %", "imbalance_pct")
     seed = _number("Seed", "seed")
 
     def numbers(self) -> dict[str, int]:

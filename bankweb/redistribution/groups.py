@@ -1,6 +1,8 @@
 """Estimates within milliseconds, from a sample of traffic, whether a plan would be useful.
 
-Only the partitioner can tell for sure, but it needs seconds of CPU time: too much for a page that polls.
+A plan is useful if the load is uneven, or if accounts form *groups* that trade mostly among themselves but
+are spread over several clusters. Only the partitioner can tell for sure, but it needs seconds of CPU time:
+too much for a page that polls.
 """
 
 from __future__ import annotations
@@ -11,13 +13,15 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
 
 PER_ACCOUNT_MAX: Final = 20
-"""At most this many of the newest transactions are used per account of the bank."""
+"""The estimate uses only the newest transactions: at most this many times the number of accounts."""
 SAMPLE_PAIRS: Final = 20_000
 """Sample size: the number of random pairs of accounts that have a common partner."""
-EXCESS: Final = 1.5
-EXCESS_LEAST: Final = 0.01
-"""Groups exist if the share of sampled pairs that trade with each other exceeds the chance level both by the
-factor ``EXCESS`` and by this absolute margin."""
+EXCESS_FACTOR: Final = 1.5
+EXCESS_MARGIN: Final = 0.01
+"""How far the share of sampled pairs that trade with each other must exceed chance to indicate groups.
+
+It must be ``EXCESS_FACTOR`` times the chance level, and also ``EXCESS_MARGIN`` above it.
+"""
 SETTLED_PCT: Final = 25.0
 """Below this cross-cluster share, the groups are already together. The planner has the same threshold."""
 IMBALANCE_MIN_PCT: Final = 5.0
@@ -81,7 +85,7 @@ def has_groups(sample: Sample, blocks: Ids, k: int) -> bool:
     ends = with_cluster[left * k + there] * with_cluster[right * k + here]
     expected = ends / np.maximum(between[here * k + there], 1)
     by_chance = float((1 - np.exp(-expected)).mean())
-    return float(have_traded.mean()) > max(EXCESS * by_chance, by_chance + EXCESS_LEAST)
+    return float(have_traded.mean()) > max(EXCESS_FACTOR * by_chance, by_chance + EXCESS_MARGIN)
 
 
 def _partners_of(sorted_accounts: Any, vertices: int) -> tuple[Any, Any]:

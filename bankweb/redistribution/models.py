@@ -8,7 +8,7 @@ from bankweb.runs.records import Run
 
 
 class Redistribution(models.Model):
-    """A redistribution, from the request for a plan to its end.
+    """A redistribution, from the request for a plan until its last move.
 
     ``key`` is its public id. The key also identifies its batches of moves in the nodes' logs, so it must
     never be reused for other moves.
@@ -75,7 +75,7 @@ class Trigger(models.Model):
 
     on = models.BooleanField(default=False)
     high_pct = models.FloatField(default=30.0)
-    """The trigger fires if the cross-cluster share exceeds this in two successive windows."""
+    """The trigger fires if the cross-cluster percentage exceeds this in two successive windows."""
     low_pct = models.FloatField(default=20.0)
     """The trigger fires again only after the share has dropped below this."""
     load_high_pct = models.FloatField(default=60.0)

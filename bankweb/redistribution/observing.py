@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 WAIT_MAX_S: Final = 80.0
 RATE_S: Final = 3.0
-"""Seconds of traffic from which the growth of the window is computed."""
+"""The transaction rate is measured over this many seconds."""
 LOOK_S: Final = 0.5
 MINUTES_FROM_S: Final = 100.0
 """Durations from this length on are shown in minutes."""
@@ -33,7 +33,7 @@ class Outlook(NamedTuple):
     transactions: int
     """The number of transactions in the window now."""
     needed: int
-    """The number of transactions that a plan needs once all active accounts have been seen."""
+    """The number of transactions that a plan needs. It grows until all active accounts have been seen."""
     eta_s: float | None
     """Seconds until ``needed`` is reached at the current rate; None if it never will be."""
     enough: bool
@@ -65,8 +65,8 @@ def in_words(seconds: float) -> str:
 def outlook(sample: Sample, rate: float) -> Outlook:
     """Estimate when the window ``sample`` is large enough, if it gains ``rate`` transactions per second.
 
-    Old traffic is thinned out, so under a steady load the window has at most ``half_life / ln 2`` seconds of
-    it.
+    Old transactions are dropped from the window at random (exponential decay). Under a steady load, its size
+    therefore approaches ``rate * half_life / ln 2`` and never exceeds it.
     """
     coverage = covered(sample)
     if coverage.is_enough:
@@ -85,8 +85,8 @@ async def outlook_now() -> tuple[Outlook, Sample]:
     traffic = gatherer()
     await traffic.gather()
     sample = await traffic.window()
-    # The rate covers the time from the start of the load to the last answer of a node. While all nodes are
-    # too busy to answer, it is the last known one.
+    # Measure the rate up to the last time that a node answered, so that it does not drop while all nodes are
+    # too busy to answer. Ignore the time before the load began.
     until_ms = traffic.answered_ms or now_ms()
     span_s = min(RATE_S, max(LOOK_S, (until_ms - loads().began_ms) / 1_000))
     return outlook(sample, traffic.share(span_s, (now_ms() - until_ms) / 1_000)[1] / span_s), sample
@@ -120,7 +120,7 @@ class Observing:
     async def wait(self) -> Sample:
         """Wait until there is enough for a plan, or no more can be expected, and return the window.
 
-        The wait also ends after ``wait_s`` seconds, and by :meth:`stop`.
+        The wait also ends after ``wait_s`` seconds, or when :meth:`stop` is called.
         """
         now = asyncio.get_running_loop().time
         until = now() + self._wait_s

@@ -1,4 +1,4 @@
-"""Adds missing moves to the trace, such as those from before the site started.
+"""Adds account moves that the site has missed to the live feed, such as moves before the site started.
 
 Nodes report each move while it happens (``mig.flip``, ``map.epoch``), but the site can miss those events.
 Once no account has moved for a while, the site reads the shard map from the clusters. It emits ``map.moved``
@@ -28,10 +28,13 @@ TRIES_MAX: Final = 5
 """Maximum number of attempts while a cluster does not answer. The next move triggers new attempts."""
 ROWS_MAX: Final = 1_000
 """Maximum number of rows per event."""
-_NEVER: Final = (0, 0)
+_NOT_MOVED: Final = (0, 0)
 """The (cluster, epoch) assumed for an account that has no move in the live state."""
-_FULL: Final = (0, INT64_MAX)
-"""Replaces ``_NEVER`` once the state's table of owners is full, so that moves are not emitted forever."""
+_UP_TO_DATE: Final = (0, INT64_MAX)
+"""Used instead of ``_NOT_MOVED`` once the state's table of owners is full.
+
+No epoch is higher, so moves that do not fit in the table are not emitted again and again.
+"""
 
 
 class OwnersWatch:
@@ -67,7 +70,7 @@ class OwnersWatch:
 
     async def _sync_shard_map(self) -> None:
         for _ in range(TRIES_MAX):
-            while (wait_s := self._changed_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110 (for quiet)
+            while (wait_s := self._changed_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
             try:
                 all_answered = await gatherer().place()
@@ -96,7 +99,7 @@ def add_missing_moves() -> None:
     missing = [
         (account, traffic.placement.owner(account), epoch)
         for account, epoch in sorted(traffic.placement.epochs.items())
-        if epoch > known.get(str(account), _NEVER if len(known) < OWNERS_MAX else _FULL)[1]
+        if epoch > known.get(str(account), _NOT_MOVED if len(known) < OWNERS_MAX else _UP_TO_DATE)[1]
     ]
     for start in range(0, len(missing), ROWS_MAX):
         rows = [value for row in missing[start : start + ROWS_MAX] for value in row]

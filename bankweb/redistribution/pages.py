@@ -108,7 +108,7 @@ async def shards(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def redistributions(request: HttpRequest) -> HttpResponse:
-    """``/redistributions/``: the present traffic, a new plan, the trigger, and earlier redistributions.
+    """``/redistributions/``: the current traffic, a new plan, the trigger, and earlier redistributions.
 
     In a POST, the field ``do`` is ``plan``, ``redistribute``, ``load``, ``load-plan``, ``stop`` or
     ``automatic``. The template is ``redistributions.html``, or ``partials/traffic_now.html`` with
@@ -121,7 +121,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
         trigger: its settings; ``trigger_said``: its last decision.
         rows: newest first, as :func:`bankweb.redistribution.documents.summary`.
         moved: accounts that are not in their initial cluster, because of plans, scenarios or commands.
-        busy: key of the redistribution that is planned or carried out now, or "".
+        busy: the key of the redistribution that is being planned or carried out, or "".
         why: None, or see :func:`_why_moved`.
         last_moved: :func:`bankweb.redistribution.account_moves.last_moved`.
     """
@@ -198,7 +198,7 @@ async def _why_moved(account_text: str) -> dict[str, str]:
 
 async def _start_load(actor: str) -> None:
     if load() is not None:
-        raise Problem("conflict", "the load runs already")
+        raise Problem("conflict", "the load is already running")
     await benchmarks().begin(dict(LOAD), LOAD_NAME, SHOWN, actor)
 
 

@@ -89,7 +89,7 @@ async def result(request: HttpRequest, partition: int) -> HttpResponse:
 
 @require_POST
 async def cancel(request: HttpRequest, partition: int) -> HttpResponse:
-    """``/partitions/<id>/cancel/``: no fields; goes back to its page."""
+    """``/partitions/<id>/cancel/``: cancels the job and redirects to its page."""
     await partitions.partitions().cancel(await _get_or_404(partition), actor_of(request))
     return redirect("partition", partition)
 

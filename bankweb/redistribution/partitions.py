@@ -1,4 +1,7 @@
-"""Partitions uploaded hMETIS files, each in a separate process."""
+"""Runs the partitioner on uploaded hypergraphs (hMETIS files), each in a separate process.
+
+A *partition* here is one such job, not a network partition. It divides the vertices into *parts*.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,10 @@ UNUSED_S: Final = 3_600.0
 NICE: Final = "10"
 """The nice value of the partitioner's process, so that the bank gets the CPU first."""
 SMALL_PINS: Final = 500
-"""Up to this many pins (vertices summed over all nets), interpreting is faster than loading Numba code."""
+"""Up to this many pins, plain Python is faster than loading the code that Numba has compiled.
+
+A pin is one vertex of one net (hyperedge).
+"""
 records: Final = Records(Partition, "partition", kept_max=KEPT_MAX)
 
 

@@ -35,8 +35,8 @@ TRACED_MAX: Final = 600
 MOVES_TRACED_MAX: Final = 40
 """Limits on traced partitioner events, and on moves per event. They do not apply to the stored plan."""
 OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed")
-STOPPED: Final = "stopped while the traffic was observed; there is no plan, and nothing moved"
-SEARCH_STOPPED: Final = "stopped while a placement was searched; there is no plan, and nothing moved"
+STOPPED: Final = "stopped while observing the traffic; there is no plan, and nothing moved"
+SEARCH_STOPPED: Final = "stopped while searching for a placement; there is no plan, and nothing moved"
 
 
 def trace(kind: str, row: Redistribution, **fields: Any) -> None:
@@ -62,7 +62,7 @@ class Planning(ABC):
         self._tasks: set[asyncio.Task[Any]] = set()
 
     @abstractmethod
-    def _free(self) -> None:
+    def _require_idle(self) -> None:
         """Raise a 409 Problem if a redistribution is in progress, or if nodes have a different topology."""
 
     @abstractmethod
@@ -84,7 +84,7 @@ class Planning(ABC):
 
     async def begin_plan(self, options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
         """Store a row with the status ``planning``, which pages show while :meth:`plan_on` makes the plan."""
-        self._free()
+        self._require_idle()
         row = Redistribution(
             key=secrets.token_hex(16),
             status=PLANNING,
@@ -113,7 +113,7 @@ class Planning(ABC):
     def plan_on(self, row: Redistribution, apply_as: str | None = None) -> None:
         """Make the plan of ``row`` in the background.
 
-        If ``apply_as`` names a user, then apply it as that user.
+        If ``apply_as`` names a user, the finished plan is applied on behalf of that user.
         """
         self._start(self._plan_in_background(row, apply_as))
 
@@ -160,7 +160,7 @@ class Planning(ABC):
             await _finish(row, FAILED, problem.detail)
             raise
         except Exception:
-            await _finish(row, FAILED, "the site's log says how")
+            await _finish(row, FAILED, "the site's log says why")
             raise
         finally:
             self.planning = None

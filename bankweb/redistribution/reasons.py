@@ -1,4 +1,4 @@
-"""Explains why an account moved or stayed, from its trading partners, the savings and its load.
+"""Explains why an account moved or stayed, from its trading partners and its load.
 
 An account's partners are the accounts that it has had transactions with. The partitioner numbers accounts
 from 0, hence the offsets of 1.
@@ -19,7 +19,7 @@ from consensus.protocol.types import AccountId, ClusterId
 
 PARTNERS: Final = 6
 FRESH_S: Final = 2.0
-"""Maximum age of collected traffic; under full load, nodes take seconds to report theirs."""
+"""Collected traffic is reused for this long, because busy nodes take seconds to report it."""
 
 
 async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
@@ -48,7 +48,7 @@ async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
 
 
 async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
-    """For an account that the plan of ``row`` does not move: the clusters of its partners after the plan.
+    """Explain why the plan of ``row`` does not move an account, by showing where its partners will be.
 
     The result has ``account``, its ``cluster``, and ``clusters``: rows of ``cluster`` and ``transactions``,
     highest count first. ``transactions`` is the total (see

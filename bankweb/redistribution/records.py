@@ -52,7 +52,7 @@ Logged = tuple[store.Handler, Any]
 
 
 async def decide(write: Awaitable[None], row: Redistribution, status: str) -> None:
-    """Await ``write``, which saves ``status`` for ``row``, and check the row if it is not acknowledged.
+    """Await ``write``, which saves ``status`` for ``row``, and read the row back if the write fails.
 
     See :func:`bankweb.decisions.stored`.
     """

@@ -16,7 +16,8 @@ EXAMPLE: Final = "learn-and-move"
 def reason_in_words(row: Redistribution) -> str:
     """Why ``row`` was refused or failed, using the same figures as the page's table.
 
-    The planner's own message could confuse, because it quotes the shares measured on held-out traffic.
+    The planner's own message could confuse, because its percentages come from a test on held-out traffic and
+    differ from those in the table.
     """
     from consensus.redistribution.partitioner.request import NO_STRUCTURE  # imported here: it needs NumPy
 
@@ -43,11 +44,11 @@ def advice(row: Redistribution) -> dict[str, str] | None:
         return None
     too_little_traffic, has_load = row.reason.startswith(TOO_THIN), load() is not None
     if too_little_traffic and has_load:
-        text = "A load runs and adds the missing transactions; a new plan waits for them."
+        text = "A load is running and adds the missing transactions; a new plan waits for them."
     elif too_little_traffic:
         text = "Start the load: it adds the missing transactions within minutes, and the plan waits for them."
     elif has_load:
-        text = "A load runs; a new plan also uses the transactions that it has sent since."
+        text = "A load is running; a new plan also uses the transactions that it has sent since."
     else:
         text = "Start the “communities” load: its accounts trade in groups, which a plan can bring together."
     return {

@@ -44,7 +44,7 @@ class Figures(Body):
     throughput_tps: (
         Annotated[
             float | None,
-            about("Commits per second; null without traffic. A prediction assumes full load."),
+            about("Commits per second; null without traffic. Predicted values assume full load."),
         ]
         | UnsetType
     ) = UNSET
@@ -183,7 +183,7 @@ class Partition(Body):
     ended: Time | None
     parameters: Annotated[Document, about("parts, imbalance_pct, seed; vertices, nets and pins of the file.")]
     progress: Annotated[Document, about("Searches done, their total, and the lowest cut (km1) so far.")]
-    result: Annotated[Document | None, about("The document of `partition --json`.")]
+    result: Annotated[Document | None, about("The output of `partition --json`.")]
 
 
 class Trigger(Body):

@@ -1,6 +1,6 @@
 """Plans, carries out, pauses and undoes redistributions of the site's bank, one at a time.
 
-A decision of a user or of the automatic trigger is stored before it is answered or acted on. So the site can
+Each decision of a user or of the automatic trigger is stored before the site acts on it, so that the site can
 continue after a restart. Running redistributions resume and paused ones stay paused. Aborted ones complete
 the batches of moves that they had begun. Unfinished plans are marked as failed.
 """
@@ -63,10 +63,10 @@ def experiment(row: Redistribution) -> Experiment:
     return Experiment(REDISTRIBUTION, f"{title} {row.key[:8]}", reverse("redistribution", args=[row.key]))
 
 
-class Carrying:
+class Execution:
     """A redistribution that is being carried out.
 
-    ``phase`` is ``migrate``, and ``verify`` after the moves.
+    ``phase`` is ``migrate`` while accounts move, then ``verify`` while the effect is measured.
     """
 
     def __init__(self, row: Redistribution, mover: Mover) -> None:
@@ -81,7 +81,7 @@ class Redistributions(Planning):
 
     def __init__(self) -> None:
         super().__init__()
-        self.carrying: Carrying | None = None
+        self.carrying: Execution | None = None
 
     # --- carrying out ------------------------------------------------------------------
 
@@ -91,7 +91,7 @@ class Redistributions(Planning):
         Raises:
             Problem: its status does not allow that, or another one is in progress (409).
         """
-        self._free()
+        self._require_idle()
         if row.status != PLANNED:
             raise Problem(
                 "conflict", f"this redistribution is {row.status}; only a planned one can be applied"
@@ -116,7 +116,7 @@ class Redistributions(Planning):
             Problem: ``row`` is still running or moved nothing, or another redistribution is in progress
                 (409).
         """
-        self._free()
+        self._require_idle()
         if row.status not in (DONE, ABORTED, FAILED) or row.ended is None or not row.moved:
             raise Problem("conflict", "only a finished redistribution that has moved accounts can be undone")
         parts = await records.parts_of(row)
@@ -167,7 +167,7 @@ class Redistributions(Planning):
         await decided(self._steer(carrying, command, actor))
         row.status = carrying.row.status
 
-    async def _steer(self, carrying: Carrying, command: str, actor: str) -> None:
+    async def _steer(self, carrying: Execution, command: str, actor: str) -> None:
         """Store the command with its entry in the action log, then carry it out."""
         row, mover = carrying.row, carrying.mover
         reserves_bank = command == "resume" and mover.state == PAUSED
@@ -189,21 +189,21 @@ class Redistributions(Planning):
         for row in await records.unfinished():
             if row.status == PLANNING:
                 await records.change(
-                    row, status=FAILED, reason="the site stopped while it was made", ended=records.now()
+                    row, status=FAILED, reason="the site stopped during planning", ended=records.now()
                 )
             elif self.carrying is None:
-                _log.info("redistribution %s goes on", row.key)
+                _log.info("resuming redistribution %s", row.key)
                 self._start_moving(row, await records.parts_of(row))
 
     def _is_planning(self, row: Redistribution) -> bool:
         return self.planning is not None and self.planning.key == row.key
 
-    def _running(self, row: Redistribution) -> Carrying:
+    def _running(self, row: Redistribution) -> Execution:
         if self.carrying is None or self.carrying.row.key != row.key:
             raise Problem("conflict", f"this redistribution is {row.status}, not running")
         return self.carrying
 
-    def _free(self) -> None:
+    def _require_idle(self) -> None:
         busy = self.planning or (self.carrying and self.carrying.row)
         if busy:
             raise Problem("conflict", f"redistribution {busy.key} is {busy.status}; one at a time")
@@ -218,7 +218,7 @@ class Redistributions(Planning):
             mover.pause()
         elif row.status == ABORTED:
             mover.abort()
-        self.carrying = Carrying(row, mover)
+        self.carrying = Execution(row, mover)
         self._start(self._run(self.carrying))
 
     def _mover(self, row: Redistribution, steps: list[AccountMove], parts: list[MoveBatch]) -> Mover:
@@ -232,7 +232,7 @@ class Redistributions(Planning):
 
         return Mover(topology(), row.key, steps, ask, save, parts, watch().p99_ms)
 
-    async def _run(self, carrying: Carrying) -> None:
+    async def _run(self, carrying: Execution) -> None:
         row, mover = carrying.row, carrying.mover
         try:
             if mover.state != PAUSED:
@@ -268,11 +268,11 @@ class Redistributions(Planning):
             raise
         except Exception:
             _log.exception("redistribution %s failed", row.key)
-            trace("mig.abort", row, why="the site failed; its log says how")
+            trace("mig.abort", row, why="the site failed; its log says why")
             await records.change(
                 row,
                 status=FAILED,
-                reason="the site's log says how",
+                reason="the site's log says why",
                 moved=len(mover.moved),
                 ended=records.now(),
             )
@@ -280,7 +280,7 @@ class Redistributions(Planning):
             self.carrying = None
             experiments().give(experiment(row))
 
-    async def _record_measurements(self, carrying: Carrying) -> None:
+    async def _record_measurements(self, carrying: Execution) -> None:
         """Add a row of measurements every second while accounts move."""
         row, traffic = carrying.row, gatherer()
         if not row.series:

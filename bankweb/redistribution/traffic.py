@@ -1,8 +1,8 @@
 """Collects recent transactions from the bank's nodes, and the current placement of the accounts.
 
 The planner and the traffic pages call :meth:`Gatherer.gather` when they need fresh data. A *window* is the
-sample that a plan is computed from; it is thinned out with age, by a half-life. A *load* is a benchmark that
-generates traffic. An *incarnation* is the period between two resets of the bank.
+sample that a plan is computed from; older transactions are dropped from it at random, with a given half-life.
+A *load* is a benchmark that generates traffic. An *incarnation* is the period between two resets of the bank.
 """
 
 from __future__ import annotations
@@ -63,8 +63,8 @@ class Gatherer:
         """Read new traffic from every connected node. Concurrent calls run one after the other.
 
         Args:
-            fresh_s: do nothing if the data is newer than this many seconds. 0 also rereads the shard map
-                even if no account seems to have moved, since a node's status may be slightly stale.
+            fresh_s: do nothing if the data is newer than this many seconds. With 0, the shard map is read
+                again even if no account seems to have moved, since a node's status may be slightly stale.
         """
         if time.monotonic() - self._gathered_at < fresh_s:
             return
@@ -116,7 +116,7 @@ class Gatherer:
         self._epochs_read = epochs if all_answered else None
 
     def share(self, span_s: float, until_s: float = 0.0) -> tuple[float | None, int]:
-        """Percent of an interval's transactions that would cross clusters now, and their total count.
+        """The cross-cluster percentage of an interval under the current placement, and its transaction count.
 
         Args:
             span_s: the length of the interval.
@@ -212,7 +212,7 @@ class Gatherer:
         }
 
     async def history(self) -> dict[str, Any]:
-        """Accesses by account and time: rows from the newest, columns of neighbouring accounts."""
+        """Access counts, with a row per time interval (newest first) and a column per range of accounts."""
         bins = min(HISTORY_BINS, self.placement.accounts)
         rows = await asyncio.to_thread(
             self.traffic.history, now_ms(), HISTORY_BUCKET_S, HISTORY_BUCKETS, bins
@@ -251,7 +251,7 @@ class Loads:
             self._incarnation = incarnation
 
     async def recall(self) -> None:
-        """Restore the last reset that an earlier process recorded, unless another one followed."""
+        """Load the time of the last reset from the database, unless the bank has been reset again since."""
         last = await records.last_reset()
         if last is not None and last.incarnation >= self._incarnation:
             self._incarnation = last.incarnation

@@ -1,4 +1,4 @@
-"""The panel of current traffic: the cross-cluster share, the benchmark, and whether a plan would help."""
+"""The panel that shows the current cross-cluster share, the running load, and whether a plan would help."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Starts a redistribution automatically when traffic exceeds a threshold in two successive windows.
+"""Starts a redistribution automatically when a metric is too high in two successive time windows.
 
-There is one threshold for the cross-cluster share and one for the load imbalance. After it has fired, the
-trigger is disarmed until the share drops below a lower threshold and the load is balanced again. An account
-that has moved is not moved again during the cooldown.
+The metrics are the share of cross-cluster transactions and the load imbalance between the clusters. After it
+has fired, the trigger is disarmed until the share drops below a lower threshold and the load is balanced
+again. An account that has moved is not moved again during the cooldown.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class AutomaticTrigger:
                 self.decision = problem.detail
             except Exception:
                 _log.exception("the automatic trigger")
-                self.decision = "failed; the site's log says how"
+                self.decision = "failed; the site's log says why"
                 await asyncio.sleep(IDLE_S)
 
     async def look(self, settings: Any, figures: dict[str, Any] | None) -> None:

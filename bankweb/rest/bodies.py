@@ -51,8 +51,8 @@ class RequestBody(Body, kw_only=True, forbid_unknown_fields=True):
 class OneOf:
     """A request body of several possible kinds, told apart by their first field.
 
-    A body is read as the last of ``kinds`` whose first field it contains, or as the first kind if none
-    matches. ``name`` is the name of this union in the OpenAPI document.
+    A body matches a kind if it contains that kind's first field. If several kinds match, the last one is
+    used. If none matches, the first one is used. ``name`` is the name of this union in the OpenAPI document.
     """
 
     def __init__(self, name: str, *kinds: type[RequestBody]) -> None:

@@ -41,7 +41,7 @@ STALLED_S: Final = 60.0
 LINGER_S: Final = 5.0
 """The longest time for which the rest of a refused body is read and discarded."""
 LINGER_BYTES: Final = 128 << 20
-"""Maximum bytes to discard after a refusal: a browser sends its whole form before it reads the response."""
+"""Maximum bytes to discard after a refusal. It is large, because browsers finish sending before they read."""
 LINGER_ANONYMOUS_BYTES: Final = 1 << 20
 """Replaces :data:`LINGER_BYTES` for a client that has not signed in."""
 

@@ -20,7 +20,7 @@ INT64_MAX: Final = 2**63 - 1
 
 
 class Param(NamedTuple):
-    """A query parameter: an integer, a flag, one or some of ``choices``, or text of up to 200 characters.
+    """A query parameter: an integer, a flag, one or more of ``choices``, or text of up to 200 characters.
 
     If ``default`` is None, the value of an omitted parameter is None. ``kind`` is ``int``, ``bool``, ``str``
     or ``list``. A ``list`` is a comma-separated selection of ``choices``. ``text`` is the description in the

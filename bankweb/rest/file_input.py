@@ -16,7 +16,7 @@ FORM_BYTES: Final = 16 << 10
 
 
 class LimitedFileInput(forms.FileInput):
-    """Django's ``FileInput`` with the limit beside it.
+    """Django's ``FileInput`` with the limit shown next to it.
 
     Without JavaScript, the server refuses an oversized file after it is sent.
     """

@@ -43,7 +43,7 @@ KINDS: Final[dict[str, Kind]] = {
     "method_not_allowed": Kind(405, "The address does not take this method"),
     "conflict": Kind(409, "It cannot be done at the moment"),
     "too_large": Kind(413, "The body is too large"),
-    "unsupported_media_type": Kind(415, "The body has another content type than application/json"),
+    "unsupported_media_type": Kind(415, "The body's content type is not application/json"),
     "key_reused": Kind(422, "The Idempotency-Key belongs to another request"),
     "internal": Kind(500, "The site failed"),
     "unsupported": Kind(501, "This bank cannot do that"),

@@ -158,7 +158,7 @@ class Processes(Generic[Row]):
         return self.running if self.running is not None and self.running.pk == row.pk else row
 
     async def close(self) -> None:
-        """Stop the running command; the next process marks its run as failed."""
+        """Stop the running command; the site marks its run as failed after its next start."""
         if self._worker is not None:
             self._worker.cancel()
             await asyncio.gather(self._worker, return_exceptions=True)
@@ -182,7 +182,7 @@ class Processes(Generic[Row]):
                     raise
                 except Exception:
                     _log.exception("%s %s", self.noun, row.pk)
-                    error = "the site's log says how"
+                    error = "the site's log says why"
                     failed = {"status": FAILED, "error": error, "ended": now()}
                     await insist(partial(self._records.change, row, **failed))
                 finally:
@@ -231,18 +231,18 @@ class Processes(Generic[Row]):
                 await asyncio.wait_for(process.wait(), STOP_S)
             self.on_end(row)
         if self._cancelled:
-            await self._over(row, status=CANCELLED)
+            await self._store_end(row, status=CANCELLED)
             return
         try:
             result = msgspec.json.decode(out.result())
         except msgspec.DecodeError:
             error = "\n".join(lines.result()) or f"it ended with status {status}"
-            await self._over(row, status=FAILED, error=error)
+            await self._store_end(row, status=FAILED, error=error)
             return
         error = await self.failure_of(row, result, status)
-        await self._over(row, status=FAILED if error else DONE, error=error, result=result)
+        await self._store_end(row, status=FAILED if error else DONE, error=error, result=result)
 
-    async def _over(self, row: Row, **values: Any) -> None:
+    async def _store_end(self, row: Row, **values: Any) -> None:
         final_values = {"ended": now(), "progress": row.progress, **self.extra_fields(row)}
         await insist(partial(self._records.change, row, **final_values, **values))
 

@@ -1,4 +1,4 @@
-"""Reads and writes rows of runs in the database, off the event loop."""
+"""Stores runs (background jobs, such as benchmarks) in the database, off the event loop."""
 
 from __future__ import annotations
 
@@ -80,7 +80,8 @@ class Records(Generic[Row]):
         noun: the name of a run in messages.
         kept_max: the maximum number of stored runs; the oldest finished ones are deleted first.
         deferred: large fields, which lists leave out.
-        figures: summary values that lists load instead; maps each name to a path into the result.
+        figures: values that lists load instead of those fields, as a map from name to ORM lookup, such as
+            ``{"tps": "result__throughput_tps"}``.
     """
 
     def __init__(
@@ -99,7 +100,7 @@ class Records(Generic[Row]):
         self._kept_max = kept_max
 
     async def add(self, row: Row, *logged: tuple[store.Handler, Any]) -> None:
-        """Insert a row, and its entry in the action log with the row's id; sets the id.
+        """Insert a row and set its id. The action log entries in ``logged`` are stored with that id.
 
         Raises:
             StoreError: neither is stored.

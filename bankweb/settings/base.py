@@ -1,13 +1,13 @@
-"""Common settings of all environments. Environment variables set what differs.
+"""Settings shared by all deployments. They read these environment variables.
 
 ``PAXOS_BANK_DATA``
-    data folder of the bank (default ``var`` beside manage.py).
+    data folder of the bank (default ``var`` next to manage.py).
 ``PAXOS_BANK_TOPOLOGY``
     topology file; default ``nodes.yaml`` of the data folder, else ``config/nodes.yaml``.
 ``PAXOS_BANK_SECRET``
     shared secret of nodes and site; default: the data folder's file ``secret``.
 ``PAXOS_BANK_TOKEN``
-    token for signing in, also for scripts; default: the data folder's file ``token``.
+    admin token for browsers and scripts; default: the data folder's file ``token``.
 ``PAXOS_BANK_HOSTS``
     host names the site answers to, separated by commas; default: the loopback names, which
     ``runbank`` always adds to the given ones.

@@ -72,7 +72,7 @@ def test_another_history_is_announced_until_it_is_dismissed(visit: Visit, axe: s
     page.route(re.compile("/api/recordings/live-older-"), lambda route: route.fulfill(json={}))
     visitor.live()
     routes[0].close(code=1001)
-    toast = page.locator("[data-toast]", has_text="This is another state of the bank")
+    toast = page.locator("[data-toast]", has_text="The bank has gone back to an earlier state")
     expect(toast).to_contain_text("cluster 1 was at slot 1,000,000,000")
     assert grave(page, axe) == []
     toast.get_by_role("button", name="Dismiss").click()

@@ -40,7 +40,7 @@ def test_a_file_is_divided_and_its_parts_are_saved(
     ladder.write_text("\n".join(["59 60", *(f"{at} {at + 1}" for at in range(1, 60))]))
     page.get_by_label("hMETIS file").set_input_files(ladder)
     page.get_by_label("Parts", exact=True).fill("3")
-    page.get_by_label("A part may be heavier").fill("0")
+    page.get_by_label("Allowed weight above the mean").fill("0")
     page.get_by_label("Seed").fill("4")
     page.get_by_role("button", name="Divide", exact=True).click()
     with page.expect_download(timeout=WAIT_MS) as download:
@@ -52,7 +52,7 @@ def test_a_file_is_divided_and_its_parts_are_saved(
     assert grave(page, axe) == []
 
     page.get_by_label("Parts", exact=True).fill("2")
-    page.get_by_label("A part may be heavier").fill("5")
+    page.get_by_label("Allowed weight above the mean").fill("5")
     page.get_by_label("Seed").fill("5")
     page.get_by_role("button", name="Divide", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text("ladder.hgr in 2 parts")

@@ -183,7 +183,7 @@ def test_reset_asks_first_and_then_begins_anew(visit: Visit) -> None:
     page.get_by_role("button", name="Reset everything").click()
     expect(page.locator("#stage")).to_be_visible()
     expect(page.locator(".toast")).to_have_count(1)
-    expect(page.locator("#toasts > .toast")).to_contain_text("begins anew")
+    expect(page.locator("#toasts > .toast")).to_contain_text("The bank was reset (incarnation")
     assert ask(visitor, "/api/accounts/762/")["balance"] == 10
 
 

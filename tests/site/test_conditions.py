@@ -25,9 +25,9 @@ def test_a_throughput_near_the_prediction_needs_no_words() -> None:
 def test_each_cause_is_named_with_its_figures() -> None:
     assert "97 transactions a second were measured and 579 predicted" in told()
     assert "busy" not in told() and "had ended" not in told()
-    assert "13.2 processes wanted each of its processors, 0.8 before the plan" in told(processes_per_cpu=13.2)
+    assert "load average per CPU was 13.2, compared with 0.8 before the plan" in told(processes_per_cpu=13.2)
     assert f"The load “{LOAD}” had ended by then" in told(load="")
-    assert "It is not the placement: 15.0 % of the transactions cross clusters, 14.3 %" in told()
+    assert "The placement is not the cause: 15.0 % of the transactions cross clusters, 14.3 %" in told()
     assert "40.0 % of the transactions cross clusters, not 14.3 % as predicted" in told(cross_shard_pct=40.0)
     assert "12 accounts of the plan did not move" in told(left=12)
 

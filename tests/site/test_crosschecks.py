@@ -43,7 +43,7 @@ async def test_ends_that_agree_and_what_cannot_be_compared(site: Site, workers: 
     ended(workers, {"number": 3, "commit": True}, None)
     assert await twice(Atomic()) is None, "its client has settled it: the coordinator forgot"
     ended(workers, {"number": 3, "commit": True}, {"number": None, "commit": True})
-    assert (await twice(Atomic()))["detail"] == "1 transactions ended alike in all their clusters"
+    assert (await twice(Atomic()))["detail"] == "1 transactions had the same outcome in all their clusters"
     ended(workers, {"number": 3, "commit": False}, {"number": 5, "commit": True})
     assert (await twice(Atomic()))["ok"], "a later attempt is under way"
 

@@ -136,7 +136,7 @@ class _Postgres(Exception):
 def test_each_kind_of_error_says_what_to_do() -> None:
     assert "read-only" in described(_sqlite_error("PRAGMA query_only = 1", then="CREATE TABLE a (b)"))
     assert described(_sqlite_error("nonsense")) == "the site's log says why"
-    for state, said in (("53100", "disk is full"), ("28P01", "password"), ("25006", "reads only")):
+    for state, said in (("53100", "disk is full"), ("28P01", "password"), ("25006", "only reads")):
         error = OperationalError("wrapped")
         error.__cause__ = _Postgres(state)
         assert said in described(error)

@@ -36,7 +36,7 @@ async def test_a_wrong_token_is_refused_even_with_a_session(site: Site) -> None:
     for token in ("wrong", "the-toke", "the-token2", "ä"):
         answer = await site.get("/api/nodes/", token=token)
         assert answer.status == 401
-        assert "not the one of this bank" in answer.json["detail"]
+        assert "neither this bank's token" in answer.json["detail"]
     other = await site.get("/api/nodes/", token=None, headers={"authorization": "Bearer the-token"})
     assert other.status == 200  # not a token; the session counts
 

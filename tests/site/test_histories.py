@@ -85,7 +85,7 @@ async def test_nodes_restored_under_a_running_site_begin_a_picture_of_their_own(
     await _report(workers)
     await until(lambda: live_feed().state["clusters"]["2"]["watermark"] == slot)
     [told] = [event["text"] for event in live_feed().state["feed"] if event["k"] == "mark"]
-    assert told.startswith("This is another state of the bank")
+    assert told.startswith("The bank has gone back to an earlier state")
     await socket.disconnect()
 
 
@@ -96,8 +96,8 @@ async def test_a_page_that_was_open_before_is_told_after_the_site_came_back(
     _stand(workers, 20)
     await _report(workers)
     for slots, inc, said in (
-        ({"1": 5_000, "2": 20}, 1, "cluster 1 was at slot 5,000 and is at slot 20"),
-        ({"1": 7, "2": 7}, 3, "its life 3 is gone, this is life 1"),
+        ({"1": 5_000, "2": 20}, 1, "cluster 1 was at slot 5,000 and is now at slot 20"),
+        ({"1": 7, "2": 7}, 3, "it was in incarnation 3 and is now in incarnation 1"),
     ):
         socket = await _watch(site)
         await socket.send_to(text_data=json.dumps({"type": "seen", "inc": inc, "slots": slots}))
@@ -120,7 +120,7 @@ async def test_elections_and_restarts_are_the_same_history(site: Site, workers: 
     assert await change(past) is None, "no majority follows either"
     text = await change(Past(1, {1: 20, 2: 21}))
     assert text is not None
-    assert "cluster 2 was at slot 21 and is at slot 20. An older backup was restored" in text
+    assert "cluster 2 was at slot 21 and is now at slot 20. An older backup was restored" in text
 
 
 async def test_a_reset_is_told_as_one(site: Site, workers: Workers) -> None:

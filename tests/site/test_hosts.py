@@ -26,7 +26,7 @@ async def test_a_host_that_is_gone_is_named_with_the_way_back(
     await site.sign_in()
     assert "data-host" not in (await site.get("/", token=None)).text  # one host, which runbank looks after
     monkeypatch.setattr(hosts, "topology", lambda: THREE)
-    monkeypatch.setattr(NodeConnections, "_give_up", lambda self, node: None)
+    monkeypatch.setattr(NodeConnections, "_close_if_silent", lambda self, node: None)
     for node in (1, 6, 2):
         await until(lambda node=node: connections().nodes[node].reports)
         connections().nodes[node].pulse.rest(connections().listening.seconds() - SLOW_NODE_TIMEOUT_S - 1)

@@ -69,7 +69,7 @@ async def test_a_vanished_node_is_down_everywhere_and_its_connection_closed(
     from bankweb.orchestration import node_connections as hubs
 
     with monkeypatch.context() as patched:
-        patched.setattr(hubs.NodeConnections, "_give_up", lambda self, node: None)
+        patched.setattr(hubs.NodeConnections, "_close_if_silent", lambda self, node: None)
         for node in (4, 5):
             await until(lambda node=node: hubs.connections().nodes[node].reports)
             _silence(node)

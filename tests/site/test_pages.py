@@ -50,7 +50,7 @@ async def test_a_transfer_by_form_redirects_to_its_outcome(browser: Site, bank: 
 @pytest.mark.parametrize(
     ("fields", "text"),
     [
-        ({"sender": 1, "receiver": 1, "amount": 3}, "another account than the sender"),
+        ({"sender": 1, "receiver": 1, "amount": 3}, "an account other than the sender"),
         ({"sender": 99, "receiver": 1, "amount": 3}, "Accounts are numbered 1 to 60"),
         ({"sender": 1, "receiver": 2, "amount": 0}, "greater than or equal to 1"),
         ({"sender": 1, "receiver": 2, "amount": "1.5"}, "whole number"),
@@ -206,7 +206,7 @@ async def test_link_heal_and_reset_forms(browser: Site, workers: Workers) -> Non
     assert workers[1].received("link") == [{"to": 2, "cut": True}]
     assert "link 1 → 2 cut" in await _page(browser, "/")
     await browser.form("/links/", source=1, target=1)
-    assert "another node than the source" in await _page(browser, "/")
+    assert "a node other than the source" in await _page(browser, "/")
     await browser.form("/heal/")
     assert workers[1].received("heal")
     assert "link 1 → 2 cut" not in (await _page(browser, "/help/"))

@@ -77,7 +77,7 @@ async def test_a_run_is_saved_and_a_saved_one_deleted_from_the_list(
     await site.form(f"/recordings/{name}/delete/")
     assert f'data-row="{name}"' not in (await site.get("/recordings/", token=None)).text
     await site.form(f"/recordings/{live_feed().run}/delete/")
-    assert "runs are dropped by themselves" in (await site.get("/recordings/", token=None)).text
+    assert "the site deletes old runs itself" in (await site.get("/recordings/", token=None)).text
     assert (await site.get(f"/recordings/{name}/save/", token=None)).status == 405
 
 

@@ -201,7 +201,7 @@ async def test_a_plan_that_fails_is_in_the_log(
     await site.form("/redistributions/", do="plan")
     await until(lambda: not service.redistributions()._tasks)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
-    assert (row["status"], row["reason"]) == ("failed", "the site's log says how")
+    assert (row["status"], row["reason"]) == ("failed", "the site's log says why")
     assert f"plan {row['id']} failed" in caplog.messages
 
 
@@ -274,7 +274,7 @@ async def test_a_search_can_be_stopped(site: Site, leader: Leader, monkeypatch: 
     made = (await asyncio.wait_for(asked, 20)).json
     assert ended.is_set(), "the partitioner is ended, too"
     assert (made["status"], made["progress"]["moved"]) == ("aborted", 0)
-    assert "stopped while a placement was searched" in made["reason"]
+    assert "stopped while searching for a placement" in made["reason"]
 
 
 async def test_every_plan_is_in_the_action_log(

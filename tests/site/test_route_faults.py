@@ -244,7 +244,7 @@ def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) ->
         # A command ends some time after it was cancelled: here, once that request has its answer.
         while not self._cancelled or outside.is_asked:  # noqa: ASYNC110
             await asyncio.sleep(0.002)
-        await self._over(row, status=CANCELLED)
+        await self._store_end(row, status=CANCELLED)
 
     async def bench(topology: Any) -> FakeBench:
         outside.meet("bench")
@@ -273,7 +273,7 @@ def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) ->
     patch.setattr(service, "ask", move)
     patch.setattr("bankweb.decisions.RETRY_S", 0.01)
     patch.setattr(pages, "OBSERVE_S", 0.0)
-    patch.setattr("bankweb.ledger.ambient.FOLLOW_S", 0.02)
+    patch.setattr("bankweb.ledger.ambient.SWITCH_POLL_S", 0.02)
     patch.setattr("bankweb.ledger.ambient.RATE_TPS", 0.001)
     patch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
     patch.setattr("bankweb.ledger.sending.STILL_RUNNING_S", -60.0)

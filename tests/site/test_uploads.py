@@ -96,11 +96,11 @@ async def test_only_some_files_are_checked_at_once(site: Site, monkeypatch: pyte
 
     gate, real = threading.Event(), recordings.upload
     monkeypatch.setattr(recordings, "upload", lambda file: (gate.wait(10), real(file))[1])
-    for _ in range(uploads.UNDER_WAY_MAX + 1):
+    for _ in range(uploads.CONCURRENT_CHECKS_MAX + 1):
         await send(site, TRACE)
     assert "files are being checked already" in (await site.get("/recordings/")).text
     gate.set()
-    assert (await over(site)).text.count("data-recording=") == uploads.UNDER_WAY_MAX
+    assert (await over(site)).text.count("data-recording=") == uploads.CONCURRENT_CHECKS_MAX
 
 
 async def test_without_script_a_form_does_the_same(site: Site) -> None:

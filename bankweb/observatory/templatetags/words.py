@@ -1,6 +1,7 @@
 """Template filters for reason codes and for the state of a cluster.
 
-* ``{{ reason|in_words }}``: the meaning of a code (see :mod:`consensus.trace.words`).
+* ``{{ reason|in_words }}``: a short phrase for the code that says why a transaction did not commit (see
+  :mod:`consensus.trace.words`).
 * ``{{ reason|explained }}``: a sentence that explains the code, without its full stop, or "".
 * ``{{ cluster.nodes|have_majority }}``: whether a majority of the nodes is available.
 * ``{{ cluster.nodes|lag_of:node }}``: the number of chosen slots that a node has not applied.

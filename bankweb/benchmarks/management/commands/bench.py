@@ -11,7 +11,7 @@ from consensus.cli import bench_command
 
 
 class Command(BaseCommand):
-    help = "Measure throughput and latency of a bank under a load, optionally against a no-protocol baseline."
+    help = "Measure throughput and latency of a bank, optionally against a baseline without consensus."
     requires_system_checks: ClassVar[list[str]] = []
 
     def add_arguments(self, parser: CommandParser) -> None:

@@ -15,7 +15,7 @@ from consensus.node import __main__ as node
 
 
 class Command(LightCommand):
-    help = "Run one node of a bank over several hosts, until it is stopped."
+    help = "Run one node of a multi-host bank until it is stopped."
 
     def add_arguments(self, parser: CommandParser) -> None:
         node.add_arguments(parser)

@@ -1,4 +1,7 @@
-"""``manage.py report``: runs the fifteen cases of the course's report form; writes HTML and JSON."""
+"""``manage.py report``: runs the fifteen cases of the university course's report form.
+
+It writes the results as HTML and JSON.
+"""
 
 from __future__ import annotations
 

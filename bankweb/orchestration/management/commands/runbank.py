@@ -63,7 +63,7 @@ class Command(BaseCommand):
             _drop_unwritten_output()
 
     def _report(self, text: str) -> None:
-        """Print a line. The bank continues if its output is full or has no reader (``make run | head``)."""
+        """Print a line. Write errors, as with ``make run | head``, do not stop the bank."""
         unfailing(self._print)(text)
 
     def _print(self, text: str) -> None:
@@ -131,7 +131,7 @@ class Command(BaseCommand):
             write_durably(folder.url_path, f"{url}\n", mode=0o600)
         except OSError as error:
             self._report(
-                f"warning: {folder.url_path} cannot be written, so make status lacks the URL: {error}"
+                f"warning: {folder.url_path} cannot be written, so `make status` lacks the URL: {error}"
             )
         nodes = len(topology.nodes)
         self._report(f"{nodes} nodes in {len(topology.clusters)} clusters, {topology.accounts} accounts")
@@ -180,7 +180,7 @@ def _site(folder: DataFolder, host: str, port: int, connect_host: str, ambient: 
         environment["PAXOS_BANK_AMBIENT"] = ambient
     environment.setdefault("PAXOS_BANK_AMBIENT", ambient)
     environment["PAXOS_BANK_HOSTS"] = ",".join(
-        _names(host, connect_host, os.environ.get("PAXOS_BANK_HOSTS", ""))
+        _allowed_hosts(host, connect_host, os.environ.get("PAXOS_BANK_HOSTS", ""))
     )
 
     async def answers() -> bool:
@@ -193,8 +193,8 @@ def _site(folder: DataFolder, host: str, port: int, connect_host: str, ambient: 
     )
 
 
-def _names(host: str, connect_host: str, given: str) -> list[str]:
-    """The host names that the site accepts: those ``given``, and always the host in the printed URL."""
+def _allowed_hosts(host: str, connect_host: str, given: str) -> list[str]:
+    """The site's allowed host names. They include ``given`` (comma-separated) and the printed URL's host."""
     names = ["localhost", "127.0.0.1", "[::1]"]
     if given:
         names += [name for name in given.split(",") if name not in names]

@@ -1,6 +1,7 @@
-"""``manage.py runsite``: migrates the site's database and serves the site; runbank and site start it.
+"""``manage.py runsite``: migrates the site's database and serves the site.
 
-With a folder of certificates in ``PAXOS_BANK_TLS`` it serves HTTPS.
+The commands ``runbank`` and ``site`` start it. It serves HTTPS if ``PAXOS_BANK_TLS`` names a folder of
+certificates.
 """
 
 from __future__ import annotations

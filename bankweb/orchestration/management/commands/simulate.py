@@ -86,7 +86,7 @@ class Command(BaseCommand):
             try:
                 replay = load(options["schedule"])
             except ScheduleError as error:
-                self._stop(str(error))
+                self._exit_with_usage_error(str(error))
             schedule = replay.schedule
             if seed is None and options["seeds"] is None:
                 seed = replay.seed
@@ -94,16 +94,16 @@ class Command(BaseCommand):
             scenario = scenario or replay.scenario
         steps = STEPS if steps is None else steps
         if steps < 1:
-            self._stop("--steps has to be at least 1")
+            self._exit_with_usage_error("--steps has to be at least 1")
         seeds = (options["seeds"] or range(1, 2)) if seed is None else range(seed, seed + 1)
         if options["trace"] is not None:
             if len(seeds) != 1:
-                self._stop("--trace: is about one seed; give --seed")
+                self._exit_with_usage_error("--trace: works with one seed only; give --seed")
             try:
                 with switched_off(rule):
                     record(seeds[0], options["trace"], steps, schedule, scenario)
             except OSError as error:
-                self._stop(f"--trace: {error}")
+                self._exit_with_usage_error(f"--trace: {error}")
         runs: list[Run] = []
         for run in run_seeds(seeds, steps, schedule, options["jobs"], scenario, partial(switched_off, rule)):
             runs.append(run)
@@ -123,7 +123,7 @@ class Command(BaseCommand):
             sys.exit(EXIT_FAILED)
 
     def _store_failure(self, run: FailedRun) -> str:
-        """Store ``run``; returns the URL of the page that opens it one step before its violation."""
+        """Store a failed run, and return the URL of a page that shows it one step before the violation."""
         try:
             return failed_runs.keep(run)
         except OSError as error:
@@ -164,7 +164,7 @@ class Command(BaseCommand):
                 f"{so_far.scope}: {so_far.states:,} states, {so_far.transitions:,} transitions so far"
             )
 
-    def _stop(self, sentence: str) -> None:
+    def _exit_with_usage_error(self, sentence: str) -> None:
         self.stderr.write(f"simulate: {sentence}")
         sys.exit(EXIT_USAGE)
 

@@ -27,7 +27,7 @@ _STANDARD_PORTS: Final = {"http": 80, "https": 443}
 
 
 class Command(LightCommand):
-    help = "Serve the site of a bank over several hosts. The nodes are started separately."
+    help = "Serve the site of a multi-host bank. The nodes are started separately."
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument(
@@ -81,7 +81,7 @@ class Command(LightCommand):
 
 
 def _own_site(topology: Topology) -> tuple[str, int] | None:
-    """Host and port of the topology's site whose host is an address of this machine."""
+    """The host and port of the site that the topology places on this machine, or None."""
     for url in topology.sites:
         parts = urlsplit(url)
         if parts.hostname and sockets.is_local(parts.hostname):

@@ -38,7 +38,7 @@ class Command(BaseCommand):
             "--listen",
             default="",
             metavar="ADDRESS",
-            help="with --hosts: address that nodes listen on (the host's, or 0.0.0.0 if it has a name)",
+            help="with --hosts: address that nodes listen on (the host's IP; 0.0.0.0 for a named host)",
         )
         parser.add_argument("--plain", action="store_true", help="with --hosts: plain sockets instead of TLS")
         parser.add_argument("--base-port", type=int, default=topology_file.BASE_PORT, help="port of node 1")
