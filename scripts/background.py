@@ -1,7 +1,7 @@
 """Run a bank in the background: ``background.py start|stop|status DATA [options of runbank]``.
 
-The process that holds the lock on ``supervisor.pid`` in the data folder is the bank; a pid without that lock
-is stale and ignored.
+A running bank holds a lock on ``supervisor.pid`` in its data folder. If the file is not locked, the pid in it
+is stale and is ignored.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def start(folder: DataFolder, options: list[str]) -> int:
     """
     running = folder.running_pid()
     if running is not None:
-        print(f"running already (process {running}): {url_of(folder)}")
+        print(f"already running (process {running}): {url_of(folder)}")
         return 0
     log_path = folder.log_path("runbank")
     try:
@@ -76,13 +76,13 @@ def stop(folder: DataFolder) -> int:
     """Stop the bank in the folder and wait until its process has exited."""
     pid = folder.running_pid()
     if pid is None:
-        print("nothing runs")
+        print("not running")
         return 0
     os.kill(pid, signal.SIGTERM)
     deadline = time.monotonic() + STOP_TIMEOUT_S
     while folder.running_pid() == pid:
         if time.monotonic() > deadline:
-            print(f"stop: process {pid} is still there after {STOP_TIMEOUT_S:g} s", file=sys.stderr)
+            print(f"stop: process {pid} is still running after {STOP_TIMEOUT_S:g} s", file=sys.stderr)
             return 1
         time.sleep(POLL_S)
     print("stopped")
@@ -96,12 +96,12 @@ def status(folder: DataFolder) -> int:
     """
     pid = folder.running_pid()
     if pid is None:
-        print("nothing runs")
+        print("not running")
         return 3
     try:
         body: dict[str, Any] = asyncio.run(control_socket.ask(folder.socket_path, "status", timeout_s=5))
     except control_socket.ControlError as error:
-        print(f"process {pid} runs but does not answer: {error}")
+        print(f"process {pid} is running but does not answer: {error}")
         return 1
     print(f"running (process {pid}): {url_of(folder)}")
     for name, process in [

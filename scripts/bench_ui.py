@@ -1,8 +1,8 @@
 """``make bench-ui``: measure the frame rate, script time and memory of the live pages against their budgets.
 
 First, trace events are captured from a real bank under load while one of its leaders fails. They are then
-replayed to each page at 20,000 events a second, in 20 websocket frames (:mod:`retelling`). The browser is
-headless and has no GPU, so a desktop browser does better.
+replayed to each page by a proxy (:mod:`retelling`), which sends 20,000 events in 20 websocket frames each
+second. The browser is headless and has no GPU, so a desktop browser does better.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
 from playwright.sync_api import Browser, CDPSession  # noqa: E402
-from retelling import Retelling  # noqa: E402
+from retelling import ReplayProxy  # noqa: E402
 
 from tests.browser.bank import chromium, running_bank  # noqa: E402
 
@@ -72,7 +72,7 @@ class Row(NamedTuple):
 def capture_events(browser: Browser, url: str) -> list[dict[str, Any]]:
     """Put the bank under load, force an election, and return the trace events that the site recorded.
 
-    A page is kept open, because transactions are traced step by step only while one is. The election is
+    Transactions are traced step by step only while a page is open, so this opens one. The election is
     forced so that the mix of events does not depend on whether one happens by chance.
     """
     base, token = url.partition("/?")[0], url.partition("?token=")[2]
@@ -134,9 +134,9 @@ def measure(browser: Browser, url: str, path: str, title: str, options: argparse
     page.evaluate("window.__gaps = null")
     script_ms = 1e3 * (after["ScriptDuration"] - before["ScriptDuration"]) / max(1, len(gaps))
     rows = [
-        Row(title, "frames a second", FPS_MIN, 1e3 * len(gaps) / sum(gaps), least=True),
+        Row(title, "frames per second", FPS_MIN, 1e3 * len(gaps) / sum(gaps), least=True),
         Row(title, "95th percentile between frames, ms", GAP_P95_MS_MAX, gaps[int(0.95 * len(gaps))]),
-        Row(title, "script a frame, ms", SCRIPT_MS_MAX, script_ms),
+        Row(title, "script time per frame, ms", SCRIPT_MS_MAX, script_ms),
     ]
     if options.heap:
         page.wait_for_timeout(options.heap * 1e3)
@@ -176,7 +176,7 @@ def main() -> int:
         running_bank(Path(folder) / "bank") as url,
         chromium() as browser,
     ):
-        source = Retelling(url, capture_events(browser, url), EVENTS_PER_S // FRAMES_PER_S, FRAMES_PER_S)
+        source = ReplayProxy(url, capture_events(browser, url), EVENTS_PER_S // FRAMES_PER_S, FRAMES_PER_S)
         with source.running():
             for path, title in PAGES:
                 if title in (options.page or [title]):

@@ -14,7 +14,10 @@ from pathlib import Path
 EXCEPTIONS: dict[str, str] = {
     "frame: button “×”": "closes Plotly's hint about zooming out, which disappears by itself",
 }
-"""Controls that need no test, each with the reason. A key is a regex for the whole of "page place: name"."""
+"""Controls that need no test, each with the reason.
+
+A key is a regex that must match the control's whole description, as this script prints it.
+"""
 
 
 def unused(files: list[Path]) -> list[str]:

@@ -110,7 +110,7 @@ def link_fault(path: Path, target: str, root: Path = ROOT) -> str:
         else path
     )
     if not file.resolve().is_relative_to(root):
-        return "leads out of the project"
+        return "points outside the project"
     if not file.exists():
         return "there is no such file"
     if anchor and file.suffix == ".md" and anchor not in anchors(file.read_text(encoding="utf-8")):
@@ -136,7 +136,7 @@ def mermaid_faults(lines: list[str]) -> Iterator[str]:
     )
     ends = sum(line == "end" for line in content)
     if starts != ends:
-        yield f"{starts} blocks are opened and {ends} ended"
+        yield f"{starts} blocks are opened but {ends} closed"
 
 
 def main() -> int:

@@ -4,9 +4,9 @@
 schemathesis three times: on the harmless endpoints, on those that start long jobs, and last on those that
 inject faults. It then heals all faults and audits the total of all balances.
 
-The exit status is 0 if every response matched the document, none was a 5xx while the bank was healthy, and no
-money was lost. With ``--light``, the endpoints that start long jobs get only invalid requests, so no such job
-starts.
+The exit status is 0 if every response matched the document, there was no 5xx while the bank was healthy, and
+no money was lost. With ``--light``, the endpoints that start long jobs get only invalid requests, so no such
+job starts.
 """
 
 from __future__ import annotations
@@ -159,9 +159,9 @@ def everything(
     else:
         common += ["--seed", str(seed)]
     runs = {
-        "addresses that leave the bank as it is": ("--exclude-path-regex", f"{FAULT_PATHS}|{LONG_JOB_PATHS}"),
-        "addresses that begin something long": (*long_job_options, "--include-path-regex", LONG_JOB_PATHS),
-        "addresses that bring nodes down": ("--include-path-regex", FAULT_PATHS),
+        "harmless endpoints": ("--exclude-path-regex", f"{FAULT_PATHS}|{LONG_JOB_PATHS}"),
+        "endpoints that start long jobs": (*long_job_options, "--include-path-regex", LONG_JOB_PATHS),
+        "endpoints that inject faults": ("--include-path-regex", FAULT_PATHS),
     }
     problems = [name for name, options in runs.items() if not fuzz(bank, folder, ids, *common, *options)]
     unhealed = heal(bank)

@@ -65,7 +65,7 @@ Terms that are also everyday words are left out.
 def terms(text: str) -> dict[str, str]:
     """Map each term in the glossary's tables to its definition.
 
-    A row may list several terms. If its definition has as many parts, separated by semicolons, each term gets
+    A row may list several terms. If semicolons split the definition into one part per term, each term gets
     its own part.
     """
     definitions: dict[str, str] = {}

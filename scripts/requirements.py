@@ -3,8 +3,11 @@
 ``compile`` runs uv, which queries the package registry. It keeps existing pins where the version ranges
 allow; ``compile --upgrade`` takes the newest versions.
 
-``check`` needs no network. It verifies that the first line of each file has the digest of the current ranges,
-that each dependency is pinned within its range and has a hash, and that no registry URL appears.
+``check`` needs no network. It verifies three things in each file:
+
+* The first line has the digest of the current version ranges.
+* Each dependency is pinned within its range and has a hash.
+* No registry URL appears.
 """
 
 from __future__ import annotations
@@ -58,7 +61,7 @@ def problems(name: str, text: str, project: dict[str, Any], groups: list[str]) -
     if not text.startswith(first_line(project, groups)):
         messages.append(f"{name}: the ranges in pyproject.toml have changed; run 'make requirements'")
     if re.search(r"https?://|--(extra-)?index-url|--find-links", text):
-        messages.append(f"{name}: names an address of a registry")
+        messages.append(f"{name}: contains a registry URL")
     pins: dict[str, str] = {}
     for match in _PIN.finditer(text):
         pins[canonicalize_name(match[1])] = match[2]

@@ -1,8 +1,8 @@
 """A proxy in front of the site that replays captured trace events to its pages, for ``bench_ui.py``.
 
-HTTP requests pass through unchanged. The live websocket is answered by the proxy instead.
+HTTP requests pass through unchanged. Only the websocket that streams live events is served by the proxy.
 
-It is a real websocket on a real connection, so that a page does the same work as for a user. Intercepting the
+The proxy uses a real websocket, so that a page does the same work as it would for a user. Intercepting the
 websocket with Playwright would cost more than the page itself.
 """
 
@@ -28,7 +28,7 @@ LIVE_SOCKET_REQUEST = b"GET /ws/live/ "
 CHUNK_BYTES = 1 << 16
 
 
-class Retelling:
+class ReplayProxy:
     """A proxy for the site at ``url``. It sends ``events`` to each connected page in an endless loop.
 
     While it is running, :attr:`url` is the proxy's own URL.
@@ -43,7 +43,7 @@ class Retelling:
         self.url = ""
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[Retelling]:
+    def running(self) -> Iterator[ReplayProxy]:
         """Run the proxy in a separate thread for the duration of the ``with`` block."""
         opened, ended = threading.Event(), asyncio.Event()
         thread = threading.Thread(target=lambda: asyncio.run(self._serve(opened, ended)))

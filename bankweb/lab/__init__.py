@@ -1,5 +1,6 @@
 """The lab: the Django app that tests the bank under faults.
 
-It runs simulations, verifications of a real bank, scripted scenarios and the course's report, and stores each
-run with its verdict (``ok`` or ``violation``).
+It has four kinds of run: a simulation, a verification (a real bank under load and random faults), a scripted
+scenario, and the report that the university course asks for. Each run is stored with its verdict, ``ok`` or
+``violation``.
 """

@@ -53,7 +53,7 @@ class VerdictList(BankView):
         return answer(await newest_page(request, records.newest, summary))
 
     @documented(
-        "Run a simulation, or break a real bank",
+        "Run a simulation, verification or report",
         schemas.Verdict,
         body=schemas.VerdictRequest,
         errors=(503,),
@@ -117,7 +117,7 @@ class ScenarioList(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Runs on a private bank, or on the live one, which is reset first and reserved during the run.
 
-        The answer is a verdict; `GET verdicts/ID/` shows its progress.
+        The response is a verdict; `GET verdicts/ID/` shows its progress.
         """
         read_query(request)
         row = await requests.start_scenario(read_body(request, schemas.ScenarioRequest), actor_of(request))
@@ -137,5 +137,5 @@ class VerdictNext(BankView):
         step = read_body(request, schemas.StepRequest).step
         row = await records.find(verdict)
         if not lab().go_on(row, step):
-            raise Problem("conflict", f"verdict {verdict} does not wait for step {step}; see progress.waits")
+            raise Problem("conflict", f"verdict {verdict} is not waiting for step {step}; see progress.waits")
         return answer(summary(row))

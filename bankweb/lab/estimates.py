@@ -10,7 +10,7 @@ from django.urls import reverse
 from bankweb.benchmarks.progress import share
 from bankweb.benchmarks.service import benchmarks
 from bankweb.lab.models import REPORT, SIMULATION, VERIFY, Verdict
-from bankweb.lab.service import PATIENCE_S, by_step, lab, on_show
+from bankweb.lab.service import CLICK_TIMEOUT_S, by_step, lab, on_show
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.runs.records import now
 from consensus.benchmark.options import chosen
@@ -75,7 +75,7 @@ def _experiment_entry(holder: Experiment) -> Ahead:
 
 def _time_left(row: Verdict) -> str:
     if by_step(row):
-        return f"until its steps are clicked through, or after {PATIENCE_S // 60} minutes without a click"
+        return f"until its steps are clicked through, or {CLICK_TIMEOUT_S // 60} minutes pass without a click"
     seconds = _estimated_duration_s(row.kind, row.parameters)
     if row.started is not None:
         seconds -= (now() - row.started).total_seconds()
@@ -84,7 +84,7 @@ def _time_left(row: Verdict) -> str:
 
 def _in_words(seconds: float) -> str:
     if seconds <= 0:
-        return "it should be over any moment"
+        return "it should finish any moment"
     return (
         f"about {math.ceil(seconds / 10) * 10} s" if seconds < 100 else f"about {math.ceil(seconds / 60)} min"
     )

@@ -1,6 +1,6 @@
 """Stores what is needed to replay failed simulations.
 
-The page that steps through a run by hand (``/lab/step/``) can then open one by a short URL.
+A short URL then opens the failed run on ``/lab/step/``, where a visitor can step through it.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ class SimulationForm(forms.Form):
         label="What goes wrong",
     )
     seed = _number_field("Seed", "seed")
-    last = _number_field("To seed", "last", "the same")
+    last = _number_field("Last seed", "last", "the same")
     steps = _number_field("Steps under faults", "steps")
     schedule = forms.CharField(
         required=False,
@@ -45,8 +45,8 @@ class SimulationForm(forms.Form):
     def clean_schedule(self) -> Any:
         """Parse the schedule of faults.
 
-        The field is prefilled with an example. If that is unchanged, it is used only when the form was sent
-        with the button below the field, which is named ``scheduled``.
+        The field is prefilled with an example. An unchanged example is ignored, unless the visitor pressed
+        the button that runs the schedule (``name="scheduled"``).
         """
         text = self.cleaned_data["schedule"].strip()
         untouched = text.split() == EXAMPLE.split()
@@ -58,7 +58,7 @@ class SimulationForm(forms.Form):
             raise forms.ValidationError(f"is not valid JSON: {error}") from error
 
     def body(self) -> dict[str, Any]:
-        """The body of the same request over REST."""
+        """The form's values as the body of a REST request."""
         fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
         return {"kind": SIMULATION, **fields}
 
@@ -79,6 +79,6 @@ class VerifyForm(forms.Form):
         super().__init__(*args, auto_id="id_verify_%s", **kwargs)
 
     def body(self) -> dict[str, Any]:
-        """The body of the same request over REST."""
+        """The form's values as the body of a REST request."""
         fields = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
         return {"kind": VERIFY, **fields}

@@ -42,7 +42,7 @@ def lessons() -> list[Lesson]:
 
 
 def find(name: object) -> Scenario | None:
-    """Find a shipped scenario or a lesson by name; None when there is none.
+    """Find a built-in scenario or a lesson by name; None when there is none.
 
     Raises:
         Problem: the lesson's file has mistakes (409).
@@ -67,15 +67,15 @@ def save(file_name: str, data: bytes) -> str:
     """Store a lesson and return its name. It replaces a lesson with the same name.
 
     Raises:
-        Problem: the file has mistakes, or its name is empty or that of a shipped scenario (400); the disk or
-            the folder is full (503).
+        Problem: the file has mistakes, or its name is empty or taken by a built-in scenario (400); the disk
+            is full or there are too many lessons (503).
     """
     name = re.sub(r"[^a-z0-9]+", "-", Path(file_name).stem.lower()).strip("-")[:NAME_MAX].strip("-")
     if not name:
         raise invalid("lesson", "needs a file name with letters or digits, like my-lesson.yaml")
     if name in scenarios():
         raise invalid(
-            "lesson", f"cannot be called {name}: a scenario of the bank has that name; rename the file"
+            "lesson", f"cannot be called {name}: a built-in scenario has that name; rename the file"
         )
     try:
         parse(data, file_name)
@@ -100,7 +100,7 @@ def save(file_name: str, data: bytes) -> str:
 
 
 def remove(name: str) -> bool:
-    """Delete a lesson; False when there is none of that name."""
+    """Delete a lesson; returns False if it does not exist."""
     if not _is_name(name):
         return False
     try:

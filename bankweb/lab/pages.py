@@ -62,7 +62,7 @@ async def lab(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def verify(request: HttpRequest) -> HttpResponse:
-    """``/lab/verify/``: the same page; POST verifies a private bank under faults."""
+    """``/lab/verify/``: the lab's start page. POST starts a temporary bank and verifies it under faults."""
     return await _lab(request, VerifyForm, "verify")
 
 
@@ -176,9 +176,9 @@ def _counts(row: dict[str, Any]) -> list[tuple[str, int, int]]:
     """For each kind of event in a simulation: its name, its total, and how many seeds had at least one."""
     if row["kind"] != SIMULATION or row["result"] is None:
         return []
-    seen = [{**run["coverage"], **run["seen"]} for run in row["result"]["runs"]]
-    table = [(name, [int(one[name]) for one in seen]) for name in COUNTER_NAMES]
-    table.append(("faults", [sum(one["faults"].values()) for one in seen]))
+    counters = [{**run["coverage"], **run["seen"]} for run in row["result"]["runs"]]
+    table = [(name, [int(one[name]) for one in counters]) for name in COUNTER_NAMES]
+    table.append(("faults", [sum(one["faults"].values()) for one in counters]))
     return [(name.replace("_", " "), sum(counts), sum(map(bool, counts))) for name, counts in table]
 
 

@@ -24,7 +24,7 @@ class Guesses:
         self._runs: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
 
     def keep(self, run: int, visitor: str, step: int, value: str) -> None:
-        """Store an answer. Empty ones are ignored, and the answers of the oldest runs are dropped."""
+        """Store an answer unless it is empty. Only the newest ``RUNS_MAX`` runs keep their answers."""
         answers = self._runs.setdefault(run, {})
         value = value.strip()
         if value and visitor and (len(answers) < GUESSES_MAX or (visitor, step) in answers):

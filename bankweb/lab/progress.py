@@ -8,8 +8,8 @@ from typing import Any
 def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
     """Return ``progress`` updated with one output line.
 
-    The result may have these keys. The classes named here are in :mod:`consensus.scenarios.runner` and are
-    stored as JSON.
+    The result may have the keys below. A name in parentheses is the class in
+    :mod:`consensus.scenarios.runner` whose JSON form is stored under that key.
 
     * ``steps``: the finished steps (``Done``).
     * ``answers``: the true answers to the questions so far (``Answer``).

@@ -23,7 +23,7 @@ from consensus.course.report.cases import CASES
 
 
 class ReportForm(forms.Form):
-    """A file of test sets; without one the shipped sets are run."""
+    """A file of test sets; without one, the built-in sets are run."""
 
     file = forms.FileField(
         required=False,
@@ -39,7 +39,7 @@ class ReportForm(forms.Form):
         widget=forms.NumberInput(attrs={"placeholder": reports.ACCOUNTS}),
     )
 
-    async def begun(self, actor: str) -> int | None:
+    async def queue_report(self, actor: str) -> int | None:
         """Queue the report and return its verdict's id; on failure, add a form error and return None."""
         upload, accounts = self.cleaned_data["file"], self.cleaned_data["accounts"]
         parameters: dict[str, Any] = {} if accounts is None else {"accounts": accounts}
@@ -70,7 +70,7 @@ async def report(request: HttpRequest) -> HttpResponse:
         form = ReportForm(request.POST, request.FILES)
         if form.is_valid():
             try:
-                verdict = await form.begun(actor_of(request))
+                verdict = await form.queue_report(actor_of(request))
                 if verdict is not None:
                     return redirect("verdict", verdict)
             except Problem as problem:

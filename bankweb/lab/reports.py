@@ -33,7 +33,7 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
     """The parameters of a report: its file, and the number of accounts per bank.
 
     Raises:
-        Problem: a field is wrong, or the file is malformed; the detail names line and column (400).
+        Problem: a field is wrong, or the file is malformed; the message gives the line and column (400).
     """
     parameters = {"accounts": given["accounts"]} if "accounts" in given else {}
     content, name, upload = given.get("content"), given.get("name"), given.get("upload")
@@ -41,14 +41,14 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
         try:
             data = content.encode()
         except UnicodeEncodeError:
-            raise invalid("content", "is not text that UTF-8 can hold") from None
+            raise invalid("content", "cannot be encoded as UTF-8") from None
         return parameters | await keep(data, name or "")
     if upload is not None:
         if not _UPLOAD.fullmatch(upload) or not _path(upload).is_file():
             raise invalid("upload", "this file is no longer stored; send its content again")
         return parameters | {"name": (name or "")[:NAME_CHARS] or "content", "upload": upload}
     if name is not None:
-        raise invalid("name", "goes with content")
+        raise invalid("name", "can only be used with content")
     return parameters
 
 
@@ -56,7 +56,7 @@ async def keep(data: bytes, name: str) -> dict[str, Any]:
     """Check a file of test sets and store it for its run; returns the parameters that refer to it.
 
     Raises:
-        Problem: it is malformed; the detail names line and column (400).
+        Problem: it is malformed; the message gives the line and column (400).
         OSError: it cannot be written.
     """
     await read_sets(data)

@@ -22,7 +22,7 @@ from consensus.simulation.schedule import Fault
 from consensus.verification.nemesis.faults import ALL_KINDS
 from consensus.verification.nemesis.faults import KINDS as FAULTS
 
-MEMBERS: Final = {
+FIELDS_BY_KIND: Final = {
     SIMULATION: ("seed", "last", "steps", "scenario", "schedule"),
     VERIFY: ("duration", "clients", "seed", "faults"),
     REPORT: ("content", "name", "upload", "accounts"),
@@ -40,8 +40,8 @@ async def start(request: VerdictRequest, actor: str) -> Verdict:
     fields = {name: value for name, value in members(request).items() if value is not None}
     kind = fields.pop("kind")
     for name in fields:
-        if name not in MEMBERS[kind]:
-            raise invalid(name, f"does not go with kind {kind}")
+        if name not in FIELDS_BY_KIND[kind]:
+            raise invalid(name, f"cannot be used with kind {kind}")
     if kind == REPORT:
         return await queue(kind, await reports.parameters_of(fields), actor)
     return await queue(kind, _simulation(fields) if kind == SIMULATION else _verify(fields), actor)
@@ -103,7 +103,7 @@ async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
     if bank == SHOWN:
         reason = misfit(scenario, topology())
         if reason:
-            raise Problem("conflict", f"not on the live bank: {reason}")
+            raise Problem("conflict", f"cannot run on the live bank:  {reason}")
     parameters = {"scenario": name, "bank": bank} | ({"by_step": True} if request.by_step else {})
     row = Verdict(actor=actor, kind=SCENARIO, name=scenario.title, parameters=parameters)
     return await lab().queue(row)
@@ -128,4 +128,4 @@ def name_of(kind: str, parameters: dict[str, Any]) -> str:
         return f"{parameters['duration']} s of {', '.join(parameters['faults'])}"[:100]
     first, last = parameters["seed"], parameters["last"]
     seeds = f"seed {first}" if first == last else f"seeds {first} to {last}"
-    return f"{parameters['scenario'] or 'mixed trouble'}, {seeds}"
+    return f"{parameters['scenario'] or 'mixed faults'}, {seeds}"

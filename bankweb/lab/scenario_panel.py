@@ -24,7 +24,7 @@ from consensus.scenarios.fitting import misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import FIRST
 
-LEAD_US: Final = 300_000
+LEAD_IN_US: Final = 300_000
 """Playback of the recording starts this long before the first step."""
 ICONS: Final = {"cut off": "failed"} | {
     word: word for word in ("leader", "follower", "candidate", "learner", "failed", "paused", "killed")
@@ -45,9 +45,10 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     * ``now``: a sentence about the running step.
     * ``on_show``: whether the scenario runs on the live bank rather than a temporary one.
     * ``looked``: the state of the nodes by cluster, and the balances by account.
-    * ``score``: the visitor's numbers of correct and of all answers, or None if there are none.
-    * ``play``, ``next`` and ``proof``: the URL of the recording, the next scenario and the final checks. They
-      are present only once the run has finished.
+    * ``score``: (correct answers, all answers) of the visitor, or None if the visitor gave none.
+    * ``play``: the URL of the recording. This key and the next two exist only once the run has finished.
+    * ``next``: the scenario to try next.
+    * ``proof``: the results of the final checks.
     * ``seen``: a checksum of the above, except ``guess``. Polls send it back to detect changes.
     * ``say``: text for screen readers.
     """
@@ -108,7 +109,7 @@ def _announcement(latest: list[dict[str, Any]], waits: dict[str, Any] | None, ov
 
 def _begin_us(steps: list[dict[str, Any]]) -> int:
     """The time shortly before the first step, in microseconds since 1970."""
-    return int(steps[0]["over_us"] - 1e3 * steps[0].get("took_ms", 0) - LEAD_US) if steps else 0
+    return int(steps[0]["over_us"] - 1e3 * steps[0].get("took_ms", 0) - LEAD_IN_US) if steps else 0
 
 
 def _playback_url(row: Verdict, at_us: int) -> str:
@@ -142,7 +143,7 @@ def _now(row: Verdict) -> str:
     if _clicked(row):
         return str(progress["waits"]["caption"])
     if progress.get("steps") and "begins" not in progress:
-        return "The last check: is all money there, do the copies agree, is no account locked?"
+        return "Final checks: no money is lost, the replicas agree, and no account is locked."
     text = str(progress.get("begins") or progress.get("prepares") or "The scenario starts.")
     return f"{text} {progress['doing']}" if "doing" in progress else text
 

@@ -45,11 +45,14 @@ class Verdict(Body):
     progress: Annotated[
         Document,
         about(
-            "The keys depend on the kind of run. For verify: `seconds`, `operations` and `faults`. "
-            "For simulation: `done` and `of` (seeds finished and in total), `failed` (the failing seeds) "
-            "and `committed`. For scenario: `steps`, `answers`, `looked` (the state of the nodes), `begins` "
+            "The keys depend on the kind of run.\n\n"
+            "* verify: `seconds`, `operations` and `faults`.\n"
+            "* simulation: `done` (seeds finished), `of` (seeds in total), `failed` (the failing seeds) "
+            "and `committed`.\n"
+            "* scenario: `steps`, `answers`, `looked` (the state of the nodes), `begins` "
             "(the caption of the running step) and, with `by_step`, `waits` (the next step and its "
-            "question). For report: `done`, `of`, `over` (the finished cases) and `running`."
+            "question).\n"
+            "* report: `done`, `of`, `over` (the finished cases) and `running`."
         ),
     ]
     recording: Annotated[str | None, about("Id of the recording, if one seed or a scenario was run.")]
@@ -94,14 +97,14 @@ class VerdictRequest(RequestBody):
         Annotated[
             list[Annotated[str, words(ALL_KINDS)]],
             Meta(min_length=1),
-            about("verify: kinds of faults; by default all that every machine can cause."),
+            about("verify: kinds of faults; by default those that work on any machine."),
         ]
         | None
     ) = None
-    content: Annotated[str, about("report: a file of test sets; by default the shipped ones.")] | None = None
+    content: Annotated[str, about("report: a file of test sets; by default the built-in one.")] | None = None
     name: Annotated[str, about("report: the name of that file.")] | None = None
     upload: Annotated[str, about("report: the file of an earlier run, from its `parameters`.")] | None = None
-    accounts: Annotated[int, _limits("accounts"), about("report: accounts of each bank.")] | None = None
+    accounts: Annotated[int, _limits("accounts"), about("report: accounts per bank.")] | None = None
 
 
 class Scenario(Body):

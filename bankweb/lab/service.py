@@ -37,7 +37,7 @@ SHOWN: Final = "shown"
 PRIVATE: Final = "private"
 PAUSE_S: Final = "1.5"
 """Seconds between the steps of a scenario on the live bank, so that people can follow."""
-PATIENCE_S: Final = 300
+CLICK_TIMEOUT_S: Final = 300
 """If a step-by-step scenario gets no click for this long, it runs its remaining steps to free the queue."""
 RECORDING_PREFIX: Final = "scenario-"
 RECORDINGS_MAX: Final = 20
@@ -70,7 +70,7 @@ class Lab(Processes[Verdict]):
                 else ["--trace", str(_recording_path(row))]
             )
             pause = ["--pause", PAUSE_S] if on_show(row) or by_step(row) else []
-            steps = ["--steps", str(PATIENCE_S)] if by_step(row) else []
+            steps = ["--steps", str(CLICK_TIMEOUT_S)] if by_step(row) else []
             return ["scenario", _scenario_argument(row), *where, *pause, *steps, "--json", "--progress"]
         if row.kind == REPORT:
             return ["report", *reports.options(row.parameters), "--json", "--progress"]
@@ -146,9 +146,10 @@ class Lab(Processes[Verdict]):
         return {"recording": row.recording, "verdict": row.verdict}
 
     async def failure_of(self, row: Verdict, result: dict[str, Any], status: int) -> str:
-        """Store the verdict and the recording, and return an error message or "".
+        """Store the verdict and the recording of a finished run.
 
-        A run that finds a violation does not count as failed.
+        Returns an error message if the recording could not be stored, else "". Finding a violation is not an
+        error.
         """
         row.verdict = verdict_of(row.kind, result)
         if row.kind == REPORT and "name" in row.parameters:

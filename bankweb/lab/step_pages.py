@@ -1,7 +1,9 @@
-"""The page on which a visitor steps through a simulated cluster by hand, optionally with a rule of Paxos off.
+"""The page on which a visitor steps through a simulated cluster by hand, one event at a time.
 
-It works like a board game. The *board* is the initial setup. A *move* is one action, such as delivering a
-message, and a *turn* is a move that was played, with its effects. The URL holds the board and all moves, so
+The visitor may switch off one safety rule of Paxos to see what breaks.
+
+The page works like a board game. The *board* is the initial setup. A *move* is one action, such as delivering
+a message, and a *turn* is a move that was played, with its effects. The URL holds the board and all moves, so
 the server has no state per visitor.
 """
 
@@ -38,11 +40,11 @@ MOVE_LABELS: Final = {
     "stand": "Stand for election",
     "announce": "Announce what is chosen",
     "restart": "Crash and restart",
-    "retry": "Client asks again",
+    "retry": "Client retries",
     "wait": "Wait for ten seconds",
     "timer": "A timer expires",
-    "written": "The disk has written",
-    "checkpoint": "Go on with the checkpoint",
+    "written": "The disk write completes",
+    "checkpoint": "Continue the checkpoint",
     "turn": "Process what has arrived",
 }
 MESSAGES_SHOWN: Final = 5
@@ -67,9 +69,9 @@ async def step(request: HttpRequest) -> HttpResponse:
     * ``turns``: the moves played, each with a link to the state after it; ``used`` is their number.
     * ``leaders``: the nodes to which the visitor can send a payment.
     * ``commit``: whether there are two clusters, for two-phase commit.
-    * ``searched``: whether the initial state is that of the exhaustive search.
+    * ``searched``: whether the initial state is the one that the model checker starts from.
     * ``next``: the recommended move, or the move that a replayed simulation made next.
-    * ``others``: the possible moves of a replayed simulation's clients and faults.
+    * ``others``: in a replayed simulation, the possible moves that belong to no node (clients, faults).
     * ``news``: the effects of the last move.
     """
     board, moves = _board(request.GET), _moves(request.GET)
@@ -174,9 +176,11 @@ def _request(
 def _board(fields: QueryDict) -> dict[str, str]:
     """The initial setup, as query parameters.
 
-    It is either ``run``, a failed simulation to replay, or a small bank. For the bank, ``rule`` is the safety
-    rule to switch off, and ``commit`` gives it two clusters. With ``search``, it starts in the initial state
-    of the exhaustive search, with that many slots proposed.
+    ``run`` selects a failed simulation to replay. Without it, the setup is a small bank:
+
+    * ``rule`` is the safety rule to switch off.
+    * ``commit=1`` gives the bank two clusters, for two-phase commit.
+    * ``search=N`` starts where the model checker's exhaustive search starts, with N slots proposed.
     """
     if run := fields.get("run", ""):
         return {"run": run}

@@ -43,7 +43,7 @@ class Player:
             answer = self._exchange(line) or self._exchange(line)
         if not answer:
             raise Problem(
-                "unavailable", "These moves could not be played. Take the last one back, or start again."
+                "unavailable", "These moves could not be played. Undo the last one, or start again."
             )
         return msgspec.json.decode(answer, type=View)
 

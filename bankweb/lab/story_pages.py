@@ -1,4 +1,4 @@
-"""Pages that start a scenario, run its steps and take answers to its questions, and pages for lessons.
+"""The pages for scenarios and lessons: start one, run its steps, and answer its questions.
 
 A scenario is a scripted demonstration on a real bank. A lesson is a scenario that a user has uploaded. The
 bank is either ``private`` (started for this run) or ``shown`` (the live bank that the site displays).
@@ -80,7 +80,7 @@ async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``.
 
     Context: ``panel``, from :func:`bankweb.lab.scenario_panel.scenario_panel`. ``seen`` is the checksum of
-    the panel that the browser has. The response is 204 if the panel has not changed.
+        the panel that the browser is showing. The response is 204 if the panel has not changed.
     """
     row = await _scenario_run(verdict)
     context = scenario_panel(row, visitor(request))
@@ -109,14 +109,14 @@ async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
 
 @require_POST
 async def answer(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/answer/``: store the ``answer`` to the question before ``step`` until the step runs."""
+    """``/lab/<id>/answer/``: store the ``answer`` to the question of ``step``, without running the step."""
     row = await _scenario_run(verdict)
     _store_answer(request, row)
     return HttpResponse(status=204) if request.headers.get("HX-Request") else page_of(row)
 
 
 def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
-    """Store the submitted answer and return its step; None when that step does not wait for a click."""
+    """Store the submitted answer and return its step; None if that step is not waiting for a click."""
     text = request.POST.get("step", "")
     waits: dict[str, Any] = lab().current(row).progress.get("waits") or {}
     if not text.isdecimal() or waits.get("step") != int(text[:9]) or waits.get("clicked"):

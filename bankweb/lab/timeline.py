@@ -35,11 +35,9 @@ class Family(NamedTuple):
 
 
 FAMILIES: Final = (
-    Family("a process ends or stands still", 2, "M-4-4h8v8h-8z", (PROCESS,)),
-    Family(
-        "a node takes part in nothing", 5, "M-5-3l2-2L0-2l3-3 2 2L2 0l3 3-2 2L0 2l-3 3-2-2L-2 0z", (NODE,)
-    ),
-    Family("messages are lost, late or stopped", 1, "M0-5L5 0 0 5-5 0z", (LINK, NETWORK)),
+    Family("a process exits or is paused", 2, "M-4-4h8v8h-8z", (PROCESS,)),
+    Family("a node is cut off", 5, "M-5-3l2-2L0-2l3-3 2 2L2 0l3 3-2 2L0 2l-3 3-2-2L-2 0z", (NODE,)),
+    Family("messages are lost, delayed or blocked", 1, "M0-5L5 0 0 5-5 0z", (LINK, NETWORK)),
     Family("a disk is slow, full or damaged", 3, "M0-5L5 4H-5z", (DISK,)),
     Family("a clock is wrong", 4, "M-4 0a4 4 0 1 0 8 0a4 4 0 1 0-8 0z", (CLOCK,)),
     Family("the site or its database fails", 6, "M-4-4h3v8h-3zM1-4h3v8h-3z", (SITE,)),

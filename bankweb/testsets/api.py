@@ -37,7 +37,7 @@ _SIZES: Final = ("clusters", "nodes", "accounts", "balance")
 class Testsets(BankView):
     @documented("List the runs of test files", schemas.TestsetRunPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Newest first. The last 20 runs are stored, fewer if the files are very large."""
+        """Newest first. The last 20 runs are stored, or fewer if their files are very large."""
         read_query(request)
         return answer(listed(request, [run.summary() for run in runs().newest_first()]))
 
@@ -45,8 +45,8 @@ class Testsets(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Give either `file`, the name of a built-in file, or `content`. No set runs until `next` is called.
 
-        A malformed file is rejected with the `line` and `column` of the error. If a set does not fit the
-        requested bank, it runs on the smallest bank that it fits, and the `notes` of its report mention this.
+        A malformed file is rejected with the `line` and `column` of the error. A set that needs a bank of
+        different sizes runs on the smallest suitable one, and the `notes` of its report say so.
         """
         read_query(request)
         run = await _add_run(read_body(request, schemas.TestsetFile))
@@ -65,7 +65,7 @@ async def _add_run(body: schemas.TestsetFile) -> Run:
         try:
             data = body.content.encode()
         except UnicodeEncodeError:
-            raise invalid("content", "is not text that UTF-8 can hold") from None
+            raise invalid("content", "cannot be encoded as UTF-8") from None
         sizes, name = Sizes(), body.name[:200] or "content"
     else:
         raise invalid("file", "give either file or content")

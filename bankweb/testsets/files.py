@@ -61,7 +61,9 @@ class Sizes(msgspec.Struct, frozen=True):
             raise invalid("accounts", str(error)) from error
 
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
-        """The topology on which to run a set, and a note for its report if that differs from these sizes.
+        """The topology on which to run a set, and a note for the set's report.
+
+        The note is empty unless the set needs other sizes than these.
 
         Raises:
             Problem: there are too few accounts for that topology (400).
@@ -76,7 +78,7 @@ def shown_sizes() -> Sizes:
 
 
 class ShippedFile(msgspec.Struct, frozen=True):
-    """A shipped file, with its set and command counts, and the sizes of the bank it needs."""
+    """A built-in file, with its numbers of sets and commands, and the sizes of the bank it needs."""
 
     name: str
     sets: int
@@ -84,7 +86,7 @@ class ShippedFile(msgspec.Struct, frozen=True):
     sizes: Sizes
 
 
-# The built-in files that need a bank of other than the default sizes.
+# The built-in files that do not use the default sizes.
 _SIZES_BY_FILE: Final = {
     "four-clusters-120-accounts.csv": Sizes(4, 3, 120),
     "five-clusters-of-five.csv": Sizes(5, 5),
@@ -108,10 +110,10 @@ def shipped() -> list[ShippedFile]:
 
 
 def read_shipped(name: str) -> tuple[ShippedFile, bytes]:
-    """A shipped file and its bytes.
+    """A built-in file and its contents.
 
     Raises:
-        Problem: there is none of that name (400).
+        Problem: there is no such file (400).
     """
     for file in shipped():
         if file.name == name:
@@ -123,7 +125,7 @@ async def read_sets(data: bytes) -> list[TestSet]:
     """The sets of a file.
 
     Raises:
-        Problem: the file is malformed; the detail names line and column (400).
+        Problem: the file is malformed; the message gives the line and column (400).
     """
     try:
         sets = await parsed(data)
@@ -131,5 +133,5 @@ async def read_sets(data: bytes) -> list[TestSet]:
         position: dict[str, Any] = {"line": error.line, "column": error.column}
         raise Problem("invalid", f"content: {error}", "content", extra=position) from error
     if not sets:
-        raise invalid("content", "the file holds no set")
+        raise invalid("content", "the file contains no test set")
     return sets

@@ -26,7 +26,10 @@ ACTOR = "test set"
 
 
 class LiveBank:
-    """The live bank as a :class:`bankweb.testsets.temporary_bank.Bench`. :func:`open_shown` creates it."""
+    """Runs test sets on the live bank. :func:`open_live_bank` creates it.
+
+    It implements :class:`bankweb.testsets.temporary_bank.BankHandle`.
+    """
 
     def __init__(self, backend: Backend, exit_stack: contextlib.AsyncExitStack) -> None:
         self.backend = backend
@@ -41,7 +44,7 @@ class LiveBank:
         await actions.heal(ACTOR)
 
 
-async def open_shown(topology: Topology) -> LiveBank:
+async def open_live_bank(topology: Topology) -> LiveBank:
     """Heal all faults of the live bank and connect to it.
 
     Raises:

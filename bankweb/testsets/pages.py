@@ -34,7 +34,7 @@ from consensus.course.testset.parser import TestSet
 ROWS_MAX: Final = 60
 """How many commands of a set are always listed."""
 UNCOMMITTED_ROWS_MAX: Final = 300
-"""Beyond ``ROWS_MAX``, only commands that did not succeed are listed, up to this many."""
+"""After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
 BALANCES_MAX: Final = 60
 SETS_MAX: Final = 50
 EXPLAINED_MAX: Final = 5_000
@@ -44,7 +44,7 @@ EXPLAINED_MAX: Final = 5_000
 @shows_refusal
 @require_http_methods(["GET", "HEAD", "POST"])
 async def testsets(request: HttpRequest) -> HttpResponse:
-    """``/testsets/``: upload, shipped files, runs. Template ``testsets.html``.
+    """``/testsets/``: the upload form, the built-in files and the list of runs (``testsets.html``).
 
     Context:
         form: :class:`UploadForm`.
@@ -53,7 +53,7 @@ async def testsets(request: HttpRequest) -> HttpResponse:
         runs: newest first, each a :class:`bankweb.testsets.run.Run`.
         bytes_max: the size limit if the upload exceeded it, else None.
 
-    POST creates a run of a shipped file (field ``shipped``) or an upload, and redirects to it. A
+    POST creates a run of a built-in file (field ``shipped``) or an upload, and redirects to it. A
     form with errors is shown again with status 422; errors in the file give the line and column.
     """
     form, bytes_max = UploadForm(), refused_at(request)

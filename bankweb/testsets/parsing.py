@@ -40,7 +40,7 @@ async def parsed(data: bytes) -> list[TestSet]:
         async with asyncio.timeout(TIMEOUT_S):
             return await _read_result(process, data)
     except TimeoutError:
-        cause = f"takes more than {TIMEOUT_S:.0f} s to read; divide the file, or leave empty rows out"
+        cause = f"takes more than {TIMEOUT_S:.0f} s to read; split the file, or remove its empty rows"
         raise FaultError(1, 1, cause) from None
     finally:
         if process.returncode is None:

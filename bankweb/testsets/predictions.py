@@ -56,7 +56,7 @@ def guess_of(fields: Mapping[str, Any], test_set: TestSet, topology: Topology) -
 def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None) -> dict[str, Any] | None:
     """The template context of the form, prefilled from ``guess``. Returns None if the set is too large.
 
-    ``commands`` lists the set's commands; only a transfer has a ``index`` (its index) and an ``answer``.
+    ``commands`` lists the set's commands; only a transfer has a ``place`` (its index) and an ``answer``.
     ``tables`` has one table per cluster, with a row per node and a cell per account. ``balance`` is the
     initial balance of every account.
     """
@@ -100,8 +100,8 @@ def marked(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons
     """Grade a prediction, and return the template context that shows each answer next to the result.
 
     ``right`` and ``total`` count the answers. ``commands`` and ``tables`` are laid out as in
-    :func:`questions`. In them, ``predicted`` is the visitor's answer, ``right`` whether it was correct, and
-    ``actual`` the actual balance. ``reasons`` has sentences that explain the wrong answers.
+    :func:`questions`. In their entries, ``said`` is the visitor's answer, ``right`` says whether it was
+    correct, and ``was`` is the actual balance. ``reasons`` has sentences that explain the wrong answers.
     """
     commands, sentences = [], []
     for index, predicted in guess.commits.items():

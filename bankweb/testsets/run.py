@@ -14,14 +14,14 @@ from bankweb.orchestration.experiments import TESTSET, Experiment
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
 from bankweb.testsets.stored_runs import KeptEnd, KeptRun
-from bankweb.testsets.temporary_bank import Bench
+from bankweb.testsets.temporary_bank import BankHandle
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology
 
 
 class Ended(NamedTuple):
-    """A set that was run on a bank with this ``topology``, or was skipped. A skipped set has no report."""
+    """A set that was run or skipped. ``topology`` is the bank it ran on. A skipped set has no report."""
 
     test_set: TestSet
     report: SetReport | None
@@ -42,8 +42,7 @@ class Run:
             (PrintReshard is moving accounts), ``stopping`` (the user has asked to stop one of these) or
             ``failed`` (the last attempt failed, and may be repeated).
         resharded: the output of PrintReshard after the last set; empty if it did not run.
-        topology: the topology of its bank. The sizes may differ from the chosen ones, so that they fit the
-            set.
+        topology: the topology of its bank. It differs from the sizes that the user chose if a set needs that.
         commands: the number of commands in the file.
         at: index of the next set.
         over: the number of finished commands in the running set.
@@ -80,7 +79,7 @@ class Run:
         self.ended: list[Ended] = []
         self.guess: Guess | None = None
         self.shown: dict[int, SafeString] = {}
-        self.bench: Bench | None = None
+        self.bench: BankHandle | None = None
         self.task: asyncio.Task[None] | None = None
 
     @property
@@ -102,7 +101,9 @@ class Run:
         return next((result.report for result in reversed(self.ended) if result.report is not None), None)
 
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
-        """The topology for a set, and a note for its report if that differs from the chosen sizes.
+        """The topology on which to run a set, and a note for the set's report.
+
+        The note is empty unless the set needs other sizes than the user chose.
 
         Raises:
             Problem: there are too few accounts for that topology (400).

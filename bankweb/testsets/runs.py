@@ -1,7 +1,7 @@
 """Manages the runs of test sets. A run is one file of sets, which a user runs one set at a time.
 
 A set runs on a private bank, which is started for the run, or on the live (*shown*) bank that the site
-displays. A ``Bench`` is the interface to either. Only one run at a time has a bank.
+displays. A run's ``bench`` is its handle on that bank. Only one run at a time has a bank.
 
 Runs are stored in the data folder and restored after a restart (:mod:`bankweb.testsets.stored_runs`).
 """
@@ -20,9 +20,9 @@ from bankweb.orchestration.experiments import experiments
 from bankweb.rest.problems import Problem
 from bankweb.testsets import stored_runs
 from bankweb.testsets.files import Sizes, read_sets, shown_sizes
-from bankweb.testsets.live_bank import open_shown
+from bankweb.testsets.live_bank import open_live_bank
 from bankweb.testsets.run import Ended, Run
-from bankweb.testsets.temporary_bank import Bench, open_bank
+from bankweb.testsets.temporary_bank import BankHandle, open_bank
 from consensus.client.errors import ClientError, OperatorError
 from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Topology
@@ -50,8 +50,8 @@ _EXPECTED_ERRORS: Final = (
     StartError, FolderError, PortBusyError, OperatorError, ClientError, TimeoutError, OSError,
 )  # fmt: skip
 
-bank_factory: Callable[[Topology], Awaitable[Bench]] = open_bank
-shown_factory: Callable[[Topology], Awaitable[Bench]] = open_shown
+bank_factory: Callable[[Topology], Awaitable[BankHandle]] = open_bank
+shown_factory: Callable[[Topology], Awaitable[BankHandle]] = open_live_bank
 """The functions that open a private bank and the live bank. Tests replace them with fakes."""
 
 
@@ -90,7 +90,7 @@ class Runs:
                 await asyncio.to_thread(work)
             except OSError as error:
                 _log.error(
-                    "a run of test sets cannot be stored and ends with this process of the site: %s", error
+                    "a run of test sets cannot be stored, and will be lost when the site stops: %s", error
                 )
 
         self._last_write = asyncio.create_task(write_after_previous(), name="testsets-kept")
@@ -99,7 +99,7 @@ class Runs:
         return list(reversed(self._runs.values()))
 
     def get(self, number: int) -> Run:
-        """The run of that number.
+        """The run with this number.
 
         Raises:
             Problem: there is none (404).
@@ -112,7 +112,7 @@ class Runs:
         """Create the run of a file. With ``on_show`` it uses the live bank, and ``sizes`` is ignored.
 
         Raises:
-            Problem: the file is malformed, with line and column, or the sizes are invalid (400).
+            Problem: the file is malformed, or the sizes are invalid (400).
         """
         if on_show:
             sizes = shown_sizes()
@@ -151,7 +151,7 @@ class Runs:
         self._require_free(run)
         busy = next((other for other in self._runs.values() if other.busy), None)
         if busy is not None:
-            raise Problem("conflict", f"run {busy.id} is under way; one private bank runs at a time")
+            raise Problem("conflict", f"run {busy.id} is in progress; only one can run at a time")
         if run.on_show and run.experiment not in experiments().holders:
             experiments().take(run.experiment)
         run.state, run.error, run.over = "running" if run.bench else "starting", "", 0
@@ -178,7 +178,7 @@ class Runs:
             Problem: nothing is running, or the run is already stopping (409).
         """
         if not run.busy or run.state == "stopping" or run.task is None:
-            raise Problem("conflict", "nothing of this run is under way")
+            raise Problem("conflict", "this run has nothing to stop")
         run.state = "stopping"
         run.task = asyncio.create_task(self._cancel(run, run.task), name=f"testset-stop-{run.id}")
         await asyncio.shield(run.task)  # shielded: the stop continues if the client disconnects
@@ -196,7 +196,7 @@ class Runs:
             Problem: a set is running (409).
         """
         if run.busy:
-            raise Problem("conflict", "a set of this run is under way")
+            raise Problem("conflict", "a set of this run is in progress")
         await self._stop_bank(run)
 
     async def print(self, run: Run, function: str, argument: str = "") -> str:
@@ -223,7 +223,7 @@ class Runs:
         run.state, run.error, run.resharded = "resharding", "", ""
         run.task = asyncio.create_task(self._reshard(run, bench), name=f"reshard-{run.id}")
 
-    async def _reshard(self, run: Run, bench: Bench) -> None:
+    async def _reshard(self, run: Run, bench: BankHandle) -> None:
         try:
             succeeded, text = await self._execute(run, bench, "printreshard")
         except Exception:
@@ -233,15 +233,15 @@ class Runs:
             run.state, run.error = ("ready", "") if succeeded else ("failed", text.rpartition("error: ")[2])
             run.resharded = text if succeeded else ""
 
-    def _require_bank(self, run: Run) -> Bench:
+    def _require_bank(self, run: Run) -> BankHandle:
         if run.busy:
-            raise Problem("conflict", "a set is under way")
+            raise Problem("conflict", "a set is in progress")
         if run.bench is None:
             raise Problem("conflict", "this run has no bank at the moment; the next set starts one")
         self._touch(run)
         return run.bench
 
-    async def _execute(self, run: Run, bench: Bench, line: str) -> tuple[bool, str]:
+    async def _execute(self, run: Run, bench: BankHandle, line: str) -> tuple[bool, str]:
         """Run a bankshell command on the run's bank; returns whether it succeeded, and its output."""
         from rich.console import Console  # imported here, since only this function needs them
 
@@ -268,7 +268,7 @@ class Runs:
 
     def _require_free(self, run: Run) -> TestSet:
         if run.busy:
-            raise Problem("conflict", "a set of this run is under way")
+            raise Problem("conflict", "a set of this run is in progress")
         if run.upcoming is None:
             raise Problem("conflict", "that was the last set of the file; start the file again to repeat it")
         return run.upcoming
@@ -300,7 +300,7 @@ class Runs:
             self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
             self._touch(run)
 
-    async def _fitting_bank(self, run: Run, test_set: TestSet) -> tuple[Bench, str]:
+    async def _fitting_bank(self, run: Run, test_set: TestSet) -> tuple[BankHandle, str]:
         """Return the bank for a set, starting a new one if the run's current bank does not fit.
 
         The second result is a note for the report if the bank's sizes differ from the chosen ones.

@@ -15,7 +15,7 @@ class TestsetRun(Body):
     name: Annotated[str, about("Name of the file.")]
     created: Time
     clusters: int
-    nodes: Annotated[int, about("Nodes of each cluster.")]
+    nodes: Annotated[int, about("Nodes per cluster.")]
     accounts: int
     balance: Annotated[int, about("Initial balance of each account.")]
     state: Literal["ready", "starting", "running", "resharding", "stopping", "failed"]
@@ -43,7 +43,7 @@ class Printed(Body):
 
 
 class TestsetFile(RequestBody):
-    file: Annotated[str, about("A shipped file; either this or `content`."), example(files.COURSE_FILE)] | (
+    file: Annotated[str, about("A built-in file; give this or `content`."), example(files.COURSE_FILE)] | (
         UnsetType
     ) = UNSET
     content: Annotated[str, about("CSV text.")] | UnsetType = UNSET

@@ -53,7 +53,7 @@ class KeptRows(msgspec.Struct, frozen=True, tag="rows"):
 
 
 class KeptEnd(msgspec.Struct, frozen=True, tag="end"):
-    """The record that completes a set that was run or skipped. ``sizes`` are those of the bank it ran on."""
+    """The last record of a set that was run or skipped. ``sizes`` describes the bank that it ran on."""
 
     sizes: Sizes
     report: SetReport | None = None

@@ -23,7 +23,7 @@ from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.ports import free_ports
 
 
-class Bench(Protocol):
+class BankHandle(Protocol):
     """A bank on which test sets can run: a :class:`PrivateBank` or the site's live bank.
 
     ``backend`` is the connection through which the Print functions query it.
@@ -49,7 +49,7 @@ class PrivateBank:
         return await SetRunner(self._bank.topology, self._bank.secret, on_progress=on_progress).run(test_set)
 
     async def close(self) -> None:
-        """Stop the workers and delete their folder."""
+        """Stop the nodes and delete their folder."""
         await self._exit_stack.aclose()
 
 

@@ -51,7 +51,7 @@ class Actions:
         cut_off: nodes that no other node reaches.
         partners: accounts that each account has traded with.
         changes: each account's balance changes from this run's transfers.
-        away: nodes that are missing changes because of a fault, with its time and cause.
+        away: nodes that miss changes because of a fault, each with the time and kind of the fault.
         on_progress: called with a progress message while a long step runs.
     """
 
@@ -100,7 +100,7 @@ class Actions:
         call = self._client.submit(legs, deadline_s=order.deadline_s, keep=True)
         if order.background:
             self.named[order.as_] = self.named[""] = asyncio.ensure_future(call)
-            return "on its way"
+            return "sent"
         result = self.named[order.as_] = self.named[""] = self._record_changes(await call)
         return _check_outcome(
             result, [order.expect] if isinstance(order.expect, str) else order.expect, order.reason
@@ -117,7 +117,7 @@ class Actions:
         uncommitted = [result for result in results if result.outcome != COMMITTED]
         if uncommitted:
             raise UnexpectedError(
-                f"{len(uncommitted)} of {len(payers)} did not commit: {words_of(uncommitted[0])}"
+                f"{len(uncommitted)} of {len(payers)} did not commit: {describe_outcome(uncommitted[0])}"
             )
         slowest = max(result.latency_ms for result in results)
         return f"all {len(payers)} committed, the slowest in {slowest:.0f} ms"
@@ -195,7 +195,7 @@ class Actions:
         before, after = f"{plan.before_pct:.1f} %", f"{plan.predicted_pct:.1f} %"
         moved = f"{len(plan.moves)} accounts moved"
         return (
-            f"{moved}; {before} of the latest transfers, from which the plan was made, crossed clusters;"
+            f"{moved}; {before} of the recent transfers crossed clusters;"
             f" the plan predicts {after} from now on"
         )
 
@@ -336,7 +336,7 @@ class Actions:
             raise UnexpectedError(f"cluster {cluster} has no leader, so there is no {words}") from None
         followers = [member for member in living if member != leader]
         if role != "leader" and not followers:
-            raise UnexpectedError(f"cluster {cluster} has no follower that runs")
+            raise UnexpectedError(f"cluster {cluster} has no running follower")
         return [leader] if role == "leader" else followers[:1] if role == "follower" else followers
 
     async def filled(self, text: str) -> str:
@@ -363,8 +363,8 @@ async def until(holds: Callable[[], Awaitable[bool]]) -> None:
 def _check_outcome(result: TxResult, expect: list[str], reason: str) -> str:
     if result.outcome not in expect or (reason and result.reason != reason):
         wanted = " or ".join(expect) + (f", since {in_words(reason)}" if reason else "")
-        raise UnexpectedError(f"{words_of(result)}; expected: {wanted}")
-    return words_of(result)
+        raise UnexpectedError(f"{describe_outcome(result)}; expected: {wanted}")
+    return describe_outcome(result)
 
 
 def listed(numbers: Sequence[int]) -> str:
@@ -378,7 +378,7 @@ def _phrase(nodes: Sequence[NodeId], what: str) -> str:
     return f"{names(nodes)} {what.replace('was ', 'were ') if len(nodes) > 1 else what}"
 
 
-def words_of(result: TxResult) -> str:
+def describe_outcome(result: TxResult) -> str:
     """Describe the outcome of a transaction: its duration, its clusters, and why it failed."""
     clusters = sorted(set(result.clusters))
     where = (

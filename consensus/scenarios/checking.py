@@ -28,7 +28,7 @@ TRADE_MAX: Final = 20_000
 DEADLINE_S: Final = (0.1, 15.0)
 LEGS: Final = (2, 8)
 OUTCOMES: Final = ("committed", "aborted", "unknown", "refused")
-NONE_LEADS: Final = "none"
+NO_LEADER: Final = "none"
 """The answer to a question about the leader if the cluster has none."""
 SAME: Final = "same"
 ANOTHER: Final = "another"
@@ -37,9 +37,9 @@ FINAL: Final = "final"
 OPEN: Final = "open"
 """Broad answers about an outcome. ``final`` covers committed and aborted, and ``open`` covers the rest."""
 TOGETHER: Final = ("together", "apart")
-"""The answers to whether an account is in the same cluster as most of the accounts that it trades with."""
+"""The answers to the question whether an account shares a cluster with most of its trading partners."""
 THIS: Final = "it"
-"""The name by which a question about an outcome refers to the transfer of its own step."""
+"""In a question, ``outcome: it`` refers to the transfer of the same step."""
 _ROLES: Final = ("leader", "follower", "followers")
 _NODE: Final = re.compile(r"n(\d{1,4})|victims?|(\w+) of (\d{1,4})")
 
@@ -72,14 +72,14 @@ class Steps:
         yield from _text(("caption",), step.caption, TEXT_MAX)
         yield from self._placeholders(("caption",), step.caption)
         if len(step.why) > TEXT_MAX:
-            yield ("why",), f"a text may have {TEXT_MAX} characters, not {len(step.why)}"
+            yield ("why",), f"a text may have at most {TEXT_MAX} characters, not {len(step.why)}"
         try:
             action, value = step.action
         except ScenarioError as error:
             yield (), str(error)
             return
         if first and step.at_once:
-            yield ("at_once",), "the first step has none before it; leave at_once out"
+            yield ("at_once",), "the first step cannot have at_once, because no step precedes it"
         for account in accounts_of(step):
             if not 1 <= account <= self._bank.accounts:
                 yield (action,), f"there is no account {account}; there are 1 to {self._bank.accounts}"
@@ -112,7 +112,7 @@ class Steps:
     def _burst(self, value: Any) -> Iterator[Wrong]:
         payers = sum(last - first + 1 for first, last in value.from_)
         if any(last < first for first, last in value.from_) or not 1 <= payers <= PAYERS_MAX:
-            yield ("from",), f"give ranges [first, last] of 1 to {PAYERS_MAX} accounts together"
+            yield ("from",), f"give ranges [first, last] with 1 to {PAYERS_MAX} accounts in total"
         elif any(first <= value.to <= last for first, last in value.from_):
             yield ("to",), "an account cannot pay itself"
         yield from _number(("amount",), value.amount, 1, BALANCE_MAX)
@@ -134,7 +134,7 @@ class Steps:
 
     def _fault(self, value: Any) -> Iterator[Wrong]:
         if value.kind not in FAULTS:
-            yield ("kind",), f"{value.kind!r} is none of {', '.join(FAULTS)}"
+            yield ("kind",), f"{value.kind!r} is not one of {', '.join(FAULTS)}"
         elif value.kind in ("slow", "link"):
             yield from self._cluster(("from",), value.from_)
             yield from self._cluster(("to",), value.to)
@@ -161,7 +161,7 @@ class Steps:
         match = _NODE.fullmatch(node_spec)
         known = "n1 to n9, 'leader of 1', 'follower of 1', 'followers of 1' or 'victim'"
         if match is None or (match[2] and match[2] not in _ROLES):
-            yield where, f"{node_spec!r:.60} names no node; write {known}"
+            yield where, f"{node_spec!r:.60} is not a node; write {known}"
         elif match[1] and int(match[1]) not in self._bank.nodes:
             yield where, f"there is no node {node_spec}; there are n1 to n{CLUSTERS * NODES}"
         elif match[3]:
@@ -169,7 +169,7 @@ class Steps:
         elif node_spec.startswith("victim") and not self._has_victim:
             yield where, "no fault before this one has hit a node, so there is no victim"
         if single and node_spec.startswith("followers"):
-            yield where, "this is about one node: write 'follower of 1'"
+            yield where, "only one node is allowed here: write 'follower of 1'"
 
     # --- questions -------------------------------------------------------------------------
 
@@ -208,7 +208,7 @@ class Steps:
         possible: tuple[str, ...] | None = None
         if sought == "leader" and value.cluster in self._bank.cluster_by_id:
             members = self._bank.cluster_by_id[value.cluster].members
-            possible = (*(f"n{node}" for node in members), NONE_LEADS, SAME, ANOTHER)
+            possible = (*(f"n{node}" for node in members), NO_LEADER, SAME, ANOTHER)
         elif sought == "outcome":
             possible = (*OUTCOMES, FINAL, OPEN)
         elif sought == "home":
@@ -217,9 +217,9 @@ class Steps:
             possible = TOGETHER
         for choice in map(str, ask.choices):
             if possible is None and not re.fullmatch(r"\d{1,18}", choice):
-                yield ("choices",), f"{choice!r:.60} is no balance; write whole numbers"
+                yield ("choices",), f"{choice!r:.60} is not a balance; write whole numbers"
             elif possible is not None and choice not in possible:
-                yield ("choices",), f"{choice!r:.60} can never come true; write {', '.join(possible)}"
+                yield ("choices",), f"{choice!r:.60} is not a possible answer; write {', '.join(possible)}"
         labels = ask.choices.values() if isinstance(ask.choices, dict) else ()
         for label in labels:
             yield from _text(("choices",), label, TEXT_MAX)
@@ -238,4 +238,4 @@ def _number(where: tuple[str, ...], value: float, minimum: float, maximum: float
 def _outcomes(where: tuple[str, ...], expect: list[str]) -> Iterator[Wrong]:
     for outcome in expect:
         if outcome not in OUTCOMES:
-            yield where, f"{outcome!r:.40} is none of {', '.join(OUTCOMES)}"
+            yield where, f"{outcome!r:.40} is not one of {', '.join(OUTCOMES)}"

@@ -15,7 +15,7 @@ from consensus.supervisor.consistent_cut import take_cut
 async def check_bank(bank: TargetBank, fleet: AdminClient, killed: Iterable[NodeId]) -> list[dict[str, Any]]:
     """Clear all faults, restart the ``killed`` nodes, and run the checks.
 
-    Each result has the check's ``name``, whether it is ``ok``, and a description of what was ``hashes``.
+    Each result has the keys ``name``, ``ok`` and ``found``, which describes what the check found.
 
     Raises:
         TimeoutError: the bank did not become idle in time.

@@ -26,7 +26,7 @@ def misfit(scenario: Scenario, topology: Topology) -> str:
         clusters=CLUSTERS, nodes=NODES, accounts=scenario.accounts, balance=scenario.balance
     )
     if topology.initial_balance != scenario.balance:
-        return f"its accounts begin with {scenario.balance}, not {topology.initial_balance}"
+        return f"it needs an initial balance of {scenario.balance}, not {topology.initial_balance}"
     for cluster in written_for.clusters:
         actual = topology.cluster_by_id.get(cluster.id)
         if actual is None or len(actual.members) < NODES:

@@ -1,6 +1,6 @@
 """Collects the nodes' trace events while a scenario runs.
 
-:mod:`consensus.scenarios.questions` uses the elections, votes and decisions among them to explain answers.
+:mod:`consensus.scenarios.questions` uses the events about elections, votes and decisions to explain answers.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ def parse(data: bytes, name: str) -> Scenario:
         ScenarioError: the file has mistakes; the message has a line for each.
     """
     if len(data) > BYTES_MAX:
-        raise ScenarioError(f"{name}: a scenario may have {BYTES_MAX >> 10} KiB, not {len(data) >> 10}")
+        raise ScenarioError(f"{name}: the size limit is {BYTES_MAX >> 10} KiB, not {len(data) >> 10}")
     try:
         root = _compose(decoded(data))
         document = yaml.SafeLoader("").construct_document(root)
@@ -53,9 +53,9 @@ def parse(data: bytes, name: str) -> Scenario:
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         where = f", line {mark.line + 1}" if mark else ""
-        raise ScenarioError(f"{name}{where}: is no YAML: {error.problem or error.context}") from None
+        raise ScenarioError(f"{name}{where}: is not valid YAML: {error.problem or error.context}") from None
     except (yaml.YAMLError, ValueError) as error:  # an invalid date, or a character that YAML forbids
-        raise ScenarioError(f"{name}: is no YAML: {' '.join(str(error).split())}") from None
+        raise ScenarioError(f"{name}: is not valid YAML: {' '.join(str(error).split())}") from None
     errors: list[tuple[Path, str]] = []
     scenario = _scenario(document, errors)
     if errors or scenario is None:
@@ -72,7 +72,7 @@ class _Loader(yaml.SafeLoader):
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         if self.check_event(yaml.AliasEvent):
             mark = self.peek_event().start_mark  # type: ignore[no-untyped-call]
-            raise yaml.MarkedYAMLError(problem="write it out instead of an alias (*)", problem_mark=mark)
+            raise yaml.MarkedYAMLError(problem="aliases (*) are not allowed", problem_mark=mark)
         return super().compose_node(parent, index)
 
 
@@ -90,7 +90,7 @@ def _compose(text: str) -> yaml.Node:
             keys: set[str] = set()
             for key, value in node.value:
                 if not isinstance(key, yaml.ScalarNode) or key.value in keys:
-                    problem = "a key is one word, and appears only once"
+                    problem = "a key must be one word, and appear only once"
                     raise yaml.MarkedYAMLError(problem=problem, problem_mark=key.start_mark)
                 keys.add(key.value)
                 stack.append(value)
@@ -103,7 +103,7 @@ def _scenario(document: Any, errors: list[tuple[Path, str]]) -> Scenario | None:
     The result is only usable if no mistake was found.
     """
     if not isinstance(document, dict) or not isinstance(document.get("steps"), list):
-        errors.append(((), "a scenario has a title, an about and a list of steps"))
+        errors.append(((), "a scenario needs 'title', 'about' and a list of 'steps'"))
         return None
     without_steps = _convert({"next": FIRST, **document, "steps": []}, Scenario, (), errors)
     parts = [_convert(step, Step, ("steps", index), errors) for index, step in enumerate(document["steps"])]
@@ -130,10 +130,10 @@ def _convert(value: Any, kind: type[Any], where: Path, errors: list[tuple[Path, 
         if unknown:
             names = _allowed_keys(kind, inner)
             similar = difflib.get_close_matches(unknown[1], names, 1)
-            hint = f"did you mean {similar[0]!r}?" if similar else f"there are {', '.join(names)}"
+            hint = f"did you mean {similar[0]!r}?" if similar else f"the fields are {', '.join(names)}"
             text, inner = f"unknown field {unknown[1]!r:.60}; {hint}", (*inner, unknown[1])
         else:
-            text = text.replace("Object missing required field", "it lacks")
+            text = text.replace("Object missing required field", "missing field")
             text = re.sub(r"`(\w+)`", lambda match: _TYPES.get(match[1], match[0]), text)
             if text.endswith("got true or false"):
                 text += ": put words like yes, no and on in quotes"
@@ -151,7 +151,7 @@ def _error_path(text: str) -> Iterator[str | int]:
 
 
 def _allowed_keys(kind: type[Any], path: Path) -> list[str]:
-    """Keys that are allowed at ``path`` in a ``kind``."""
+    """The keys that are allowed at ``path`` inside the struct ``kind``."""
     part = next((_STRUCT_BY_KEY[name] for name in reversed(path) if name in _STRUCT_BY_KEY), kind)
     return list(part.__struct_encode_fields__)
 

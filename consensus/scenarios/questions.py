@@ -15,8 +15,8 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.errors import OperatorError
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
-from consensus.scenarios.actions import Actions, listed, words_of
-from consensus.scenarios.checking import ANOTHER, FINAL, NONE_LEADS, OPEN, SAME, THIS, TOGETHER
+from consensus.scenarios.actions import Actions, describe_outcome, listed
+from consensus.scenarios.checking import ANOTHER, FINAL, NO_LEADER, OPEN, SAME, THIS, TOGETHER
 from consensus.scenarios.observer import Event, ScenarioObserver, sentences
 from consensus.scenarios.steps import NAMED, Held, NewLeader, Place, Question, Step
 from consensus.trace.balances import names, why_balance
@@ -27,7 +27,7 @@ REPORTED_S: Final = 1.0
 OUTCOMES: Final = ("committed", "aborted")
 PARTNERS_MAX: Final = 8
 LABELS: Final = {
-    NONE_LEADS: "no node",
+    NO_LEADER: "no node",
     "committed": "it commits",
     "aborted": "it aborts",
     TOGETHER[0]: "in one cluster with most of them",
@@ -80,7 +80,7 @@ class Questions:
         self._admin = fleet
         self._observer = observer
         self._nodes: dict[str, NodeId] = {}
-        """Nodes that descriptions such as ``victim`` meant when the question was asked."""
+        """The node that each description, such as ``victim``, referred to when the question was asked."""
         self._leader_before: NodeId | None = None
 
     async def ask(self, ask: Question) -> Asked:
@@ -120,9 +120,9 @@ class Questions:
             members = self._actions.members(value.cluster)
             labels[SAME] = f"n{self._leader_before}, as now"
             labels[ANOTHER] = " or ".join(f"n{node}" for node in members if node != self._leader_before)
-            options = [SAME, ANOTHER, NONE_LEADS]
+            options = [SAME, ANOTHER, NO_LEADER]
         elif not options and sought == "leader":
-            options = [*(f"n{node}" for node in self._actions.members(value.cluster)), NONE_LEADS]
+            options = [*(f"n{node}" for node in self._actions.members(value.cluster)), NO_LEADER]
         elif not options and sought == "outcome":
             options = list(OUTCOMES)
         elif not options and sought == "home":
@@ -141,7 +141,7 @@ class Questions:
         try:
             truth, reason = await getattr(self, f"_{sought}")(value, since_us)
         except (TimeoutError, ConnectionError, OperatorError) as error:
-            truth, reason = "", f"The bank did not answer: {str(error) or 'time is up'}."
+            truth, reason = "", f"The bank did not answer: {str(error) or 'timed out'}."
         values = {choice.value for choice in asked.choices}
         if truth and truth not in values:
             truth = next((general for general in self._broader_choices(truth) if general in values), truth)
@@ -151,7 +151,7 @@ class Questions:
         return Answer(steps[0], steps[-1], asked.question, asked.choices, truth, label, reason)
 
     def _broader_choices(self, truth: str) -> tuple[str, ...]:
-        """The broader choices that may cover ``truth``, such as ``same`` or ``final``."""
+        """The less specific choices that include ``truth``. For example, ``final`` includes ``aborted``."""
         return (
             SAME if truth == f"n{self._leader_before}" else ANOTHER,
             FINAL if truth in OUTCOMES else OPEN,
@@ -166,7 +166,7 @@ class Questions:
     async def _leader(self, value: NewLeader, since_us: int) -> tuple[str, str]:
         leader = await self._leader_of(value.cluster)
         if leader is None:
-            return NONE_LEADS, "No node has the promises of a majority."
+            return NO_LEADER, "No node has the promises of a majority."
 
         def won(event: Event) -> bool:
             return bool(event["k"] == "paxos.leader" and event["n"] == event["leader"] == leader)
@@ -189,7 +189,11 @@ class Questions:
             event for event in events if event.get("tx") == key and event["k"] in ("tx.vote", "tx.decide")
         ]
         explanation = explained(result.reason or "") or explained(result.outcome)
-        parts = [sentences(votes), _sentence(words_of(result)), explanation and _sentence(explanation)]
+        parts = [
+            sentences(votes),
+            _sentence(describe_outcome(result)),
+            explanation and _sentence(explanation),
+        ]
         return result.outcome, " ".join(filter(None, parts))
 
     async def _balance(self, value: Held, since_us: int) -> tuple[str, str]:

@@ -40,7 +40,7 @@ class Watcher(Protocol):
         """Run a coroutine as a task of the watcher."""
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Add an event that no node reports."""
+        """Add an event that does not come from a node."""
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
         """Add the status and the events of a node's report."""
@@ -129,7 +129,7 @@ class BankRecording:
         self.start(work)
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Add an event that no node reports, with the current time."""
+        """Add an event that does not come from a node, with the current time."""
         self._add({"k": kind, "ts": _now_us(), **fields})
 
     def tell(self, kind: str, **fields: Any) -> None:

@@ -32,7 +32,7 @@ RESULT: Final = "→ "
 
 Each step is recorded as two ``mark`` events: its caption, and then its result.
 """
-SHOWN_MAX: Final = 3
+SNAPSHOT_ACCOUNTS_MAX: Final = 3
 """Maximum number of accounts whose balances are shown between steps."""
 
 
@@ -228,7 +228,10 @@ class _Run:
 
 
 async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, before: int) -> Look:
-    """Node states before step ``before``, with balances of the accounts in that step and the previous one."""
+    """Take a snapshot of the nodes just before the step with index ``before``.
+
+    It includes the balances of the accounts that this step and the previous one use.
+    """
     statuses = await admin.statuses(actions.living)
     leaders = set(leaders_in(statuses).values())
     states: dict[int, str] = {}
@@ -244,7 +247,7 @@ async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, be
             states[node] = "leader" if node in leaders else "follower"
     adjacent_steps = scenario.steps[max(0, before - 1) : before + 1]
     accounts = list(dict.fromkeys(account for step in adjacent_steps for account in accounts_of(step)))[
-        :SHOWN_MAX
+        :SNAPSHOT_ACCOUNTS_MAX
     ]
     balances = await actions.held(accounts) if accounts else {}
     nodes = {

@@ -17,8 +17,7 @@ FAULTS: Final = tuple(
         for name in (fault.name, fault.ended_by)
     )
 )
-"""The values allowed as a fault's ``kind``: each fault that scenarios support, and the action that clears it.
-"""
+"""The allowed values of a fault's ``kind``: the supported faults, and the actions that clear them."""
 FIRST: Final = "first-transfer"
 """The first scenario in the lists."""
 
@@ -66,7 +65,10 @@ class Legs(Strict, frozen=True):
 
 
 class Burst(Strict, frozen=True):
-    """All accounts in the ranges ``from`` pay ``to`` concurrently. A payment that hits a lock is retried."""
+    """Concurrent payments to the account ``to``, one from each account in the ranges ``from``.
+
+    A payment that hits a lock is retried.
+    """
 
     to: int
     from_: list[tuple[int, int]]
@@ -164,7 +166,8 @@ class Held(Strict, frozen=True):
 class Question(Strict, frozen=True):
     """A question before a step. The run looks up the true answer after the step.
 
-    Exactly one of the fields from ``leader`` to ``together`` must be set. It selects what is looked up.
+    Exactly one of ``leader``, ``outcome``, ``balance``, ``home`` and ``together`` must be set. That field
+    selects what is looked up.
 
     Attributes:
         question: the text; nodes in braces are replaced by their names.

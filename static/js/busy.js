@@ -1,5 +1,5 @@
 /**
- * Computes how often accounts were accessed shortly before a given state (see reducer.js), for the shard map.
+ * Computes recent account activity for the shard map, from a state of reducer.js.
  *
  * Trace events count accesses per bin, which is a range of adjacent accounts, and list the busiest accounts.
  * `state.heat` sums these counts in rows, one row per two seconds. All functions here are pure.

@@ -1,7 +1,7 @@
 /**
- * Rebuilds the events of a recording that was saved as a single HTML file. They are stored in columns, which compress
- * better, with `q` (sequence number) and `ts` (time) as differences from the previous event. `in_columns` in
- * bankweb/observatory/saved_page.py describes the format.
+ * Rebuilds the events of a recording that was saved as a single HTML file. The file stores them by column, which
+ * compresses better. `q` (sequence number) and `ts` (time) are stored as differences from the previous event.
+ * `in_columns` in bankweb/observatory/saved_page.py describes the format.
  */
 
 export function fromColumns({ tables, order }) {

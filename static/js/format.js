@@ -29,8 +29,8 @@ export const ballot = ([round, node]) => (round === 0 ? "–" : `(${round},${nod
 export const timeOfDay = (micros) => clock.format(new Date(micros / 1000));
 
 /**
- * Format a timestamp as the time of day, to the millisecond. If `source` is a simulated run, or a test set that the
- * judge ran against an external program, the result is the seconds since `start` instead.
+ * Format a timestamp as the time of day, to the millisecond. Two sources get the seconds since `start` instead: "sim"
+ * (a simulated run) and "judged" (a test run of an external program, such as a student's).
  */
 export function moment(micros, source = "live", start = 0) {
   if (["sim", "judged"].includes(source)) return `${((micros - start) / 1e6).toFixed(3)} s`;

@@ -1,6 +1,6 @@
 /**
- * The visitor's choice of how events are described: "plain" words, the terms of the university "course", or "paper"
- * (with a citation). The choice is saved in localStorage.
+ * The level of detail at which events are described: "plain" (brief), "course" (with an explanation for students) or
+ * "paper" (with a citation). The visitor chooses it. The choice is saved in localStorage.
  */
 
 import { findAll } from "./dom.js";

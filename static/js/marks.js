@@ -2,8 +2,8 @@
  * The marks on the time bar. A mark points to a notable trace event: a fault, a recovery, an election, a move of
  * accounts, a benchmark phase or a note. An event's `q` is its sequence number and `k` its kind.
  *
- * A "judged" recording shows a test set that was run against an external program. Its notes are the places where the
- * program lost a mark in the sense of a grade.
+ * A "judged" recording shows a test of an external program, such as a student's. Its notes point to the places where
+ * the program failed.
  */
 
 /** The class of mark for each kind of event. "mend" is the end of a fault. */
@@ -34,7 +34,10 @@ export function markOf(event) {
 /** The class of marks that the previous/next buttons jump to: elections, or notes in a judged recording. */
 export const landmarkOf = (state) => (state.src === "judged" ? "note" : "election");
 
-/** What the page calls the marks that `landmarkOf` selects. For a cluster of named external nodes it is "finding". */
+/**
+ * The page's word for the marks that `landmarkOf` selects. A failure of an external program is a "finding" if the
+ * recording has node names, and otherwise a "lost mark" (points lost in grading).
+ */
 export function landmarkWord(state) {
   if (landmarkOf(state) !== "note") return "election";
   return Object.values(state.clusters).some((cluster) => "names" in cluster) ? "finding" : "lost mark";
@@ -42,7 +45,7 @@ export function landmarkWord(state) {
 
 /** Older marks of one class are merged if they are this close, because a ten-minute bar cannot separate them. */
 const MERGED_US = 5_000_000;
-/** How many marks are kept for a recording, which may be hours long and does not grow. */
+/** How many marks are kept when a finished recording is played. It may be hours long. */
 export const RECORDED_MAX = 5_000;
 
 /**

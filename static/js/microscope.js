@@ -3,8 +3,7 @@
  * and what is visible at each point. parts/microscope.js draws the result.
  *
  * The functions are pure. Their input is the chart from waterfall(), which has a lane for the client and for each node.
- * Only the leader reports the client's request and its reply, so their travel time is unknown and a fixed one is
- * assumed.
+ * Clients report no events, so the travel time of the request and the reply is unknown. A fixed time is assumed.
  */
 
 import { MARKS } from "./waterfall.js";

@@ -118,8 +118,8 @@ export class Moves {
   }
 
   /**
-   * Jump to the previous (-1) or next (1) election or, in a recording made by the judge, to a place where the program
-   * failed.
+   * Jump to the previous (-1) or next (1) election. In a recorded test of an external program, jump to a failure of
+   * that program instead.
    */
   #jump(direction) {
     this.hold();

@@ -2,8 +2,8 @@
  * Computes the shard map for a state of reducer.js: which cluster owns each account, and how busy the account is.
  * Owners follow from each cluster's initial range of accounts plus later moves. An account's "home" is its first owner.
  *
- * In a large bank, adjacent accounts share one cell of the map. The cell shows the owner of its first account, as on
- * the map that the site computes for the running bank.
+ * In a large bank, adjacent accounts share one cell of the map. The cell shows the owner of its first account. The
+ * server's map of the running bank follows the same rule.
  */
 
 import { heatAt, nearOf, RECENT_S, startOf } from "./busy.js";
@@ -36,7 +36,7 @@ export class OwnersMap {
  *   moving: {account: number, from: number, to: number}[],
  *   away: {account: number, home: number, cluster: number}[], full: boolean}} `away` lists the accounts that are
  *   not at home. `full` is true if the state has reached its limit of moved accounts, so that `away` may be incomplete.
- *   `heat` counts, for each cell, the accesses to the `near` accounts around it in the last `recent_s` seconds.
+ *   `heat` has each cell's accesses in the last `recent_s` seconds, counted over a range of `near` accounts.
  */
 export function ownersAt(state, maxCells = CELLS_MAX) {
   const clusters = Object.values(state.clusters).map(({ id, first, last }) =>

@@ -29,7 +29,7 @@ export class Past {
     try {
       this.storage().setItem(this.key, JSON.stringify(what));
     } catch (error) {
-      console.info(`the next page begins without a past: ${error.message}`);
+      console.info(`the bank's progress could not be saved: ${error.message}`);
     }
   }
 
@@ -38,7 +38,7 @@ export class Past {
     try {
       return JSON.parse(this.storage().getItem(this.key) ?? "null");
     } catch (error) {
-      console.info(`this page begins without a past: ${error.message}`);
+      console.info(`the bank's saved progress could not be read: ${error.message}`);
       return null;
     }
   }

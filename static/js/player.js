@@ -103,8 +103,8 @@ export class Player {
   }
 
   /**
-   * Go to the next (1) or previous (-1) election or, in a recording made by the judge, to a place where the program
-   * failed. Returns false if there is none.
+   * Go to the next (1) or previous (-1) election. In a recorded test of an external program, go to a failure of that
+   * program instead. Returns false if there is none.
    */
   round(direction) {
     const wanted = landmarkOf(this.state);

@@ -5,7 +5,7 @@
 
 /** The prefix of a mark that holds a result. It must equal RESULT in consensus/scenarios/runner.py. */
 export const RESULT = "→ ";
-/** How long playback continues after a step's result, so that it can be read, before it skips to the next step. */
+/** After a step's result appears, playback continues for this long and then skips to the next step. */
 export const REST_US = 3_000_000;
 /** Minimum wall-clock time for which each step is shown. */
 export const READ_MS = 3_000;

@@ -145,8 +145,8 @@ function onLeader(draft, event) {
 }
 
 /**
- * Put a leader's own `paxos.leader` event in the feed, replacing a follower's report of the same ballot, which has
- * fewer fields.
+ * Put a leader's own `paxos.leader` event in the feed. If a follower reported the same ballot first, its less detailed
+ * event is replaced.
  */
 function preferLeadersReport(draft, event) {
   const feed = draft.part("feed");

@@ -49,6 +49,6 @@ const site = unpacked().then((contents) => new SavedSite(contents));
 globalThis.fetch = async (address) => {
   const body = (await site).answer(new URL(address, "https://saved.invalid/"));
   return body === undefined
-    ? Response.json({ detail: "a saved page has no site to ask" }, { status: 404 })
+    ? Response.json({ detail: "not available in a saved page" }, { status: 404 })
     : { ok: true, status: 200, json: async () => body };
 };

@@ -41,14 +41,14 @@ export function stateWord(state, node) {
 }
 
 /**
- * How many chosen slots a node has not applied. This includes slots that the node may not know are chosen, so that the
- * numbers on a page add up.
+ * How many chosen slots a node has not applied. It is measured against the cluster's watermark, which the node may not
+ * know yet, so that it matches the other numbers on the page.
  */
 export function lagOf(state, node) {
   return Math.max(node.lag, (state.clusters[node.cluster]?.watermark ?? 0) - node.applied);
 }
 
-/** Whether a node is up and exchanges messages with more than half of its cluster, itself included, as far as is known. */
+/** Whether a node is up and, judging by the known faults, can reach a majority of its cluster (itself included). */
 function reachesMajority(state, node) {
   const members = Object.values(state.nodes).filter(({ cluster }) => cluster === node.cluster);
   const isCut = ({ id }) => [faultOf(state, node.id, id), faultOf(state, id, node.id)].includes("cut");
@@ -209,8 +209,9 @@ export function rangeWords(state, { id, first, last }) {
 const NEWS_US = 30_000_000;
 
 /**
- * The id of the leader whose silence caused the election `view`, one of the cluster's ballots `views`. Returns 0 if
- * that is unknown, or if the most recent leader before the election was a different node.
+ * The id of the leader whose missing heartbeats caused an election. `views` has an entry for each of the cluster's
+ * ballots, and `view` is the entry of this election. Returns 0 if the candidate blamed no node, or blamed one that was
+ * not the most recent leader.
  */
 export function silentBefore(views, view) {
   const before = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);

@@ -114,7 +114,7 @@ function startLive(path, narrate) {
     // The header shows how many events were skipped.
     gap: (frame) => store.gap(frame),
   });
-  store.hear((events) => moves.marks.add(events));
+  store.onEvents((events) => moves.marks.add(events));
   const announce = startAnnouncements(narrate);
   store.subscribe((view) => {
     showBadge(store, live);
@@ -146,7 +146,8 @@ async function startReplay(base, narrate) {
   find("[data-live=where]").textContent = "Loading…";
   startExports(store);
   const { told: metadata, recorded } = await Recorded.open(base);
-  // Do not autoplay a recording made by the judge: it opens at the first failure and often lasts under a second.
+  // Do not autoplay a recorded test of an external program: it opens at the first failure and often lasts under a
+  // second.
   const isToPlay = new URLSearchParams(location.search).get("play") === "1" && metadata.src !== "judged";
   const asked = numberOf(new URLSearchParams(location.search), "t") ?? metadata.opens ?? metadata.start;
   const time = Math.max(metadata.start, Math.min(metadata.end, asked));
@@ -183,7 +184,7 @@ async function takePicture() {
     // Rarely needed, so loaded on demand.
     const { savePicture } = await import("bank/parts/picture.js");
     await savePicture(`paxos-bank-${page}`);
-    toast("The picture is among your downloads.", "good");
+    toast("The picture was downloaded.", "good");
   } catch (error) {
     toast(`No picture: ${error.message}`, "bad");
   }
@@ -237,7 +238,7 @@ async function start() {
     });
   }
   const why = new Why(store, narrate, moment ?? "/");
-  levelListeners.push(() => why.retell(), store.wake);
+  levelListeners.push(() => why.redrawText(), store.wake);
   startLevels(() => levelListeners.forEach((listener) => listener()));
   // The header and the time bar have room for only one line, so they always use the plain level of detail.
   const briefly = (event) => narrate(event, "plain");

@@ -64,8 +64,9 @@ function messagesOfSlot(messages, { s: slot, at }) {
 }
 
 /**
- * Whether the receiver may have learned from this message that `slot` is chosen. The message must report the slot as
- * chosen (`w` is the sender's last chosen slot) and arrive no later than the receiver marked it so.
+ * Whether the receiver may have learned from this message that `slot` is chosen. Two things must hold: the message
+ * covers the slot (`w` is the sender's last chosen slot), and it had arrived when the receiver marked the slot as
+ * chosen.
  */
 function isNotice(message, slot, cell) {
   const isCommit = message.m === "commit" || message.m === "heartbeat";

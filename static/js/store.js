@@ -81,7 +81,7 @@ export class Store {
   }
 
   /** Calls `listener(events)` for each batch that comes in, held or not; returns an unsubscribe function. */
-  hear(listener) {
+  onEvents(listener) {
     this.eventListeners.add(listener);
     return () => this.eventListeners.delete(listener);
   }

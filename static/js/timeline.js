@@ -1,7 +1,7 @@
 /**
  * The playback position of a view that is paused or replaying, and the ways to move it: seek, step and play.
  *
- * Only one stretch of the run, a contiguous range of its events, is in memory at a time, in a Player. Other stretches
+ * A "stretch" is a contiguous range of the run's events. One stretch at a time is in memory, in a Player. The others
  * are fetched from a Source on demand. This module uses neither the DOM nor REST directly.
  */
 
@@ -116,8 +116,8 @@ export class Timeline {
   }
 
   /**
-   * Go to the previous (-1) or next (1) election or, in a recording made by the judge, to a place where the program
-   * failed. `marks` (marks.js) is searched if the stretch has none. Resolves to false if nothing is found.
+   * Go to the previous (-1) or next (1) election. In a recorded test of an external program, go to a failure of that
+   * program instead. `marks` (marks.js) is searched if the stretch has none. Resolves to false if nothing is found.
    */
   async round(direction, marks = null) {
     this.playing = false;

@@ -19,7 +19,7 @@ export function eventsOf(view, cluster) {
   return events;
 }
 
-const FAILED = "came to nothing";
+const FAILED = "failed";
 
 /** How a ballot ended, in a word. */
 export function endOf(view, views) {

@@ -64,7 +64,7 @@ function isRow(event, _, events) {
 }
 
 /**
- * Whether an event is a yes vote after another cluster has refused. This happens because they are asked in parallel.
+ * Whether an event is a yes vote cast after another cluster refused. Clusters vote in parallel, so this can happen.
  */
 function isLate(event, events) {
   const isRefusal = (other) => other.yes === false || other.outcome === "aborted";

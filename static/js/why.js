@@ -62,7 +62,7 @@ function whyNoMajority(view, cluster) {
   return {
     title: `Why does cluster ${cluster} decide nothing?`,
     links: [
-      words(view.ts, `Each decision needs a majority, ${majority} of its ${members.length} nodes, and fewer are up and reach each other`),
+      words(view.ts, `Each decision needs a majority, ${majority} of its ${members.length} nodes, but fewer are up and connected`),
       ...gone.flatMap(({ id }) => whyGone(view, id, view.ts)),
     ],
   };
@@ -96,7 +96,7 @@ export function whyStood(view, cluster, b) {
   const links = [{ event: stood }];
   if (silent) {
     const causes = whyGone(view, silent, found.ts);
-    links.push(...(causes.length ? causes : [words(found.ts, `n${silent} was running, as far as is remembered here, and yet silent: its machine was busy, or its connection slow`)]));
+    links.push(...(causes.length ? causes : [words(found.ts, `n${silent} was silent, although this page knows of no fault: its machine was busy, or its connection slow`)]));
   }
   return links;
 }
@@ -149,7 +149,7 @@ export function whySlot(view, cluster, number) {
   const group = view.paxos[cluster];
   const again = group.views.findLast((one) => one.again.includes(number));
   links.push(words(slot.ts, again
-    ? `n${again.n} proposed it again in ballot ${ballot(again.b)}, because a promise carried it: it may have been chosen before`
+    ? `n${again.n} proposed it again in ballot ${ballot(again.b)}, because a promise reported it: it may have been chosen before`
     : `n${slot.b[1]} proposed it: it led with ballot ${ballot(slot.b)}`));
   const found = ballotEntry(view, cluster, slot.b);
   if (found) links.push(...whyStood(view, cluster, slot.b));

@@ -97,7 +97,7 @@ def test_every_field_arrives_in_the_run_and_its_results_are_taken_along(visit: V
     expect(page.locator(".page-head")).to_contain_text("every field")
     assert parameters(visitor) == dict((*TYPED.values(), *CHOSEN.values()))
 
-    page.get_by_text("Run it again from outside").click()
+    page.get_by_text("Run it from a shell or a program").click()
     for name, words in (("curl", '"transactions": 300'), ("Python", "'zipf'"), ("Shell", "--skewness 1.1")):
         page.locator("figure.snippet").filter(has=page.get_by_text(name, exact=True)).get_by_role(
             "button"
@@ -212,7 +212,7 @@ def test_a_file_is_looked_at_and_replayed(visit: Visit) -> None:
     choose(page, "workloada", "recordcount=70\noperationcount=900\nreadproportion=1\nupdateproportion=0\n")
     expect(page.locator("#plan")).to_contain_text("until 900 have ended. All of them read a balance.")
     expect(page.get_by_label("Operations", exact=True)).to_have_attribute("placeholder", "900")
-    page.get_by_role("button", name="Leave the file out").click()
+    page.get_by_role("button", name="Remove the file").click()
     expect(page.locator("#plan-file")).not_to_contain_text("workloada")
     assert page.get_by_label("Accounts", exact=True).input_value() == "60"
 

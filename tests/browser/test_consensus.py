@@ -132,7 +132,7 @@ def test_an_election_tells_who_stood_why_and_what_led_to_what(visit: Visit, axe:
     page.locator("[data-spacetime=frame]").focus()
     page.keyboard.press("End")
     said = page.locator("[data-spacetime=said]")
-    expect(said).to_contain_text(re.compile(r"NEW-VIEW.*Led to by [1-9]\d* other messages"))
+    expect(said).to_contain_text(re.compile(r"NEW-VIEW.*Messages that led to it: [1-9]\d*"))
     expect(picture.locator("[data-cone=past].st-promise")).not_to_have_count(0)
     page.keyboard.press("Escape")
     expect(picture).not_to_have_attribute("data-lit", re.compile(""))
@@ -245,17 +245,17 @@ def test_too_many_slots_are_a_strip_until_the_view_stands_still(visit: Visit, ax
     expect(grid).to_be_visible()
     page.get_by_text("The grid as a table").click()
     expect(page.locator("[data-grid=rows]")).to_contain_text("accepted (1,1)")
-    expect(page.get_by_text("slots between these are not drawn")).to_be_visible()
+    expect(page.get_by_text("slots are left out at the dotted lines")).to_be_visible()
     page.get_by_role("button", name="Play", exact=True).click()
     expect(busy).to_be_visible()
-    expect(page.get_by_role("img", name=re.compile("as a strip; hold the view"))).to_be_visible()
-    page.get_by_role("button", name="Hold the view").click()
+    expect(page.get_by_role("img", name=re.compile("as a strip; pause the view"))).to_be_visible()
+    page.get_by_role("button", name="Freeze the view").click()
     expect(busy).to_be_hidden()
     expect(grid).to_be_visible()
     assert grave(page, axe) == []
 
     address = page.url
-    shown = page.get_by_role("region", name="Recording on view")
+    shown = page.get_by_role("region", name="The recording shown")
     with page.expect_download() as download:
         shown.get_by_role("link", name="Download").click()
     assert told["id"] in download.value.suggested_filename

@@ -28,7 +28,7 @@ def test_fail_the_leader_and_send_again(visit: Visit) -> None:
     leader.click()
     page.locator(f"#node-{old}").get_by_role("button", name="Fail").click()
     expect(page.locator(f"[data-node='{old}']")).to_have_attribute("data-state", "failed")
-    expect(page.get_by_label("Faults in force")).to_contain_text(f"n{old} failed")
+    expect(page.get_by_label("Active faults")).to_contain_text(f"n{old} failed")
 
     new = cluster.locator(f"[data-node][data-lead]:not([data-node='{old}'])")
     expect(new).to_have_count(1)
@@ -50,7 +50,7 @@ def test_fail_the_leader_and_send_again(visit: Visit) -> None:
 
     applied = int(new.locator("[data-f=applied]").inner_text().replace(",", ""))
     page.get_by_role("button", name="Heal everything").click()
-    expect(page.get_by_label("Faults in force")).to_be_hidden()
+    expect(page.get_by_label("Active faults")).to_be_hidden()
     expect(page.locator(f"[data-node='{old}']")).to_have_attribute("data-state", "up")
     page.wait_for_function(CAUGHT_UP, arg=[old, applied])
 

@@ -56,7 +56,7 @@ def test_a_first_visit(visit: Visit) -> None:
     page.get_by_role("link", name="Cluster", exact=True).click()
     page.locator("#live[data-link=live]").wait_for()
     expect(cluster.locator(f"[data-node='{number}'][data-lead]")).to_have_count(1)
-    page.get_by_role("button", name="Election before").click()
+    page.get_by_role("button", name="Previous election").click()
     expect(page.locator("#held")).to_contain_text("View paused, bank running")
     # On a loaded machine other clusters may have had elections since; they are in the feed as well.
     elected = page.locator("[data-feed-list] [data-kind='paxos.leader']").filter(has_text=f"n{number} leads")

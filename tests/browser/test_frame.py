@@ -92,7 +92,7 @@ def test_keys_and_buttons_move_the_view_and_tell_of_themselves(visit: Visit) -> 
     expect(held).to_be_hidden()
     page.get_by_role("button", name="Keyboard shortcuts").click()
     shortcuts = page.get_by_role("dialog", name="Keyboard shortcuts")
-    expect(shortcuts).to_contain_text("Election before, next election")
+    expect(shortcuts).to_contain_text("Previous election, next election")
     shortcuts.get_by_role("button", name="Close").click()
     expect(shortcuts).to_be_hidden()
 

@@ -40,7 +40,7 @@ def test_a_simulated_run_is_judged_and_played_in_the_same_viewer(visit: Visit, a
 def test_a_schedule_that_is_none_is_explained_at_its_field(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live("/lab/")
-    page.get_by_text("Say yourself what fails, and when").click()
+    page.get_by_text("Choose the faults and their times").click()
     page.get_by_label("Faults, each with its time (JSON)").fill('[{"at_us": 5, "kind": "flood"}]')
     page.get_by_role("button", name="Simulate", exact=True).click()
     expect(page.get_by_role("alert")).to_contain_text("unknown kind 'flood'")
@@ -66,7 +66,7 @@ def test_a_real_bank_is_broken_and_judged(visit: Visit, axe: str) -> None:
     assert grave(page, axe) == []
 
 
-def start(page: Page, title: str, where: str = "Start on a bank of its own") -> None:
+def start(page: Page, title: str, where: str = "Start on a private bank") -> None:
     """Begin a scenario from the list on the page."""
     page.get_by_role("link", name=title, exact=True).click()
     page.get_by_role("button", name=where).click()

@@ -30,7 +30,7 @@ def test_signing_out_in_another_tab_is_explained_and_signing_in_leads_back(visit
         other.goto(visitor.site)
         other.get_by_role("button", name="You are on").click()
         other.get_by_role("button", name="Sign out").click()
-        expect(notice).to_contain_text("Nothing new comes to this page")
+        expect(notice).to_contain_text("This page no longer updates")
         expect(page.locator("[data-live=mode]")).to_have_text("SIGNED OUT")
         if way == ways[0]:
             assert grave(page, axe) == []

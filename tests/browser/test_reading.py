@@ -39,6 +39,6 @@ def test_a_file_that_takes_long_to_read(visit: Visit) -> None:
     until = time.monotonic() + 20
     while not shown and time.monotonic() < until:
         page.wait_for_timeout(50)
-    assert "The site reads what was sent" in shown[0]
+    assert "The site is reading the upload" in shown[0]
     held[0].continue_()
     expect(page.get_by_role("heading", name="mine.csv")).to_be_visible()

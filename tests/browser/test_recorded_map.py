@@ -57,7 +57,7 @@ def test_accounts_move_on_the_map_of_a_recording(visit: Visit, axe: str, tmp_pat
     canvas = page.locator("[data-map=canvas]")
 
     def shows(away: int, moving: int, c1: int, c2: int) -> None:
-        words = rf"120 accounts at this moment: C1 {c1}, C2 {c2}\. {away} away .* {moving} on their way"
+        words = rf"120 accounts at this moment: C1 {c1}, C2 {c2}\. {away} outside .* {moving} moving"
         expect(canvas).to_have_attribute("aria-label", re.compile(words))
 
     def colour(account: int) -> str:
@@ -66,7 +66,7 @@ def test_accounts_move_on_the_map_of_a_recording(visit: Visit, axe: str, tmp_pat
     shows(away=0, moving=0, c1=60, c2=60)
     first, second = colour(7), colour(110)
     assert first != second
-    on = page.get_by_role("button", name="One event on")
+    on = page.get_by_role("button", name="One event forward")
     on.click()
     shows(away=1, moving=0, c1=61, c2=59)
     on.click()
@@ -79,8 +79,8 @@ def test_accounts_move_on_the_map_of_a_recording(visit: Visit, axe: str, tmp_pat
     canvas.focus()
     for _ in range(7):
         page.keyboard.press("ArrowRight")
-    expect(page.locator("#map-cursor")).to_have_text("Account 7: C2, whose first home is C1.")
-    page.get_by_text("3 away from their first home").click()
+    expect(page.locator("#map-cursor")).to_have_text("Account 7: C2, originally in C1.")
+    page.get_by_text("3 outside their original cluster").click()
     expect(page.locator("[data-map=away] tr")).to_have_text(
         [re.compile(words) for words in ("^7C1C2", "^8", "^100C2C1")]
     )
@@ -109,7 +109,7 @@ def busy(page: Page) -> None:
     canvas = page.locator("[data-map=canvas]")
     for _ in range(8):
         canvas.press("ArrowRight")
-    said = "Account 8: C2, whose first home is C1, 40 accesses to the 2 accounts around it in the last 10 s."
+    said = "Account 8: C2, originally in C1, 40 accesses to the 2 accounts around it in the last 10 s."
     expect(page.locator("#map-cursor")).to_have_text(said)
 
 
@@ -120,6 +120,6 @@ def held(page: Page) -> None:
     legend = page.locator("[data-map=legend]")
     expect(legend).to_contain_text("the stronger the colour, the busier")
     page.keyboard.press("Space")
-    expect(legend).to_contain_text("C1 3,000, C2 3,000, C3 3,000; at the moment on view")
+    expect(legend).to_contain_text("C1 3,000, C2 3,000, C3 3,000; at the time shown")
     page.keyboard.press("l")
     expect(legend).to_contain_text("the stronger the colour, the busier")

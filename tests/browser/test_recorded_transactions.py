@@ -55,7 +55,7 @@ def test_a_transaction_of_a_recording_is_found_and_played_in_slow_motion(visit: 
     expect(page.get_by_role("img", name=re.compile("^Waterfall"))).to_have_count(0)
     expect(page).not_to_have_url(re.compile("tx="))
     page.get_by_label("Outcome").select_option("unknown")
-    expect(page.locator("[data-recorded-said]")).to_contain_text("fits the filter")
+    expect(page.locator("[data-recorded-said]")).to_contain_text("matches the filter")
 
 
 def followed(page: Page) -> None:
@@ -80,12 +80,12 @@ def play_and_go_there(page: Page) -> None:
     page.get_by_role("combobox", name="Speed").select_option("4×")
     page.get_by_role("group", name=re.compile("^Waterfall; the arrow keys")).press("ArrowRight")
     expect(said).to_contain_text("Step 1 of")
-    page.get_by_role("button", name="Step on").click()
+    page.get_by_role("button", name="Step forward").click()
     expect(said).to_contain_text("Step 2 of")
     page.get_by_role("button", name="Step back").click()
     expect(said).to_contain_text("Step 1 of")
     # The recording's own clock goes to the moment, and the waterfall stands where it does.
-    page.get_by_role("button", name="Go there in time").click()
+    page.get_by_role("button", name="Jump to this moment").click()
     expect(said).to_contain_text("Step 1 of")
     page.locator("[data-recorded-rows] tr a").first.click()
     expect(page.locator("[data-at]")).to_contain_text(
@@ -120,7 +120,7 @@ def test_a_long_list_goes_on_where_it_ended(visit: Visit, tmp_path: Path) -> Non
     page.get_by_role("button", name="Older transactions").click()
     expect(rows).to_have_count(60)
     expect(page.get_by_role("button", name="Older transactions")).to_be_hidden()
-    page.get_by_label("ambient ones, too").uncheck()
+    page.get_by_label("include ambient traffic").uncheck()
     expect(rows).to_have_count(50)
     page.get_by_role("button", name="Older transactions").click()
     expect(rows).to_have_count(54)

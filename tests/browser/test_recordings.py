@@ -168,7 +168,7 @@ def test_a_recording_is_reached_and_left_by_its_links(visit: Visit, tmp_path: Pa
     opened(page)
     expect(page.locator("[data-node]")).to_have_count(9)
 
-    shown = page.get_by_role("region", name="Recording on view")
+    shown = page.get_by_role("region", name="The recording shown")
     with page.expect_download() as download:
         shown.get_by_role("link", name="Download").click()
     assert download.value.suggested_filename.startswith(name)

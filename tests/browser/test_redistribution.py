@@ -124,7 +124,7 @@ def _see_what_it_brought(page: Page) -> None:
     expect(page.locator("[data-graph=text]")).to_contain_text("After")
     course = page.locator("[data-course]")
     expect(course).to_have_attribute(
-        "aria-label", re.compile(r"^After [1-9]\d* moves \d{1,2}\.\d % of what was cut")
+        "aria-label", re.compile(r"^After [1-9]\d* moves \d{1,2}\.\d % of the initial cut")
     )
     page.get_by_role("button", name="Play the moves").click()
 
@@ -201,7 +201,7 @@ def _ask_why_and_read_the_charts(page: Page) -> None:
     partner.click()
     expect(page).to_have_url(re.compile(rf"/accounts/{account}/$"))
     page.goto(f"/accounts/{moved}/")
-    page.get_by_role("link", name="Why, in figures").click()
+    page.get_by_role("link", name="Why it moved").click()
     why.get_by_role("link", name="the moment on the map").click()
     expect(page.locator("#held")).to_contain_text("View paused, bank running")
     expect(page.locator("#map-cursor")).to_contain_text(f"Account {moved}: ")
@@ -221,7 +221,7 @@ def _take_back_in_steps(visitor: Visitor) -> None:
 
     cut()
     page.get_by_role("button", name="Take it back").click()
-    expect(page.locator(".page-head")).to_contain_text("takes back")
+    expect(page.locator(".page-head")).to_contain_text("undoes")
     back = page.url
     page.get_by_role("link", name="Shard map").click()
     page.locator("[data-moves=ends] a").first.click()
@@ -229,7 +229,7 @@ def _take_back_in_steps(visitor: Visitor) -> None:
     page.locator("#why").get_by_role("link").first.click()
     expect(page).to_have_url(re.compile(re.escape(done)))
     page.goto("/redistributions/")
-    page.get_by_role("link", name="One is under way").click()
+    page.get_by_role("link", name="One is in progress").click()
     expect(page).to_have_url(back)
     tag = page.locator("#state .tag").first
     page.locator("#state").get_by_role("button", name="Pause").click()

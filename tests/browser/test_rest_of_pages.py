@@ -36,7 +36,7 @@ def test_the_help_page_leads_on(visit: Visit) -> None:
         expect(page).to_have_url(re.compile(re.escape(address)))
         expect(page.locator("h1, h2").first).to_be_attached()
     page.goto("/help/")
-    page.get_by_text("Errors of REST").click()
+    page.get_by_text("REST error codes").click()
     expect(page.get_by_text("The body is not JSON")).to_be_visible()
     with page.expect_download() as schema:
         page.get_by_role("link", name="OpenAPI schema").click()
@@ -124,7 +124,7 @@ def _follow_a_transfer_of_a_scenario(page: Page, account: int) -> None:
     page.locator("main a[href$='#steps']").first.click()
     expect(page.locator("#steps")).to_be_visible()
     page.goto(address)
-    page.get_by_role("link", name="All that it has").click()
+    page.get_by_role("link", name="Open the recording").click()
     page.locator("body[data-replay-ready]").wait_for()
     page.locator(".node[data-node='1']").click()
     drawer = page.locator("#node-1")
@@ -156,7 +156,7 @@ def test_a_queued_scenario_leads_to_the_one_before_it_and_can_stop_it(visit: Vis
 
 def test_a_scenario_on_its_own_bank_leads_to_its_steps_and_its_command(visit: Visit) -> None:
     page = visit().live("/lab/scenarios/first-transfer/")
-    page.get_by_role("button", name="Start on a bank of its own").click()
+    page.get_by_role("button", name="Start on a private bank").click()
     panel = page.locator("#scenario-panel")
     panel.get_by_role("button", name="Run the rest by itself").click(timeout=60_000)
     expect(panel.locator(".tag").first).to_have_text("all went as expected", timeout=60_000)

@@ -59,7 +59,7 @@ def test_the_first_page_leads_to_answers_and_to_any_account(visit: Visit) -> Non
     for question in (
         "Why did a transfer abort?",
         "Why did an account move?",
-        "Why does one node show another balance?",
+        "Why does one node show a different balance?",
         "Why does the bank go on when a leader dies?",
     ):
         page.get_by_role("link", name=question).click()

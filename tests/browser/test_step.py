@@ -53,7 +53,7 @@ def test_each_rule_is_broken_by_hand_at_par_and_then_holds(
             make(page, move)
             expect(page.locator(".step-turns a")).to_have_count(number)
         expect(page.locator("#goal-title")).to_have_text("Broken")
-        expect(page.locator("#goal-title + .tag")).to_have_text(f"{rule.par} moves, fewest {rule.par}")
+        expect(page.locator("#goal-title + .tag")).to_have_text(f"{rule.par} moves, best possible {rule.par}")
         broken = page.url
         page.get_by_role("link", name="The same moves with the rule on").click()
         expect(page.locator("#goal-title")).to_have_text("Here the rule stops it")
@@ -133,7 +133,7 @@ def test_a_failed_run_is_taken_on_by_keyboard_from_the_event_before(
     visitor = visit()
     page = visitor.page
     page.goto(f"{visitor.origin}/lab/{number}/")
-    page.get_by_role("link", name="Open it a step before").click()
+    page.get_by_role("link", name="Open it just before the failure").click()
     title = page.locator("#goal-title")
     expect(title).to_have_text("Seed 1, one event before it fails")
     before = page.get_by_text("State ").inner_text()

@@ -100,7 +100,7 @@ def test_a_file_runs_on_the_bank_on_show_and_gives_it_back(visit: Visit) -> None
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "shown.csv", "mimeType": "text/csv", "buffer": CSV.encode()}
     )
-    balance = page.get_by_label("Balance at first")
+    balance = page.get_by_label("Initial balance")
     balance.fill("0")
     assert balance.evaluate("field => field.checkValidity()")
     balance.fill("7")
@@ -128,7 +128,7 @@ def test_a_file_runs_on_the_bank_on_show_and_gives_it_back(visit: Visit) -> None
     page.locator("#set-1 a.account").first.click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("Account")
     page.go_back()
-    page.get_by_role("button", name="Give the bank back").click()
+    page.get_by_role("button", name="Release the bank").click()
     expect(taken).to_be_hidden()
     page.goto("/testsets/")
     page.get_by_role("link", name="The course's report form").click()

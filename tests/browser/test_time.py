@@ -39,9 +39,9 @@ def walked(page: Page) -> None:
 
     here = where.inner_text()
     moved("One event back")
-    assert moved("One event on") == here
-    first = moved("Election before")
-    moved("Election before")
+    assert moved("One event forward") == here
+    first = moved("Previous election")
+    moved("Previous election")
     assert moved("Next election") == first
     page.keyboard.press("[")
     expect(where).not_to_have_text(first)

@@ -33,7 +33,7 @@ def test_a_file_that_is_too_large_stays_in_the_browser(visit: Visit, large: Path
     page.on("request", lambda request: sent.append(request) if request.method == "POST" else None)
     field.set_input_files(large)
     said = field.evaluate("field => field.validationMessage")
-    assert said == "large.csv has 50 MB; choose one of at most 4.0 MB."
+    assert said == "large.csv is 50 MB; choose one of at most 4.0 MB."
     page.get_by_role("button", name="Upload" if address == "/testsets/" else "Run", exact=True).click()
     assert sent == []
     field.set_input_files([])

@@ -28,7 +28,9 @@ def test_a_transfer_across_clusters_is_followed_to_its_waterfall(visit: Visit, a
     page = visit().live("/transactions/")
     fill(page, "801", "3801", "2")
     expect(page.locator("[data-preview]")).to_have_text(
-        re.compile(r"^Clusters 1 and 2 must both agree: n\d asks, n\d takes part \(two-phase commit\)\.$")
+        re.compile(
+            r"^Clusters 1 and 2 must both agree: n\d coordinates, n\d takes part \(two-phase commit\)\.$"
+        )
     )
     sent(page, "801", "3801", "2")
     expect(page.get_by_role("heading", level=1)).to_contain_text("2 from account 801 to 3801")
@@ -68,7 +70,7 @@ def steps_are_gone_through_by_key_button_and_click(page: Page) -> None:
     expect(said).to_contain_text(
         re.compile(r"Step 1 of \d+, 0.00 ms: Transfer of 2 from 801 to 3801 arrived")
     )
-    page.get_by_role("button", name="Step on").click()
+    page.get_by_role("button", name="Step forward").click()
     expect(said).to_contain_text("Step 2 of")
     rows = page.locator("[data-waterfall-rows] tr")
     expect(rows.nth(1)).to_have_attribute("aria-current", "step")
@@ -79,7 +81,7 @@ def steps_are_gone_through_by_key_button_and_click(page: Page) -> None:
     page.get_by_role("button", name="Step back").click()
     expect(said).to_contain_text("Step 2 of")
     # The time bar goes to the moment, and the waterfall stands where the bar does.
-    page.get_by_role("button", name="Go there in time").click()
+    page.get_by_role("button", name="Jump to this moment").click()
     expect(page.locator("#held")).to_contain_text("View paused, bank running")
     expect(said).to_contain_text("Step 1 of")
     page.keyboard.press("l")

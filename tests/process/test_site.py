@@ -76,14 +76,14 @@ def test_in_the_background(tmp_path: Path) -> None:
         return result.returncode, result.stdout + result.stderr
 
     start = ("start", "--port", str(port), "--clusters", "1", "--nodes", "1")
-    assert background("status") == (3, "nothing runs\n")
+    assert background("status") == (3, "not running\n")
     status, said = background(*start)
     assert (status, said.startswith("started (process ")) == (0, True), said
     try:
         url = DataFolder(data).url_path.read_text(encoding="utf-8").strip()
         assert url.startswith(f"http://127.0.0.1:{port}/?token=")
         assert said.endswith(f": {url}\n")
-        assert background(*start) == (0, said.replace("started (", "running already ("))
+        assert background(*start) == (0, said.replace("started (", "already running ("))
         status, told = background("status")
         assert (status, [line.split()[:3] for line in told.splitlines()[1:]]) == (
             0,
@@ -93,9 +93,9 @@ def test_in_the_background(tmp_path: Path) -> None:
         assert pid is not None
         os.kill(pid, signal.SIGKILL)
         until(lambda: not lives(pid), "the supervisor is gone")
-        assert background("status") == (3, "nothing runs\n")
+        assert background("status") == (3, "not running\n")
         status, said = background(*start)
         assert status == 0, said
     finally:
         assert background("stop") == (0, "stopped\n")
-    assert background("stop") == (0, "nothing runs\n")
+    assert background("stop") == (0, "not running\n")

@@ -120,7 +120,7 @@ async def test_a_balance_is_explained_by_what_the_node_missed(nodes: Nodes, acti
 
 async def test_a_step_on_a_node_that_there_is_not_fails_in_words(nodes: Nodes, acting: Actions) -> None:
     acting.dead |= {2, 3}
-    with pytest.raises(UnexpectedError, match="cluster 1 has no follower that runs"):
+    with pytest.raises(UnexpectedError, match="cluster 1 has no running follower"):
         await acting.do(step(fault=spec.Cause("fail", "follower of 1")))
 
     async def never(*_: object) -> None:

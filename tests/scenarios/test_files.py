@@ -35,7 +35,7 @@ def test_every_action_is_done_by_the_runner_and_used_by_a_file() -> None:
             "  - {caption: x, read: {account: 1, balance: 1}, locked: {account: 1}}",
             "exactly one action, not 2",
         ),
-        ("  - {caption: x, fault: {kind: flood}}", "'flood' is none of"),
+        ("  - {caption: x, fault: {kind: flood}}", "'flood' is not one of"),
         ("  - {caption: x, read: {account: 1, balnce: 1}}", "unknown field"),
         ("  - {caption: x, fly: {}}", "unknown field"),
         ("  - [", "file.yaml"),
@@ -63,12 +63,12 @@ def test_the_lesson_of_the_manual_is_the_one_that_the_lab_gives_out() -> None:
         (f"{HEAD}  - caption: x\n    read: {{account: 9001, balance: 1}}", 6, "there are 1 to 9000"),
         (f"{HEAD}  - caption: x\n    fault: {{kind: kill, node: victim}}", 6, "no victim"),
         (f"{HEAD}  - caption: x\n    fault: {{kind: kill, node: n10}}", 6, "there are n1 to n9"),
-        (f"{HEAD}  - caption: The {{boss of 1}}\n    read: {{account: 1, balance: 1}}", 5, "names no node"),
+        (f"{HEAD}  - caption: The {{boss of 1}}\n    read: {{account: 1, balance: 1}}", 5, "is not a node"),
         (f"{HEAD}  - caption: x\n    resolve: {{name: t, expect: [committed]}}", 6, "as: t"),
         (f"{HEAD}  - caption: x\n    burst: {{from: [[1, 9000]], to: 9, amount: 1}}", 6, "1 to 500 accounts"),
-        (f"{HEAD}  - caption: x\n    caption: y", 6, "appears only once"),
-        ("title: &t T\nabout: *t\n", 2, "instead of an alias"),
-        ("title: T\n\tabout: A", 2, "no YAML"),
+        (f"{HEAD}  - caption: x\n    caption: y", 6, "appear only once"),
+        ("title: &t T\nabout: *t\n", 2, "aliases (*) are not allowed"),
+        ("title: T\n\tabout: A", 2, "not valid YAML"),
     ],
 )
 def test_a_mistake_in_a_lesson_has_a_line(text: str, line: int, words: str) -> None:
@@ -86,11 +86,11 @@ STEP = "  - caption: x\n    transfer: {from: 1, to: 2, amount: 1}\n    ask:\n   
     [
         ("      answer: committed", "unknown field 'answer'"),
         ("      choices: [yes, no]", "quotes"),
-        ("      outcome: it\n      choices: [maybe, committed]", "'maybe' can never come true"),
-        ("      leader: {cluster: 1}\n      choices: [n1, n4]", "'n4' can never come true"),
+        ("      outcome: it\n      choices: [maybe, committed]", "'maybe' is not a possible answer"),
+        ("      leader: {cluster: 1}\n      choices: [n1, n4]", "'n4' is not a possible answer"),
         ("      outcome: it\n      home: {account: 1}", "exactly one of leader, outcome, balance, home"),
         ("      outcome: other", "write 'it'"),
-        ("      balance: {account: 1}\n      choices: [ten, 10]", "no balance"),
+        ("      balance: {account: 1}\n      choices: [ten, 10]", "not a balance"),
     ],
 )
 def test_a_question_holds_no_answer_and_can_be_answered(ask: str, words: str) -> None:

@@ -89,7 +89,7 @@ async def test_changes_that_the_site_did_not_keep_are_counted(
     await send(site, 1, 2, 3)
     bank.balances[1], bank.versions[1] = 4, 6
     page = (await site.get("/accounts/1/")).text
-    assert "5 of its 6 changes are not known one by one" in page
+    assert "5 of its 6 changes are not known individually" in page
     assert "balance-gap" in page
     assert "/?account=1#recorded-title" in page
 

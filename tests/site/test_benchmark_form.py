@@ -214,7 +214,7 @@ async def test_a_workload_of_ycsb_is_looked_at_and_run(site: Site) -> None:
         "1000",
         "5000",
     )
-    assert "Without a meaning for accounts: fieldlength." in looked.text
+    assert "they do not apply to accounts: fieldlength." in looked.text
     # Without scripts the field of the file is empty now; what it held comes along.
     kept = {name: page.fields[name]["value"] for name in ("workload", "file_name", "shown_for")}
     assert (await sent(site, None, preset="", clients="7", **kept)).status == 302

@@ -266,7 +266,7 @@ async def test_a_step_runs_upon_a_click_and_marks_what_a_visitor_answered(site: 
     body = await ended(site, key)
     assert (body["verdict"], body["parameters"]["by_step"]) == ("ok", True)
     page = (await site.get(path, token=None)).text
-    assert "not so" in page and "<em>node 3</em>" in page and "It won." in page
+    assert ">wrong<" in page and "<em>node 3</em>" in page and "It won." in page
     assert "0 <small>of 1 answers right" in page
 
 
@@ -289,7 +289,7 @@ async def test_a_queued_scenario_says_what_it_waits_for_and_how_long(site: Site)
     second = (await site.form("/lab/scenarios/first-transfer/", bank="private")).headers["location"]
     page = (await site.get(second, token=None)).text
     assert f'Its turn comes after <a href="{first}">Kill the leader</a>' in page
-    assert "5 minutes without a click" in page
+    assert "5 minutes pass without a click" in page
     assert '<meta http-equiv="refresh"' in page.partition("<noscript>")[2], "it goes on without a script"
     assert "unless you choose the live one" in (await site.get("/lab/", token=None)).text
     for path in (second, first):

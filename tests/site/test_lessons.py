@@ -71,7 +71,7 @@ async def test_a_file_in_the_folder_that_is_wrong_is_listed_with_its_mistake(
     folder.mkdir()
     (folder / "mine.yaml").write_text("title: T\nsteps: 5\n", encoding="utf-8")
     await site.sign_in()
-    assert "mine.yaml, line 1: a scenario has a title" in (await site.get("/lab/", token=None)).text
+    assert "mine.yaml, line 1: a scenario needs" in (await site.get("/lab/", token=None)).text
     answer = await site.post("/api/scenarios/", {"name": "mine"})
     assert answer.status == 409 and "mine.yaml, line 1" in answer.json["detail"]
     assert (await site.post("/api/scenarios/", {"name": "../lessons/mine"})).status == 400

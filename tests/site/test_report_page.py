@@ -76,9 +76,9 @@ async def test_a_file_reaches_the_command_and_can_be_used_again(site: Site) -> N
         ({"content": ""}, "content", "the file is empty"),
         ({"upload": "../../secret"}, "upload", "no longer stored"),
         ({"upload": "0123456789abcdef"}, "upload", "no longer stored"),
-        ({"name": "x.csv"}, "name", "goes with content"),
+        ({"name": "x.csv"}, "name", "can only be used with content"),
         ({"accounts": 3}, "accounts", "must be an integer 25..90000"),
-        ({"seed": 1}, "seed", "does not go with kind report"),
+        ({"seed": 1}, "seed", "cannot be used with kind report"),
     ],
 )
 async def test_what_cannot_be_reported_on_is_refused_before_anything_runs(
@@ -100,7 +100,7 @@ async def test_the_page_takes_a_file_and_shows_a_faulty_one_with_its_place(site:
     body = await ended(site, key)
     assert body["parameters"]["name"] == "own.csv" and body["parameters"]["accounts"] == 90
     page = await site.get(f"/lab/{key}/", token=None)
-    assert "1 of 1 cases have all that the form asks for" in page.text
+    assert "1 of 1 cases meet the form's requirements" in page.text
     file = await site.get(f"/api/verdicts/{key}/report.json")
     assert file.json == body["result"] and f"report-{key}.json" in file.headers["content-disposition"]
 

@@ -110,7 +110,7 @@ async def test_one_set_at_a_time_and_one_bank(site: Site, bench: type[FakeBench]
 async def test_a_running_set_can_be_stopped_and_is_next_again(site: Site, bench: type[FakeBench]) -> None:
     run = await added(site)
     refused = await site.post(f"/api/testsets/{run}/stop/")
-    assert (refused.status, "nothing of this run" in refused.json["detail"]) == (409, True)
+    assert (refused.status, "nothing to stop" in refused.json["detail"]) == (409, True)
     bench.gate = asyncio.Event()
     await site.post(f"/api/testsets/{run}/next/")
     await until(lambda: bool(bench.opened))
@@ -332,7 +332,7 @@ async def test_on_the_bank_on_show_it_has_that_to_itself_until_it_is_given_back(
     )
     await run_next(site, run)
     await site.sign_in()
-    assert "Give the bank back" in (await site.get(f"/testsets/{run}/", token=None)).text
+    assert "Release the bank" in (await site.get(f"/testsets/{run}/", token=None)).text
     answer = await site.post(f"/api/testsets/{run}/release/")
     assert (answer.status, answer.json["bank"]) == (200, False)
     assert experiments().holders == []

@@ -57,11 +57,11 @@ def test_a_good_document_has_no_faults(folder: Path) -> None:
         ("(b.md)", "(c.md)", "a.md:4: c.md: there is no such file"),
         ("#two-words", "#three-words", "a.md:4: b.md#three-words: there is no such heading"),
         ("#the-bank", "#the-shop", "a.md:4: #the-shop: there is no such heading"),
-        ("(sub)", "(../../x)", "a.md:4: ../../x: leads out of the project"),
+        ("(sub)", "(../../x)", "a.md:4: ../../x: points outside the project"),
         ("~~~\n", "", "a.md:15: fence is not closed"),
         ("flowchart LR", "flow LR", "a.md:7: diagram: does not begin with one of"),
         ("b{two}", "b{two", "a.md:7: diagram: { and } are not balanced"),
-        ("  end\n", "", "a.md:7: diagram: 1 blocks are opened and 0 ended"),
+        ("  end\n", "", "a.md:7: diagram: 1 blocks are opened but 0 closed"),
         ('1]"]', "1]]", "a.md:7: diagram: a quotation mark is not closed"),
     ],
 )

@@ -49,7 +49,7 @@ def test_a_fresh_file_is_fine() -> None:
         (compiled(PINS.replace("==1.5", "==2.0")), "alpha is pinned at 2.0, outside"),
         (compiled(PINS.replace("beta-b", "delta")), "Beta_B is not pinned"),
         (compiled(PINS + "delta==1\n"), "delta has no hash"),
-        (compiled("--index-url https://example.org\n" + PINS), "names an address of a registry"),
+        (compiled("--index-url https://example.org\n" + PINS), "contains a registry URL"),
     ],
 )
 def test_each_fault_is_told(text: str, problem: str) -> None:

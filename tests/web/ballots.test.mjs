@@ -24,6 +24,6 @@ test("a view tells who stood and why, who promised, and what was proposed again"
 
 test("a view ends in leading, or in nothing once there is a later one", () => {
   assert.deepEqual(views.map(({ b }) => b.join()), ["1,1", "1,3", "2,2"]);
-  assert.deepEqual(views.map((view) => endOf(view, views)), ["led", "came to nothing", "leads"]);
+  assert.deepEqual(views.map((view) => endOf(view, views)), ["led", "failed", "leads"]);
   assert.equal(endOf(views[1], views.slice(0, 2)), "open");
 });

@@ -10,7 +10,7 @@ test("a file that is too large is named with its size and the limit", () => {
   assert.equal(complaint({ name: "a.csv", size: MIB }, MIB), "");
   assert.equal(
     complaint({ name: "a.csv", size: 50 * MIB }, 4 * MIB - 16_384),
-    "a.csv has 50 MB; choose one of at most 4.0 MB.",
+    "a.csv is 50 MB; choose one of at most 4.0 MB.",
   );
-  assert.match(complaint({ name: "b.csv", size: 4.2 * MIB }, 4 * MIB), /has 4\.20 MB; .* 4\.0 MB/u);
+  assert.match(complaint({ name: "b.csv", size: 4.2 * MIB }, 4 * MIB), /is 4\.20 MB; .* 4\.0 MB/u);
 });

@@ -23,5 +23,5 @@ test("a transfer is named by its parties, anything else by its id", () => {
   assert.equal(titleOf(row), "2,500 from account 1001 to 7: committed");
   assert.equal(titleOf({ ...row, parties: 12 }), "Transaction ab-1: committed");
   assert.equal(titleOf({ ...row, from: 0, parties: 1, outcome: "unknown" }),
-    "Transaction ab-1: no event says what became of it");
+    "Transaction ab-1: its outcome was not recorded");
 });

@@ -48,6 +48,6 @@ test("the partitioner's steps", () => {
   assert.equal(stepOf({ is: "moves", level: 1 }, 3), 3);
   assert.equal(stepOf({ is: "quality", level: 0 }, 3), 3);
   assert.equal(said({ is: "level", level: 2, vertices: 1200, trial: true }),
-    "Trial on a part of the traffic: accounts that trade much stay together, 1,200 groups by now.");
+    "Trial on a part of the traffic: grouping accounts that trade often, 1,200 groups so far.");
   assert.equal(said({ is: "moves", level: 2, moved: 40, trial: false }), "Plan for all of the traffic: 40 accounts tried in other clusters.");
 });

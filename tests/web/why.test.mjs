@@ -59,19 +59,19 @@ test("a cluster without a majority decides nothing, and a leader that nothing st
   const alone = foldAll(state, [event("node.fail", 6 * S, { n: 2 })]);
   assert.deepEqual([whyNode(alone, 3).title, ...told(whyNode(alone, 3))], [
     "Why does cluster 1 decide nothing?",
-    "Each decision needs a majority, 2 of its 3 nodes, and fewer are up and reach each other",
+    "Each decision needs a majority, 2 of its 3 nodes, but fewer are up and connected",
     "n1 is down: its control connection ended", "ada asked to kill n1",
     "n2 failed: it hears and answers nobody, its timers stand still",
   ]);
   const untouched = foldAll(begin({ run: "r", src: "live", t0: 0, topology: TOPOLOGY }), STORY.filter(({ k }) => k !== "node.down"));
-  assert.match(told(whyNode(untouched, 3)).at(-1), /^n1 was running, as far as is remembered here, and yet silent: its machine was busy/);
+  assert.match(told(whyNode(untouched, 3)).at(-1), /^n1 was silent, although this page knows of no fault: its machine was busy/);
 });
 
 test("a slot is chosen by a majority, and was proposed again for what a promise carried", () => {
   assert.deepEqual(told(whySlot(state, 1, 1)), [
     "n3 applied it, after all slots before it",
     "Chosen in ballot (2,3): n1, n2, n3 accepted it, 3 of 3 and so a majority",
-    "n3 proposed it again in ballot (2,3), because a promise carried it: it may have been chosen before",
+    "n3 proposed it again in ballot (2,3), because a promise reported it: it may have been chosen before",
     "n3 stood for election: no heartbeat from n1 for 143.2 ms",
     "n1 is down: its control connection ended",
     "ada asked to kill n1",

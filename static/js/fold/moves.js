@@ -8,7 +8,7 @@ const PLANS_MAX = 10;
 const BATCHES_MAX = 40;
 /** How many accounts are stored per batch. */
 const ACCOUNTS_MAX = 64;
-/** How many moved accounts `state.owners` stores. Accounts that first move after it is full are not tracked. */
+/** How many moved accounts `state.owners` stores. Once it is full, no further accounts are added. */
 export const OWNERS_MAX = 20_000;
 /** The status of a batch after each kind of event. "back" means rolled back. */
 const BATCH_STATUS = {
@@ -50,11 +50,11 @@ function claim(draft, { accounts, epochs = [] }, cluster) {
 }
 
 /**
- * Update `state.owners` from claims `[account, cluster, epoch]`. An account's epoch counts its changes of owner.
+ * Update `state.owners`. Each claim is `[account, new owner, epoch]`, where the epoch counts the account's moves.
  *
- * The higher epoch wins, because nodes report at different times. Claims without an epoch, from older recordings, are
- * applied in order. An account that is back in its first cluster stays in the map, because an event of its first move
- * may still arrive late.
+ * Reports may arrive out of order, so the claim with the higher epoch wins. Claims without an epoch, from older
+ * recordings, are applied in order. An account that has returned to its first cluster keeps its entry. Otherwise a late
+ * report of an earlier move would be accepted.
  */
 function own(draft, claims) {
   const owners = draft.part("owners");
@@ -111,7 +111,10 @@ function batchOf(draft, event) {
   Object.assign(draft.own(batches, index), { is: BATCH_STATUS[event.k], ts: event.ts });
 }
 
-/** Update `state.hg`, the progress of the hypergraph partitioner. `km1` is the cost of the current cut. */
+/**
+ * Update `state.hg`, the progress of the hypergraph partitioner. `km1` is the cost that it minimizes: a transaction
+ * that spans k clusters adds k − 1.
+ */
 export function partitioner(draft, event) {
   let known = draft.state.hg;
   if (known.plan !== event.plan || event.k === "hg.snapshot") {

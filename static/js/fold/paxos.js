@@ -1,6 +1,6 @@
 /**
- * The part of reducer.js that tracks Paxos in each cluster: slots, views (one entry per ballot), messages, and `pace`
- * (each node's last chosen and applied slot over time). A `group` is one cluster's entry in `state.paxos`.
+ * The part of reducer.js that tracks Paxos. Each cluster has an entry in `state.paxos`, called a `group` here. It holds
+ * the cluster's `slots`, its `views` (one per ballot), its messages, and its `pace` (each node's progress over time).
  *
  * "Writable" means already copied by the copy-on-write `draft`. consensus/trace/fold_paxos.py is the same code in
  * Python, and describes the fields.
@@ -80,7 +80,7 @@ export function accepted(draft, event) {
   if (compareBallots(event.b, entry.b) > 0) entry.b = [...event.b];
 }
 
-/** Record that `node` has every slot up to `slot` chosen or applied. `field` is "chosen" or "applied". */
+/** Mark every slot up to `slot` as "chosen" or "applied" (given by `field`) on `node`. */
 export function reached(draft, node, slot, field, ts) {
   const group = groupOf(draft, node);
   if (!group) return;

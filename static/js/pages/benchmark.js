@@ -28,7 +28,7 @@ export function start({ onTheme }) {
   for (const button of findAll("[data-picture]")) {
     button.addEventListener("click", () => charts[button.dataset.picture].save(`benchmark-${key}-${button.dataset.picture}.png`, name));
   }
-  // The server-rendered rows, for browsers without scripts, are only a sample.
+  // Drop the rows that the server rendered for browsers without JavaScript, because they are only a sample.
   find("[data-course-rows]").replaceChildren();
   repeat(async () => {
     const benchmark = await read(`benchmarks/${key}/`);

@@ -32,7 +32,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
   const particles = new Particles(find("[data-particles]"), stage);
   const charts = startCharts();
   const feed = new Feed(narrate);
-  onLevel(() => feed.retell());
+  onLevel(() => feed.redrawText());
   const rates = startRates();
   const transfer = startTransfer();
   const hosts = startHosts();

@@ -44,7 +44,7 @@ class UrlSelection {
 export function start({ store, narrate, moves, onTheme, onLevel }) {
   const page = new ConsensusPage(find("[data-consensus]"), { store, narrate, moves });
   onTheme(() => page.grid.recolour());
-  onLevel(() => page.ballots.retell());
+  onLevel(() => page.ballots.redrawText());
   store.subscribe(() => page.show());
 }
 
@@ -55,7 +55,7 @@ class ConsensusPage {
     this.moves = moves;
     this.cluster = Number(root.dataset.consensus);
     this.selected = new UrlSelection();
-    /** The slot shown while none is selected, how many newer slots are chosen, and when it last changed. */
+    /** While no slot is selected, the page shows `slot` (since the time `at`). `newer` counts later chosen slots. */
     this.followed = { slot: 0, newer: 0, at: -FOLLOW_MS };
     /** A copy of the selected slot, because the state holds only the most recent slots and may drop it. */
     this.remembered = null;

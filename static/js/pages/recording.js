@@ -75,7 +75,7 @@ export function start(shell) {
   let isListed = false;
   onLevel(() => {
     shown.state = null;
-    list?.steps.retell();
+    list?.steps.redrawText();
   });
   store.subscribe((view) => {
     if (!view.run) return;

@@ -1,6 +1,6 @@
 /**
  * The page of one redistribution. It charts the share of cross-shard transactions, and animates the hypergraph of the
- * traffic (accounts are vertices, transactions are nets) as the plan moves accounts between clusters.
+ * traffic (accounts are vertices, transactions are hyperedges or "nets") as the plan moves accounts between clusters.
  */
 
 import { attribute, colour, find, show, text } from "../dom.js";

@@ -35,7 +35,7 @@ export function start({ store, onTheme }) {
     text(find("[data-map=legend]"), `${words}; ${note}. A cell is ${cell}: point at one, or use the arrow keys.`
       + (shards.moving.length ? " A hatched cell is moving to the cluster of that colour." : ""));
     attribute(canvas, "aria-label",
-      `Map of ${count(shards.accounts)} accounts: ${words}. ${shards.moving.length} on their way. Arrow keys move the cursor.`);
+      `Map of ${count(shards.accounts)} accounts: ${words}. ${shards.moving.length} moving. Arrow keys move the cursor.`);
     const picture = find("[data-map=picture]");
     if (picture) {
       // The first map replaces the server-rendered image.
@@ -51,7 +51,7 @@ export function start({ store, onTheme }) {
     if (!store.held) return;
     const heldMap = owners.at(view);
     if (heldMap === shown) return;
-    draw(heldMap, `at the moment on view${heldMap.heat ? "; the stronger the colour, the busier its neighbourhood" : ""}`);
+    draw(heldMap, `at the time shown${heldMap.heat ? "; the stronger the colour, the busier its neighbourhood" : ""}`);
     drawHistory(find("[data-map=history]"), historyAt(view, heldMap.accounts), heldMap.accounts);
   });
   const failed = (error) => text(find("[data-map=cursor]"), error.message);

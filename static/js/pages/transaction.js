@@ -6,7 +6,7 @@ import { Steps } from "../parts/steps.js";
 const POLL_MS = 500;
 const TRIES_MAX = 40;
 const NOT_RECORDED =
-  "Its steps were not recorded: it was sent in a batch, more than 50 single calls a second were arriving, or no node could report it.";
+  "Its steps were not recorded. That happens in a batch, above 50 single calls per second, or if no node could report them.";
 
 /** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves}} shell */
 export function start(shell) {

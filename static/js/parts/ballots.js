@@ -30,7 +30,7 @@ export class Ballots {
   }
 
   /** Redraw at the next update, after the detail level has changed. */
-  retell() {
+  redrawText() {
     this.views = null;
   }
 
@@ -67,7 +67,7 @@ export class Ballots {
 function grouped(views, rows, opened) {
   const key = views.at(-1).b.join(".");
   const nodes = [...new Set(views.map(({ n }) => `n${n}`))].join(", ");
-  const words = `${count(views.length)} elections in a row came to nothing: ${nodes} had no majority`;
+  const words = `${count(views.length)} elections in a row failed: ${nodes} had no majority`;
   const details = make("details", { "data-group": key }, make("summary", { class: "small" }, words), make("ol", { class: "views" }, ...rows));
   details.open = opened.has(key);
   return make("li", {}, details);

@@ -58,7 +58,7 @@ function start(form) {
       const plan = find("#plan", page);
       text(find("#plan"), plan.textContent);
       const filePart = find("#plan-file", page);
-      // A file replaces the preset. The file's section is redrawn only when that cannot interrupt typing.
+      // A file replaces the preset. Redraw the file's section only if the visitor cannot be typing in it.
       if (filePart.dataset.kind) preset.value = "";
       if (isNewFile || changed.closest?.("#plan-file select")) showFile(filePart);
       showValues(form, JSON.parse(plan.dataset.values));

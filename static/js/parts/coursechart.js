@@ -72,8 +72,8 @@ export class CourseChart {
   #describe() {
     const [moves, km1, load, accounts] = this.course.findLast(([made]) => made <= this.made) ?? this.course[0];
     attribute(this.root, "aria-label",
-      `After ${count(moves)} moves ${percent((100 * km1) / Math.max(1, this.course[0][1]))} of what was cut is still cut; `
-      + `load is ${percent(load)} and accounts are ${percent(accounts)} above the mean in the heaviest cluster.`);
+      `After ${count(moves)} moves ${percent((100 * km1) / Math.max(1, this.course[0][1]))} of the initial cut remains; `
+      + `load imbalance is ${percent(load)}, account imbalance ${percent(accounts)}.`);
   }
 
   #size() {

@@ -46,7 +46,7 @@ export function fill(forms, rows) {
   return filled;
 }
 
-/** Storage may be blocked; input is then lost as on any other site. */
+/** Call `change` with sessionStorage. Returns null if the browser blocks it; the input is then not saved. */
 function withStorage(change) {
   try {
     return change(globalThis.sessionStorage);

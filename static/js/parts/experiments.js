@@ -1,4 +1,4 @@
-/** The banner on every page that lists experiments, such as scenarios, that have exclusive use of the running bank. */
+/** The banner that lists running experiments. An experiment, such as a scenario, has exclusive use of the bank. */
 
 import { find, make, show, text } from "../dom.js";
 

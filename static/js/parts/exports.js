@@ -45,7 +45,7 @@ export function startExports(store) {
       const link = make("a", { href: URL.createObjectURL(await answer.blob()), download: name });
       link.click();
       URL.revokeObjectURL(link.href);
-      text(statusLine, `${name} is among your downloads.`);
+      text(statusLine, `${name} was downloaded.`);
     } catch (error) {
       text(statusLine, `Not exported: ${error.message}`);
     }

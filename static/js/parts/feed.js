@@ -8,7 +8,7 @@ import { whyButton } from "./why.js";
 import { isAmbient } from "../fold/tx.js";
 
 const ROWS_MAX = 60;
-/** The minimum time between redraws. `FLOOD_MS` applies while each redraw replaces most rows, too fast to read. */
+/** The minimum time between redraws. The longer `FLOOD_MS` applies while events arrive too fast to read. */
 const CALM_MS = 300;
 const FLOOD_MS = 1_000;
 
@@ -78,7 +78,7 @@ export class Feed {
   }
 
   /** Redraw after the detail level has changed. */
-  retell() {
+  redrawText() {
     if (this.view) this.update(this.view, true);
   }
 

@@ -8,7 +8,7 @@ const MIB = 2 ** 20;
 export function complaint(file, maxBytes) {
   if (!file || file.size <= maxBytes) return "";
   const size = file.size / MIB;
-  return `${file.name} has ${size.toFixed(size < 10 ? 2 : 0)} MB; choose one of at most ${(maxBytes / MIB).toFixed(1)} MB.`;
+  return `${file.name} is ${size.toFixed(size < 10 ? 2 : 0)} MB; choose one of at most ${(maxBytes / MIB).toFixed(1)} MB.`;
 }
 
 function check(field) {

@@ -1,6 +1,9 @@
 /**
- * Updates the status displays in the header of every page: the connection badge, the strip shown while the view is
- * paused or replaying ("held"), the banners for faults and full disks, and the chips of the invariant checks.
+ * Updates the status displays in the header of every page:
+ * - the connection badge;
+ * - the strip that appears while the view is "held" (paused or replaying);
+ * - the banners for faults and full disks;
+ * - a chip (a small label) for each invariant check.
  */
 
 import { attribute, find, icon, iconAddress, make, show, text } from "../dom.js";
@@ -10,15 +13,15 @@ import { activeFaults, hasMajority } from "../select.js";
 const MODES = { live: "LIVE", replay: "REPLAY", sim: "SIM" };
 /** Label and tooltip of each check's chip. Other checks use their name. */
 const CHECKS = {
-  "Σ balances constant": ["money", "All balances, and what is on its way between clusters, add up to what the bank began with."],
-  "replicas agree": ["copies", "No copy is wrong: after the same number of changes the nodes of a cluster have the same balances. A node that was away has older balances until it has caught up."],
+  "Σ balances constant": ["money", "All balances, plus the money in transit between clusters, add up to the initial total."],
+  "replicas agree": ["copies", "Nodes that have applied the same slots have the same balances. A node that was down has older balances until it has caught up."],
   "2PC atomic": ["commits", "A transfer between clusters changed both sides or neither."],
-  "locks drained": ["locks", "No account stays locked by a transfer that is over."],
+  "locks drained": ["locks", "No account stays locked by a finished transfer."],
 };
 
 const REPLICAS_CHECK = "replicas agree";
 const MAJORITY_CHIP = "majority";
-const NO_MAJORITY_TIP = "Fewer than a majority of its nodes are up and reach each other. Transfers on its accounts wait or are refused until Recover, Restart or Heal everything brings a majority back. Nothing that was decided is lost.";
+const NO_MAJORITY_TIP = "Too few of its nodes are up and connected. Transfers on its accounts wait or are refused until a majority is back: press Recover, Restart or “Heal everything”. Nothing that was decided is lost.";
 /** States of a node in which it applies nothing. */
 const INACTIVE_STATES = new Set(["failed", "down", "killed", "paused"]);
 

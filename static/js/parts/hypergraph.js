@@ -1,5 +1,5 @@
 /**
- * Lays out the hypergraph of the traffic, in which a vertex is an account and a net joins the accounts of a
+ * Lays out the hypergraph of the traffic. A vertex is an account, and a net (hyperedge) joins the accounts of one
  * transaction. Each cluster is a disc with its busiest accounts in the middle. A `place` is a vertex's index in the
  * snapshot, and its `home` is its cluster. The functions are pure; pages/redistribution.js draws their results.
  */

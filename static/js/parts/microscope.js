@@ -75,7 +75,7 @@ export class Microscope {
   }
 
   /** Pause and jump to the time `at`. Called when the visitor moves the time bar or the waterfall's cursor. */
-  stand(at) {
+  showTime(at) {
     this.pause();
     this.play = playOf(this.paced, at);
     this.#show();

@@ -1,8 +1,8 @@
 /**
  * Animates messages as dots on a canvas that lies over the node cards (stage.js).
  *
- * Nodes report exact message counts per link for each short reporting window (`agg.links` in the trace). The counts are
- * sampled, so that a link shows about 1 + 3·log10(rate) dots and the page at most DOTS_MAX.
+ * Nodes report exact message counts per link for each short reporting window (`agg.links` in the trace). Only some
+ * messages become dots: a link shows about 1 + 3·log10(rate) of them, and the whole page at most DOTS_MAX.
  */
 
 import { colour, find, findAll, text } from "../dom.js";

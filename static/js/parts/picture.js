@@ -93,7 +93,8 @@ async function sprite() {
 }
 
 /**
- * The page's fonts as inline `@font-face` rules. An image cannot fetch fonts, and others would change the line breaks.
+ * The page's fonts as inline `@font-face` rules. An image cannot fetch fonts, and fallback fonts would change the line
+ * breaks.
  */
 async function fonts() {
   const rules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules].map((rule) => [rule, sheet.href]));

@@ -24,7 +24,7 @@ export function queryOf({ outcome, account, ambient }, before = null) {
 /** The heading above the steps of a transaction. */
 export function titleOf({ id, from, to, amt, parties, outcome }) {
   const what = from && parties <= 2 ? `${count(amt)} from account ${from} to ${to}` : `Transaction ${id}`;
-  return `${what}: ${outcome === "unknown" ? "no event says what became of it" : outcome}`;
+  return `${what}: ${outcome === "unknown" ? "its outcome was not recorded" : outcome}`;
 }
 
 export class RecordedList {
@@ -103,7 +103,7 @@ export class RecordedList {
     this.steps.clear();
     show(this.panel, tx !== "");
     if (tx === "") return;
-    text(find("[data-steps-title]", this.panel), "How it came about");
+    text(find("[data-steps-title]", this.panel), "Its steps");
     this.steps.say("Reading its steps…");
     let transaction;
     try {
@@ -187,7 +187,7 @@ const accountFilter = (account) => make("a", {
 
 function listSummary(length, { next, left_out: leftOut }, filtered) {
   if (length === 0) {
-    return filtered ? "No transaction of this recording fits the filter."
+    return filtered ? "No transaction of this recording matches the filter."
       : "This recording has no transactions. Transactions from forms and single API calls are always recorded. "
         + "Others are sampled, and only while a page is open.";
   }

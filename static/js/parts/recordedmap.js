@@ -17,8 +17,8 @@ const tag = (cluster) => make("span", { class: "tag cluster-tag", "data-hue": St
 /** Describe a map for screen readers. */
 export function wordsOf({ accounts, clusters, away, moving, full }) {
   const owned = clusters.map(({ id, accounts: owns }) => `C${id} ${count(owns)}`).join(", ");
-  return `Map of ${count(accounts)} accounts at this moment: ${owned}. ${full ? "At least " : ""}${count(away.length)} away from `
-    + `their first home, ${count(moving.length)} on their way.`;
+  return `Map of ${count(accounts)} accounts at this moment: ${owned}. ${full ? "At least " : ""}${count(away.length)} outside `
+    + `their original cluster, ${count(moving.length)} moving.`;
 }
 
 export class RecordedMap {
@@ -46,7 +46,7 @@ export class RecordedMap {
     find("[data-map=clusters]").replaceChildren(...map.clusters.map(({ id, accounts, came, left }) => make("tr", {},
       make("th", { scope: "row" }, tag(id)),
       ...[accounts, came, left].map((value) => make("td", { class: "num" }, count(value))))));
-    text(find("[data-map=away-title]"), `${map.full ? "At least " : ""}${count(map.away.length)} away from their first home`);
+    text(find("[data-map=away-title]"), `${map.full ? "At least " : ""}${count(map.away.length)} outside their original cluster`);
     this.#listMovedAccounts();
     this.#showActivity(view, map.accounts);
   }

@@ -128,12 +128,12 @@ export class ShardMap {
     const name = first === last ? `Account ${count(first)}` : `Accounts ${count(first)} to ${count(last)}`;
     const moving = map.moving.find(({ account }) => account >= first && account <= last);
     const way = moving ? `, on the way from C${moving.from} to C${moving.to}` : "";
-    const home = map.homes && map.homes[cursor] !== map.cells[cursor] ? `, whose first home is C${map.homes[cursor]}` : "";
+    const home = map.homes && map.homes[cursor] !== map.cells[cursor] ? `, originally in C${map.homes[cursor]}` : "";
     text(this.caption, `${name}: C${map.cells[cursor]}${home}${heatInWords(map, cursor)}${way}.`);
   }
 }
 
-/** Describe the accesses to a cell's accounts or, if only that is known, to the `near` accounts around it. */
+/** Describe a cell's access count. If `near` is not 0, the count covers that many accounts around the cell. */
 function heatInWords({ heat, near, recent_s: seconds }, cell) {
   if (!heat) return "";
   const around = near ? ` to the ${count(near)} accounts around it` : "";

@@ -66,7 +66,7 @@ const shortTxId = (tx) => (tx.length > 14 ? `${tx.slice(0, 8)}…${tx.slice(tx.i
 function note(number, slot, { isGone, newer }, nodes) {
   if (!number) return "Choose a slot in the grid.";
   const isPast = nodes.some(({ watermark }) => number <= watermark);
-  if (!slot && isPast) return "It is chosen. This page keeps the steps of the last slots only: move the time bar back to when it was decided.";
+  if (!slot && isPast) return "It is chosen. This page keeps the steps of recent slots only: move the time bar back to when it was decided.";
   if (!slot) return "No node has proposed it yet.";
   if (isGone) return "It has left the grid. This is its last known state.";
   if (newer === 0) return "";

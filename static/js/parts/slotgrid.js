@@ -230,7 +230,7 @@ export class SlotGrid {
       pen.fillStyle = perSecond === null ? this.colours["--sunken"] : `rgb(${cividis(share(perSecond, most))})`;
       pen.fillRect(LABEL + at * width, HEAD + index * ROW + 3, Math.ceil(width), ROW - 6);
     }));
-    const words = `slots applied a second, last ${Math.round(times.length / 4)} s; brightest ${rate(most)}`;
+    const words = `slots applied per second, last ${Math.round(times.length / 4)} s; brightest ${rate(most)}`;
     this.#write(pen, words, this.canvas.clientWidth, HEAD / 2, { ink: "--muted", align: "right" });
   }
 
@@ -299,13 +299,13 @@ export class SlotGrid {
     const known = columns.filter(({ next }) => !next);
     const span = known.length ? `slots ${known[0].s} to ${known.at(-1).s}` : "no slot recorded yet";
     const what = this.isStrip
-      ? `${rate(this.perSecond)} slots a second on ${nodes.length} replicas, as a strip; hold the view to see single slots`
+      ? `${rate(this.perSecond)} slots a second on ${nodes.length} replicas, as a strip; pause the view to see single slots`
       : `${span} on ${nodes.length} replicas, newest right; arrow keys move the cursor`;
     attribute(this.canvas, "aria-label", `Cluster ${this.cluster}: ${what}`);
     const missing = this.isStrip ? 0 : leftOut(columns);
     show(this.sampled, missing > 0);
-    text(this.sampled, `${count(missing)} slots between these are not drawn, at the dotted lines: while a cluster chooses many, `
-      + "its nodes report some of them one by one and count the others.");
+    text(this.sampled, `${count(missing)} slots are left out at the dotted lines: under heavy load, `
+      + "the nodes report only a sample of the slots.");
     this.#describeCursor();
   }
 

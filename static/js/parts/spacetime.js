@@ -45,7 +45,7 @@ export class SpaceTime {
     this.highlighted = -1;
     this.names = new Map();
     this.label = LABEL_PX;
-    /** Colour of each kind of message that is not the bank's own; a reply uses its request's colour. */
+    /** The colour of each message type of an external program; a reply uses its request's colour. */
     this.hues = new Map();
     this.frame.addEventListener("keydown", (event) => this.#key(event));
     this.frame.addEventListener("pointerover", (event) => this.#hover(event));
@@ -218,14 +218,14 @@ export class SpaceTime {
     const { messages, points } = this.diagram;
     const message = messages[this.highlighted];
     if (!message) {
-      const words = points.length === 0 ? "" : "Point at a message, or use the arrow keys: what led to it and what it led to lights up.";
+      const words = points.length === 0 ? "" : "Point at a message, or use the arrow keys, to highlight its causes and effects.";
       text(this.caption, words);
       return;
     }
     const others = messages.filter((other) => other !== message);
     const before = others.filter((other) => isIn(lit.past, other)).length;
     const after = others.filter((other) => isIn(lit.future, other)).length;
-    text(this.caption, `${this.highlighted + 1} of ${messages.length}. ${this.#describe(message)}. Led to by ${before} other messages, led to ${after}.`);
+    text(this.caption, `${this.highlighted + 1} of ${messages.length}. ${this.#describe(message)}. Messages that led to it: ${before}. Messages that it led to: ${after}.`);
   }
 
   #tabulate() {

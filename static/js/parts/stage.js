@@ -1,6 +1,6 @@
 /**
- * Updates the stage, which is the picture of all nodes: a card per node, a details panel (drawer) per node, and the
- * links between them. The server renders the cards and drawers. Below, `f` holds an element's children by their
+ * Updates the "stage", the page's picture of all nodes. It has a card per node, a details panel (drawer) per node, and
+ * the links between them. The server renders the cards and drawers. Below, `f` holds an element's children by their
  * `data-f` name.
  */
 

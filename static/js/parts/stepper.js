@@ -1,6 +1,6 @@
 /**
- * Shows which step the partitioner has reached while it computes a redistribution plan. This uses its trace events,
- * summed up in `view.hg`, because they arrive more often than the page polls.
+ * Shows which step the partitioner has reached while it computes a redistribution plan. It reads `view.hg`, which
+ * summarizes the partitioner's trace events, because these arrive more often than the page polls.
  *
  * The partitioner merges accounts into ever coarser levels, places the coarsest level, and then refines the placement.
  */
@@ -15,10 +15,10 @@ const STEP_OF = { snapshot: 1, level: 1, moves: 2, quality: 3 };
 export function said(hg) {
   const which = hg.trial ? "Trial on a part of the traffic" : "Plan for all of the traffic";
   switch (hg.is) {
-    case "level": return `${which}: accounts that trade much stay together, ${count(hg.vertices ?? 0)} groups by now.`;
+    case "level": return `${which}: grouping accounts that trade often, ${count(hg.vertices ?? 0)} groups so far.`;
     case "moves": return `${which}: ${count(hg.moved)} accounts tried in other clusters.`;
-    case "quality": return `${which}: a placement is found; others may be better.`;
-    default: return "The traffic is read: who trades with whom.";
+    case "quality": return `${which}: found a placement; others may be better.`;
+    default: return "Reading the traffic to see who trades with whom.";
   }
 }
 

@@ -20,8 +20,8 @@ export class Steps {
     this.chart = null;
     this.picture = new Waterfall(root, narrate);
     this.microscope = new Microscope(find("[data-microscope]", root),
-      (at, row) => this.picture.stand(at, row), (playing) => this.picture.hush(playing));
-    this.picture.onstep = (at) => this.microscope.stand(at);
+      (at, row) => this.picture.showTime(at, row), (playing) => this.picture.muteAnnouncements(playing));
+    this.picture.onstep = (at) => this.microscope.showTime(at);
     this.moment = find("[data-steps-moment]", root);
     this.moment.addEventListener("click", () => moves.goto(this.began, null));
     // While the view is paused or replaying, the waterfall's cursor follows the time bar.
@@ -55,7 +55,7 @@ export class Steps {
   }
 
   /** Redraw after the detail level has changed. */
-  retell() {
+  redrawText() {
     if (this.chart) this.picture.update(this.chart);
   }
 

@@ -48,7 +48,7 @@ function followSteps(root) {
   });
 }
 
-/** Load the panel of a scenario that another visitor has started, unless this page shows a queued scenario. */
+/** When another visitor starts a scenario, load its panel. A queued scenario on this page is not replaced. */
 function followLive(root, store) {
   let shown = "";
   store.subscribe((view) => {

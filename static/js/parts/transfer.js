@@ -44,7 +44,7 @@ export function preview(view, sender, receiver) {
     return `Account ${from ? sender : receiver} is in cluster ${known.id}.`;
   }
   if (from === to) return `Both in cluster ${from.id}: ${describeLocalDecision(view, from)}`;
-  return `Clusters ${from.id} and ${to.id} must both agree: ${leaderLabel(view, from)} asks, ${leaderLabel(view, to)} takes part (two-phase commit).`;
+  return `Clusters ${from.id} and ${to.id} must both agree: ${leaderLabel(view, from)} coordinates, ${leaderLabel(view, to)} takes part (two-phase commit).`;
 }
 
 function leaderLabel(view, cluster) {

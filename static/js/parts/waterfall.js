@@ -21,7 +21,7 @@ const TICKS_MAX = 8;
 export const GLYPHS = { submit: "?", lock: "P", vote: "V", decide: "D", apply: "■", reply: "!" };
 /** Legend texts for the glyphs. */
 const GLYPH_LEGEND = {
-  submit: "asked", lock: "prepared: the account is locked, and the change can be taken back", vote: "votes yes",
+  submit: "asked", lock: "prepared: the account is locked, and the change can be undone", vote: "votes yes",
   decide: "decided", apply: "applied to the balances", reply: "answered",
 };
 
@@ -206,12 +206,12 @@ export class Waterfall {
   }
 
   /** Stop screen readers from announcing each step if `quiet` is true, and let them resume if it is false. */
-  hush(quiet) {
+  muteAnnouncements(quiet) {
     attribute(find("[data-waterfall-step]", this.root), "aria-live", quiet ? "off" : "polite");
   }
 
   /** Move the cursor to the time `at` of the slow-motion playback. `row` is the last step before that time, or -1. */
-  stand(at, row) {
+  showTime(at, row) {
     this.#placeCursor(Math.min(this.chart.span, Math.max(0, at)));
     if (row === this.index) return;
     this.index = row;

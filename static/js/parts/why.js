@@ -12,7 +12,7 @@ import { markTerms } from "./terms.js";
 /** How many recent events are searched for the steps of a transaction. */
 const LOOK_BACK = 20_000;
 /**
- * The states in which a node cannot be asked for its locks. A "failed" node only acts as if disconnected, so it can.
+ * The states in which a node cannot list its locks. A "failed" node still can: it only simulates a disconnection.
  */
 const UNRESPONSIVE = new Set(["down", "paused"]);
 
@@ -52,7 +52,7 @@ export class Why {
   }
 
   /** Redraw the same chain at a new detail level, without reading the state again. */
-  retell() {
+  redrawText() {
     if (this.dialog.open) this.#render();
   }
 
