@@ -13,7 +13,7 @@ from django.utils.safestring import SafeString
 from bankweb.orchestration.experiments import TESTSET, Experiment
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
-from bankweb.testsets.stored_runs import KeptEnd, KeptRun
+from bankweb.testsets.stored_runs import StoredResult, StoredRun
 from bankweb.testsets.temporary_bank import BankHandle
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
@@ -29,9 +29,9 @@ class Ended(NamedTuple):
     guess: Guess | None = None
     """The visitor's prediction."""
 
-    def kept(self) -> KeptEnd:
+    def kept(self) -> StoredResult:
         """The record that stores this result on disk (:mod:`bankweb.testsets.stored_runs`)."""
-        return KeptEnd(Sizes.of(self.topology), self.report, self.guess)
+        return StoredResult(Sizes.of(self.topology), self.report, self.guess)
 
 
 class Run:
@@ -137,12 +137,12 @@ class Run:
         skipped = [result.test_set.number for result in ended if result.report is None]
         return {**self.summary(), "sets": sets, "skipped": skipped}
 
-    def kept(self) -> KeptRun:
+    def kept(self) -> StoredRun:
         """The record that stores this run on disk. Its sets are stored in separate records."""
-        return KeptRun(self.id, self.name, self.created, self.sizes, self.on_show)
+        return StoredRun(self.id, self.name, self.created, self.sizes, self.on_show)
 
     @classmethod
-    def of(cls, kept: KeptRun, sets: list[TestSet], ended: list[KeptEnd], topology: Topology) -> Run:
+    def of(cls, kept: StoredRun, sets: list[TestSet], ended: list[StoredResult], topology: Topology) -> Run:
         """Restore a stored run, ready for its next set on the bank ``topology``."""
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created

@@ -34,7 +34,7 @@ _log = logging.getLogger(__name__)
 
 KEPT_MAX: Final = 20
 """Maximum number of stored runs. The oldest one that is not in use is deleted first."""
-KEPT_COMMANDS_MAX: Final = 300_000
+STORED_COMMANDS_MAX: Final = 300_000
 """Maximum number of commands across all runs; with their reports that is about 200 MB."""
 PARALLEL_PARSES_MAX: Final = 2
 """How many files may be parsed at the same time. Others wait."""
@@ -51,7 +51,7 @@ _EXPECTED_ERRORS: Final = (
 )  # fmt: skip
 
 bank_factory: Callable[[Topology], Awaitable[BankHandle]] = open_bank
-shown_factory: Callable[[Topology], Awaitable[BankHandle]] = open_live_bank
+live_bank_factory: Callable[[Topology], Awaitable[BankHandle]] = open_live_bank
 """The functions that open a private bank and the live bank. Tests replace them with fakes."""
 
 
@@ -133,12 +133,12 @@ class Runs:
         Raises:
             Problem: the other runs are all in use (409).
         """
-        stored_commands = sum(run.commands for run in self._runs.values())
-        while self._runs and (len(self._runs) >= KEPT_MAX or stored_commands + commands > KEPT_COMMANDS_MAX):
+        stored = sum(run.commands for run in self._runs.values())
+        while self._runs and (len(self._runs) >= KEPT_MAX or stored + commands > STORED_COMMANDS_MAX):
             oldest = next((run for run in self._runs.values() if run.bench is None and not run.busy), None)
             if oldest is None:
                 raise Problem("conflict", "all stored runs are in use")
-            stored_commands -= oldest.commands
+            stored -= oldest.commands
             del self._runs[oldest.id]
             self._write_in_background(partial(stored_runs.forget, oldest.id))
 
@@ -312,7 +312,7 @@ class Runs:
         for other in self._runs.values():
             if other.bench is not None:
                 await self._stop_bank(other)
-        run.bench = await (shown_factory if run.on_show else bank_factory)(topology)
+        run.bench = await (live_bank_factory if run.on_show else bank_factory)(topology)
         run.state = "running"
         return run.bench, remark
 

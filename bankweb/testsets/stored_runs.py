@@ -30,7 +30,7 @@ LENGTH_BYTES: Final = 4
 ROWS_PER_RECORD: Final = 500
 
 
-class KeptRun(msgspec.Struct, frozen=True, tag="run"):
+class StoredRun(msgspec.Struct, frozen=True, tag="run"):
     """The first record: the run without its sets."""
 
     number: int
@@ -40,19 +40,19 @@ class KeptRun(msgspec.Struct, frozen=True, tag="run"):
     on_show: bool
 
 
-class KeptSets(msgspec.Struct, frozen=True, tag="sets"):
+class StoredSets(msgspec.Struct, frozen=True, tag="sets"):
     """A chunk of the run's sets. Large files take several of these records."""
 
     frame: Frame
 
 
-class KeptRows(msgspec.Struct, frozen=True, tag="rows"):
-    """A chunk of one set's command results. The set's :class:`KeptEnd` follows its last chunk."""
+class StoredRows(msgspec.Struct, frozen=True, tag="rows"):
+    """A chunk of one set's command results. The set's :class:`StoredResult` follows its last chunk."""
 
     commands: list[CommandResult]
 
 
-class KeptEnd(msgspec.Struct, frozen=True, tag="end"):
+class StoredResult(msgspec.Struct, frozen=True, tag="end"):
     """The last record of a set that was run or skipped. ``sizes`` describes the bank that it ran on."""
 
     sizes: Sizes
@@ -60,7 +60,7 @@ class KeptEnd(msgspec.Struct, frozen=True, tag="end"):
     guess: Guess | None = None
 
 
-Record = KeptRun | KeptSets | KeptRows | KeptEnd
+Record = StoredRun | StoredSets | StoredRows | StoredResult
 """To keep old files readable, later releases may only add fields with defaults and new kinds of record."""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Record).decode
@@ -70,7 +70,7 @@ def _path(number: int) -> Path:
     return Path(settings.BANK_DATA) / "testsets" / f"{number}{SUFFIX}"
 
 
-def begin(run: KeptRun, sets: list[TestSet]) -> None:
+def begin(run: StoredRun, sets: list[TestSet]) -> None:
     """Store a new run.
 
     Raises:
@@ -81,13 +81,13 @@ def begin(run: KeptRun, sets: list[TestSet]) -> None:
     temporary = path.with_suffix(".new")
     temporary.unlink(missing_ok=True)  # a crash may have left one
     try:
-        _append(temporary, [run, *map(KeptSets, frames_of(sets))])
+        _append(temporary, [run, *map(StoredSets, frames_of(sets))])
         os.replace(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)
 
 
-def end(number: int, ended: KeptEnd) -> None:
+def end(number: int, ended: StoredResult) -> None:
     """Store the result of the next set of a run.
 
     Raises:
@@ -97,11 +97,11 @@ def end(number: int, ended: KeptEnd) -> None:
         _append(_path(number), _records(ended))
 
 
-def _records(ended: KeptEnd) -> Iterator[Record]:
+def _records(ended: StoredResult) -> Iterator[Record]:
     if ended.report is not None:
         rows = ended.report.commands
         for first in range(0, len(rows), ROWS_PER_RECORD):
-            yield KeptRows(rows[first : first + ROWS_PER_RECORD])
+            yield StoredRows(rows[first : first + ROWS_PER_RECORD])
         ended = msgspec.structs.replace(ended, report=msgspec.structs.replace(ended.report, commands=[]))
     yield ended
 
@@ -128,7 +128,7 @@ def forget(number: int) -> None:
     _path(number).unlink(missing_ok=True)
 
 
-def read_all() -> list[tuple[KeptRun, list[TestSet], list[KeptEnd]]]:
+def read_all() -> list[tuple[StoredRun, list[TestSet], list[StoredResult]]]:
     """Read all stored runs, oldest first. Unreadable files are logged and skipped."""
     runs = []
     for path in _path(0).parent.glob(f"*{SUFFIX}"):
@@ -139,12 +139,12 @@ def read_all() -> list[tuple[KeptRun, list[TestSet], list[KeptEnd]]]:
     return sorted(runs, key=lambda run: run[0].number)
 
 
-def _read(path: Path) -> tuple[KeptRun, list[TestSet], list[KeptEnd]]:
+def _read(path: Path) -> tuple[StoredRun, list[TestSet], list[StoredResult]]:
     """Read a file, and truncate it after the last complete result."""
-    run: KeptRun | None = None
+    run: StoredRun | None = None
     sets: list[TestSet] = []
     rows: list[CommandResult] = []
-    ended: list[KeptEnd] = []
+    ended: list[StoredResult] = []
     data = memoryview(path.read_bytes())
     offset = complete_up_to = 0
     while (start := offset + LENGTH_BYTES) < len(data):
@@ -152,12 +152,12 @@ def _read(path: Path) -> tuple[KeptRun, list[TestSet], list[KeptEnd]]:
         if offset > len(data):
             break
         record = _decode(data[start:offset])
-        if isinstance(record, KeptRows):
+        if isinstance(record, StoredRows):
             rows += record.commands
             continue
-        if isinstance(record, KeptRun):
+        if isinstance(record, StoredRun):
             run = record
-        elif isinstance(record, KeptSets):
+        elif isinstance(record, StoredSets):
             join(sets, record.frame)
         else:
             if record.report is not None:

@@ -261,7 +261,7 @@ PARAMETERS: Final = (
     ),
     _bank("nodes", 3, "Nodes in each", "nodes of each cluster, each with a copy of its accounts", 1, 9),
     _bank("accounts", 9_000, "Accounts", "accounts in all clusters together", 2, 2_000_000),
-    _bank("balance", 100_000, "Balance at first", "initial balance of each account", 0, 10**12),
+    _bank("balance", 100_000, "Initial balance", "initial balance of each account", 0, 10**12),
     Parameter(
         "columns",
         str,

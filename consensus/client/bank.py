@@ -192,7 +192,7 @@ class BankClient(ReadingClient):
         flat_legs = flatten(legs, 2, "legs")
         flat_conditions = flatten(conditions, 3, "conditions")
         if not flat_legs:
-            raise ValueError("legs: a transaction has at least one")
+            raise ValueError("legs: none were given")
         if self._raises:
             self._require_accounts(flat_legs[::2])
         if tx_id is None and keep:

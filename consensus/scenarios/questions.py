@@ -22,7 +22,7 @@ from consensus.scenarios.steps import NAMED, Held, NewLeader, Place, Question, S
 from consensus.trace.balances import names, why_balance
 from consensus.trace.words import explained
 
-REPORTED_S: Final = 1.0
+REPORT_TIMEOUT_S: Final = 1.0
 """How long to wait for a node to report an event."""
 OUTCOMES: Final = ("committed", "aborted")
 PARTNERS_MAX: Final = 8
@@ -171,7 +171,7 @@ class Questions:
         def won(event: Event) -> bool:
             return bool(event["k"] == "paxos.leader" and event["n"] == event["leader"] == leader)
 
-        events = await self._observer.until(since_us, won, REPORTED_S)
+        events = await self._observer.until(since_us, won, REPORT_TIMEOUT_S)
         election = [event for event in events if won(event) or _is_candidacy(event, leader)]
         if not any(map(won, election)):
             return f"n{leader}", f"There was no election: n{leader} leads as before."
@@ -184,7 +184,7 @@ class Questions:
         def is_reply(event: Event) -> bool:
             return event["k"] == "tx.reply" and event.get("tx") == key
 
-        events = await self._observer.until(since_us, is_reply, REPORTED_S)
+        events = await self._observer.until(since_us, is_reply, REPORT_TIMEOUT_S)
         votes = [
             event for event in events if event.get("tx") == key and event["k"] in ("tx.vote", "tx.decide")
         ]

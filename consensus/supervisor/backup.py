@@ -210,6 +210,6 @@ def _require_same(backup: Backup, topology: Topology) -> None:
     if not has_all or (backup.accounts, backup.balance) != (topology.accounts, topology.initial_balance):
         raise BackupError(
             f"the backup is of a bank with {backup.accounts} accounts in {len(backup.clusters)} clusters, "
-            f"{backup.balance} on each at first, and this bank has {topology.accounts} in "
+            f"{backup.balance} initially on each, and this bank has {topology.accounts} in "
             f"{len(topology.clusters)}, {topology.initial_balance} on each; restore it into an equal one"
         )

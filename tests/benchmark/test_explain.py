@@ -98,7 +98,7 @@ FURTHERS = [
         {"aborted": {"lock_timeout": 100, "insufficient_funds": 900}},
         [
             (
-                "1,000 transfers (10 %) moved no money: the sender has not enough money (900), an account "
+                "1,000 transfers (10 %) moved no money: the sender has too little money (900), an account "
                 "stayed locked too long (100)."
             )
         ],

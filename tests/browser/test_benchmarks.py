@@ -35,7 +35,7 @@ TYPED = {
     "Clusters": ("clusters", 2),
     "Nodes in each": ("nodes", 1),
     "Accounts": ("accounts", 60),
-    "Balance at first": ("balance", 5_000),
+    "Initial balance": ("balance", 5_000),
 }
 CHOSEN = {
     "Preset": ("preset", "smallbank"),

@@ -42,7 +42,7 @@ def test_a_form_is_refused_a_transfer_commits_and_another_aborts(visit: Visit) -
     fill(page, "301", "302", "1000000")
     page.get_by_role("button", name="Send transfer").click()
     result = page.locator("[data-result=aborted]")
-    expect(result).to_contain_text("the sender has not enough money")
+    expect(result).to_contain_text("the sender has too little money")
     expect(result.locator("[data-result-slot]")).to_be_visible()
 
 

@@ -141,4 +141,4 @@ def test_it_is_played_in_slow_motion_beside_the_waterfall(visit: Visit) -> None:
 def test_an_abort_shows_who_refused(visit: Visit) -> None:
     page = sent(visit().live("/transactions/"), "804", "3804", "999999")
     expect(page.locator(".wf-mark.wf-no").first).to_be_attached()
-    expect(page.locator("[data-waterfall-rows]")).to_contain_text("the sender has not enough money")
+    expect(page.locator("[data-waterfall-rows]")).to_contain_text("the sender has too little money")

@@ -172,7 +172,7 @@ async def test_missing_money(two: FakeBank, bank: BankClient) -> None:
         return node.commit(message, [message.items[0].number], Status.INSUFFICIENT_FUNDS)
 
     two.nodes[1].script = answering(Submit, poor)
-    with pytest.raises(AbortedError, match=r"not enough money \(account 1 has 9\)$") as raised:
+    with pytest.raises(AbortedError, match=r"too little money \(account 1 has 9\)$") as raised:
         await bank.transfer(1, 2, 100)
     assert raised.value.result.reason == "insufficient_funds"
 

@@ -77,7 +77,7 @@ async def test_only_a_bank_of_the_same_size_takes_a_backup(tmp_path: Path) -> No
     async with private_bank(small) as bank, AdminClient(small, bank.secret) as fleet:
         await backup.save(fleet, file, lambda text: None)
     async with private_bank(other) as bank, AdminClient(other, bank.secret) as fleet:
-        with pytest.raises(backup.BackupError, match="10 accounts in 1 clusters, 100 on each at first"):
+        with pytest.raises(backup.BackupError, match="10 accounts in 1 clusters, 100 initially on each"):
             await backup.restore(fleet, file, lambda text: None)
         file.write_bytes(file.read_bytes()[:200])
         with pytest.raises(backup.BackupError, match="no backup"):

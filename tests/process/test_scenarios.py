@@ -60,5 +60,5 @@ async def test_what_comes_to_something_else_ends_the_run_and_is_told(new_bank: N
     steps = [msgspec.structs.replace(first.steps[0], transfer=wrong), *first.steps[1:]]
     report, told = await played(new_bank, "wrong", msgspec.structs.replace(first, steps=steps))
     assert not report.ok and len(told) == 1
-    assert told[0].told.startswith("aborted") and "not enough money" in told[0].told
+    assert told[0].told.startswith("aborted") and "too little money" in told[0].told
     assert all(found["ok"] for found in report.proof), "the bank is well all the same"

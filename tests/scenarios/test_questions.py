@@ -92,14 +92,14 @@ async def test_a_question_about_a_move_says_where_the_partners_are(
 async def test_the_answer_says_that_a_refusal_is_no_decision(
     questions: Questions, actions: Actions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("consensus.scenarios.questions.REPORTED_S", 0.0)
+    monkeypatch.setattr("consensus.scenarios.questions.REPORT_TIMEOUT_S", 0.0)
     ask = spec.Question(
         "What does the client know?", choices={"committed": "final", "open": "nothing"}, outcome="it"
     )
     step = spec.Step("One node is left.", ask=ask)
     asked = await questions.ask(ask)
     for outcome, words in (
-        ("refused", "is no decision of the bank"),
+        ("refused", "is not final"),
         ("unknown", "may still commit or abort"),
     ):
         actions.named[""] = TxResult(TxId(bytes(16), 1), outcome, "unavailable", (2,), (), None, 0, 1502.6)

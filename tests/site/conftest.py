@@ -97,7 +97,7 @@ async def site(
     from bankweb import asgi
 
     monkeypatch.setattr(runs, "bank_factory", FakeBench.open)
-    monkeypatch.setattr(runs, "shown_factory", FakeBench.open)
+    monkeypatch.setattr(runs, "live_bank_factory", FakeBench.open)
     live.live_feed()
     steps.steps()
     yield Site(asgi.application)

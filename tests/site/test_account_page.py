@@ -58,7 +58,7 @@ async def test_it_shows_each_nodes_balance_and_what_changed_it(site: Site, holdi
     assert [text.split()[2:4] for text in replicas(page).values()] == [["11", "2"]] * 3
     for tx in (first, second, refused):
         assert f"/transactions/{tx}/" in page
-    assert "the sender has not enough money" in page
+    assert "the sender has too little money" in page
     assert 'href="/accounts/5/"' in page and 'href="/accounts/2/"' in page
     assert "between 7 and 11" in page, "10 at first, then 7, then 11"
     assert "Every change since the bank began" in page

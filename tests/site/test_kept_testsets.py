@@ -78,7 +78,7 @@ async def test_a_damaged_file_costs_one_run_and_a_full_disk_none(
     runs().restore()
     assert [run.id for run in runs().newest_first()] == [second]
 
-    def full(run: stored_runs.KeptRun, sets: list[TestSet]) -> None:
+    def full(run: stored_runs.StoredRun, sets: list[TestSet]) -> None:
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(stored_runs, "begin", full)

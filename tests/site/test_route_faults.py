@@ -266,7 +266,7 @@ def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) ->
     patch.setattr(control_socket, "ask", machines.steer)
     patch.setattr(Processes, "_run", job)
     patch.setattr(runs, "bank_factory", bench)
-    patch.setattr(runs, "shown_factory", bench)
+    patch.setattr(runs, "live_bank_factory", bench)
     patch.setattr("bankweb.redistribution.planning.make_plan", plan)
     patch.setattr("bankweb.redistribution.planning.is_warm", warm)
     patch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")

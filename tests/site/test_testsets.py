@@ -280,7 +280,7 @@ async def test_old_runs_make_room_for_the_commands_of_new_ones(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Memory is bounded by commands, not only by runs."""
-    monkeypatch.setattr("bankweb.testsets.runs.KEPT_COMMANDS_MAX", 7)
+    monkeypatch.setattr("bankweb.testsets.runs.STORED_COMMANDS_MAX", 7)
     first, second, third = [await added(site) for _ in range(3)]
     assert [run.id for run in runs().newest_first()] == [third, second]
     assert (await site.get(f"/api/testsets/{first}/")).status == 404

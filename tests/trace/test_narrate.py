@@ -85,7 +85,7 @@ def test_a_batch_is_not_its_plan_and_long_lists_end() -> None:
         "Batch 7 of plan ab12cd34 begins to move from cluster 1 to cluster 2:"
         " 1, 2, 3, 4, 5, 6, 7, 8 and 4 more"
     )
-    assert narrate({**batch, "k": "mig.done"}) == "Batch 7 of plan ab12cd34 is at work in cluster 2"
+    assert narrate({**batch, "k": "mig.done"}) == "Batch 7 of plan ab12cd34 is in service in cluster 2"
     assert narrate({"k": "mig.done", "ts": 1, "plan": "ab12cd34ef", "moved": 90}) == (
         "Plan ab12cd34 is done: 90 accounts moved"
     )
@@ -93,9 +93,9 @@ def test_a_batch_is_not_its_plan_and_long_lists_end() -> None:
 
 def test_codes_become_words() -> None:
     reply = {"k": "tx.reply", "ts": 1, "tx": "a", "outcome": "aborted", "ms": 1, "why": "insufficient_funds"}
-    assert narrate(reply) == "A transaction aborted: the sender has not enough money"
+    assert narrate(reply) == "A transaction aborted: the sender has too little money"
     known = {**reply, "from": 1, "to": 2, "amt": 9}
-    assert narrate(known) == "9 from 1 to 2 aborted: the sender has not enough money"
+    assert narrate(known) == "9 from 1 to 2 aborted: the sender has too little money"
 
 
 def test_steps_of_a_transaction() -> None:
@@ -132,8 +132,8 @@ def test_an_election_is_told_with_its_reasons() -> None:
     plain = "n2 leads cluster 1: n2, n3 promised to follow it"
     assert narrate({**led, "quorum": [2, 3], "again": [41, 42]}) == plain
     assert narrate({**led, "quorum": [2, 3], "again": [41, 42]}, "course") == (
-        f"{plain}. All up to slot 40 was chosen before. In its own ballot (2,2) it proposes slot 41, 42"
-        " again, because a promise carried it: what may have been chosen stays chosen"
+        f"{plain}. All slots up to 40 were already chosen. In its own ballot (2,2) it proposes slot 41, 42"
+        " again, because a promise reported it: what may have been chosen stays chosen"
     )
     sent = {"k": "msg.send", "ts": 1, "n": 1, "to": 2, "m": "accept", "mid": "x", "bytes": 9}
     assert narrate({**sent, "s": 41, "b": [2, 2]}) == "n1 sent Accept of slot 41, ballot (2,2), to n2"

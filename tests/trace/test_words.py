@@ -40,5 +40,5 @@ def test_an_abort_is_explained_beyond_its_words(status: Status) -> None:
 
 
 def test_a_text_that_is_no_code_stays_as_it_is() -> None:
-    assert in_words("insufficient_funds") == "the sender has not enough money"
+    assert in_words("insufficient_funds") == "the sender has too little money"
     assert in_words("n3 does not answer") == "n3 does not answer"

@@ -19,7 +19,7 @@ test("a view tells who stood and why, who promised, and what was proposed again"
     "n3 promised ballot (2,2)",
     "n2 leads cluster 1: n2, n3 promised to follow it",
   ]);
-  assert.match(narrate(eventsOf(view, 1).at(-1), "course"), /All up to slot 2 was chosen before.* proposes slot 3 again/);
+  assert.match(narrate(eventsOf(view, 1).at(-1), "course"), /All slots up to 2 were already chosen.* proposes slot 3 again/);
 });
 
 test("a view ends in leading, or in nothing once there is a later one", () => {

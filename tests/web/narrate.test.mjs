@@ -27,7 +27,7 @@ test("a batch is not its plan, and long lists end", () => {
 
 test("codes become words", () => {
   const reply = { k: "tx.reply", ts: 1, tx: "a", outcome: "aborted", ms: 1, why: "insufficient_funds" };
-  assert.equal(narrate(reply), "A transaction aborted: the sender has not enough money");
+  assert.equal(narrate(reply), "A transaction aborted: the sender has too little money");
 });
 
 test("a kind that there is not gives null", () => {

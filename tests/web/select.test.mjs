@@ -157,9 +157,9 @@ test("a view that went to another moment draws no messages of the one before, an
   const nodes = { 1: { up: "killed" }, 2: { up: "up" }, 3: { up: "up" } };
   sampler.take({ ts: 1_000_000, nodes, links: {} });
   const there = sampler.take({ ts: 60_000_000, nodes, links: { "1>2": link(59_990_000), "2>3": link(59_990_000), "3>2": link(2_000_000) } });
-  assert.equal(there.isElsewhere, true);
+  assert.equal(there.hasJumped, true);
   assert.deepEqual(there.dots.map(({ a, b }) => `${a}>${b}`), ["2>3"]);
-  assert.equal(sampler.take({ ts: 60_100_000, nodes, links: {} }).isElsewhere, false);
+  assert.equal(sampler.take({ ts: 60_100_000, nodes, links: {} }).hasJumped, false);
 });
 
 test("a steady link draws what its rate says", () => {

@@ -61,7 +61,7 @@ test("a cluster without a majority decides nothing, and a leader that nothing st
     "Why does cluster 1 decide nothing?",
     "Each decision needs a majority, 2 of its 3 nodes, but fewer are up and connected",
     "n1 is down: its control connection ended", "ada asked to kill n1",
-    "n2 failed: it hears and answers nobody, its timers stand still",
+    "n2 failed: it sends and receives nothing, and its timers are stopped",
   ]);
   const untouched = foldAll(begin({ run: "r", src: "live", t0: 0, topology: TOPOLOGY }), STORY.filter(({ k }) => k !== "node.down"));
   assert.match(told(whyNode(untouched, 3)).at(-1), /^n1 was silent, although this page knows of no fault: its machine was busy/);
@@ -107,8 +107,8 @@ test("a transaction that was never decided says which nodes were missing, and wh
   assert.equal(links[1], sentences.explained.coordinator_timeout);
   assert.match(links[2], /^Cluster 2 had no majority until /);
   assert.deepEqual(links.slice(3), [
-    "n5 failed: it hears and answers nobody, its timers stand still", "Lose a majority asked to fail n5",
-    "n6 failed: it hears and answers nobody, its timers stand still",
+    "n5 failed: it sends and receives nothing, and its timers are stopped", "Lose a majority asked to fail n5",
+    "n6 failed: it sends and receives nothing, and its timers are stopped",
   ]);
   const later = steps.map((one) => (one.k === "tx.apply" ? { ...one, ts: 900 * S } : one));
   assert.equal(told(whyTransaction(foldAll(state, later), tx, later)).length, 2, "what ended long before is no cause");

@@ -42,14 +42,14 @@ export class Sampler {
    * Sample the reporting windows that are new in `view`.
    *
    * Each of the returned `dots` has a sender `a`, a receiver `b`, a message class and a delay in seconds. `messages` is
-   * how many messages they represent. `isElsewhere` is true if the view has jumped in time, which makes the dots in
+   * how many messages they represent. `hasJumped` is true if the view has jumped in time, which makes the dots in
    * flight stale.
    */
   take(view) {
     const dots = [];
     let messages = 0;
     const isBack = view.ts < this.ts;
-    const isElsewhere = isBack || view.ts - this.ts > JUMP_US;
+    const hasJumped = isBack || view.ts - this.ts > JUMP_US;
     // After a backward seek, the stored windows lie in the future and would hide the new ones.
     if (isBack) this.links.clear();
     this.ts = view.ts;
@@ -61,7 +61,7 @@ export class Sampler {
       if (view.ts - link.ts > JUMP_US || isOff(view, key)) continue;
       messages += this.#window(key, link, known, dots);
     }
-    return { dots, messages, isElsewhere };
+    return { dots, messages, hasJumped };
   }
 
   #window(key, link, known, dots) {
@@ -122,8 +122,8 @@ export class Particles {
   update(view, held, speed = 1) {
     this.held = held;
     this.pace = Math.max(PACE_MIN, Math.min(1, speed));
-    const { dots, messages, isElsewhere } = this.sampler.take(view);
-    if (isElsewhere) this.dots = [];
+    const { dots, messages, hasJumped } = this.sampler.take(view);
+    if (hasJumped) this.dots = [];
     if (held || this.reducedMotion.matches) return;
     for (const dot of dots) {
       if (this.dots.length >= DOTS_MAX) break;

@@ -43,7 +43,7 @@ export class SlotGrid {
     this.cursor = null;
     this.model = null;
     this.isStrip = false;
-    this.textUpdatedAt = -WORDS_MS;
+    this.textUpdatedAt = -TEXT_UPDATE_MS;
     this.recolour();
     this.canvas.addEventListener("click", (event) => this.#click(event));
     this.canvas.addEventListener("keydown", (event) => this.#key(event));

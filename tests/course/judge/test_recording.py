@@ -122,7 +122,7 @@ def test_processes_and_missing_answers_are_recorded(tmp_path: Path) -> None:
     assert sentences(tmp_path / "set.ndjson.gz") == [
         "Status of nodes at the end of 0 ms",
         "n2 is down: the judge killed its process",
-        "n5 is paused: its process stands still",
+        "n5 is paused: its process is suspended",
         "n5 is up: its process resumes",
         "Transfer of 3 from 1 to 2 arrived",
         "3 from 1 to 2 unknown: late: no answer to transfer within 5 s",
