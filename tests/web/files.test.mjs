@@ -59,7 +59,10 @@ for (const page of readdirSync(join(root, "static/js/pages"))) {
     // The shell fetches a page's module, and what only a click needs, by the name in the import map.
     const own = ["shell.js", `pages/${page}`, "parts/picture.js"].map((name) => join(root, "static/js", name));
     const modules = new Set(own.flatMap((path) => [...closure(path)]));
-    const libraries = ["htmx.org/htmx.min.js", "uplot/uPlot.iife.min.js"].map((name) => join(vendor, name));
+    const libraries = [join(vendor, "htmx.org/htmx.min.js")];
+    if ([...modules].some((path) => readFileSync(path, "utf8").includes("globalThis.uPlot"))) {
+      libraries.push(join(vendor, "uplot/uPlot.iife.min.js"));
+    }
     const data = ["sentences.json", "glossary.json"].map((name) => join(root, "static/js", name));
     const bytes = [...modules, ...libraries, ...data].reduce((sum, path) => sum + gzipSync(readFileSync(path)).length, 0);
     assert.ok(modules.size > 20, "the shell's modules are found");
