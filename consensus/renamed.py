@@ -97,6 +97,7 @@ CLASSES: Final = {
     "consensus.client.lane": {"Lane": "ClusterChannel"},
     "consensus.client.seen": {"Seen": "SeenVersions"},
     "consensus.cluster.charge": {"Charge": "SupervisedProcess"},
+    "consensus.cluster.cut": {"ROWS": "ROWS_PER_REQUEST"},
     "consensus.cluster.mover": {"Part": "MoveBatch", "Step": "AccountMove"},
     "consensus.cluster.steering": {"SteeringError": "ControlError"},
     "consensus.scenarios.film": {"Film": "BankRecording"},
@@ -113,8 +114,15 @@ CLASSES: Final = {
     "consensus.simulation.whole": {"Whole": "WholeBank", "WholeError": "WholeBankError"},
     "consensus.simulation.wishes": {"Wishes": "ClientRequests"},
     "consensus.trace.draft": {"Draft": "CopyOnWrite"},
-    "consensus.workload.crew": {"Crew": "GeneratorPool", "Said": "GeneratorReport"},
+    "consensus.workload.crew": {
+        "BEGIN_S": "START_DELAY_S",
+        "Crew": "GeneratorPool",
+        "END_S": "EXIT_TIMEOUT_S",
+        "SAID_LINES_MAX": "STDERR_LINES_MAX",
+        "Said": "GeneratorReport",
+    },
     "consensus.workload.generator_process": {"TELL_S": "REPORT_S"},
+    "consensus.workload.people": {"DRAWN_AT_ONCE": "BATCH_SIZE"},
     "consensus.workload.tally": {"Tally": "RunMetrics"},
 }
 """Per old module, maps old names of classes, functions and constants to new ones. Both names work."""

@@ -51,9 +51,9 @@ class ClientRequests:
     """Generates the transactions for a client of ``cluster``, based on the initial account placement."""
 
     def __init__(
-        self, rng: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
+        self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
     ) -> None:
-        self._rng = rng
+        self._rng = draws
         self._cluster = cluster
         self._others = others
         self._habits = habits

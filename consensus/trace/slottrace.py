@@ -6,7 +6,7 @@ leader flags a slot that contains a user's transaction or a sampled one, so all 
 same slots. Other slots cost nothing.
 
 A *watcher* is a subscriber to the node's trace. Each watcher asks for a level of detail, and receives the
-events whose ``min_level`` is at or below that level. A *watermark* is the slot up to which the log is chosen.
+events whose minimum level is at or below that level. A *watermark* is the slot up to which the log is chosen.
 ``mid`` is a message's id.
 """
 
@@ -272,7 +272,7 @@ class SlotTrace:
     happened = on_event  # its name in the first release
 
     def touched(self, slot: Slot, least: int) -> None:
-        """Note that ``slot``, which is being applied, contains a transaction traced at level ``min_level``."""
+        """Note that ``slot``, which is being applied, contains a transaction traced at level ``least``."""
         entry = self.open.get(slot)
         if entry is not None:
             entry.least = min(entry.least, least)
@@ -331,7 +331,7 @@ class SlotTrace:
 
     # --- limits ------------------------------------------------------------------------------
 
-    def _record_limited(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int) -> int:
+    def _record_limited(self, kind: str, least: int, fields: Mapping[str, Any], ts: int) -> int:
         self._advance_second()
         self._events += 1
         if self._events > EVENTS_PER_S:

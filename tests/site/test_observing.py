@@ -166,7 +166,7 @@ async def test_a_plan_waits_for_a_window_that_can_tell(site: Site, traffic: Traf
     assert row["status"] == "planning"
     assert row["observing"] == {"transactions": 500, "needed": 6_000, "eta_s": 12.5}
     page = await site.get(f"/redistributions/{row['id']}/")
-    assert "500 of about 6,000 transactions seen" in page.text
+    assert "500 of about 6,000 transactions that a plan needs have been seen" in page.text
     assert "Stop here" in page.text
 
     traffic.now = ENOUGH

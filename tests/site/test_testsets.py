@@ -192,7 +192,7 @@ async def test_a_bank_that_does_not_start_is_told_and_may_be_tried_again(
     [
         ({"content": CSV.replace("(1, 2, 3)", "(1, x, 3)")}, "content", "line 2, column 8"),
         ({"content": ""}, "content", "empty"),
-        ({"content": "Set Number,Transactions,Live Nodes\n"}, "content", "no set"),
+        ({"content": "Set Number,Transactions,Live Nodes\n"}, "content", "no test set"),
         ({"content": 5}, "content", "must be text"),
         ({"content": CSV, "file": "x.csv"}, "file", "either file or content"),
         ({"file": "../manage.py"}, "file", "must be one of course-testcases.csv"),
@@ -294,7 +294,7 @@ async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench
     assert (begun.status, "<html" in begun.text) == (200, False)
     assert 'hx-trigger="every 400ms"' in begun.text, "asks again while a set runs"
     refused = await site.form(f"/testsets/{run}/next/", headers=FRAGMENT)
-    assert "under way" in refused.text
+    assert "in progress" in refused.text
     bench.gate.set()
     await settled(site, run)
     page = (await site.get(f"/testsets/{run}/", token=None)).text

@@ -177,7 +177,7 @@ test("the preview names clusters and path", () => {
   assert.equal(preview(failover, 1001, 1002), "Both in cluster 1: it decides alone, led by n2.");
   assert.equal(
     preview(failover, 1001, 4000),
-    "Clusters 1 and 2 must both agree: n2 coordinates,n4 takes part (two-phase commit).",
+    "Clusters 1 and 2 must both agree: n2 coordinates, n4 takes part (two-phase commit).",
   );
   assert.equal(preview(failover, NaN, NaN), "Any two of the accounts 1–9000.");
   assert.equal(preview(failover, 1001, NaN), "Account 1001 is in cluster 1.");

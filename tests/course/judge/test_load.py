@@ -75,7 +75,7 @@ def test_a_program_takes_the_load(bench: Bench) -> None:
         (
             "def transfer(self, **fields): return {'result': 'committed'}",
             {"balances_right"},
-            "balances do not follow from the answers",
+            "balances do not match the answers",
         ),
         (
             "def replicate(self, cluster): self.stores[3 * cluster + 1] = dict(self.decided[cluster])",
@@ -153,7 +153,7 @@ def test_a_program_that_does_not_start(bench: Bench) -> None:
         (("--connections", "2"), "--connections: .* has no such choice"),
         (("--consistency", "eventual"), "--consistency: .* has no such choice"),
         (("--preset", "smallbank"), "--mix: smallbank needs conditional transfers"),
-        (("--mix", "ycsb-f"), "--mix: ycsb-f changes"),
+        (("--mix", "ycsb-f"), "--mix: ycsb-f needs conditional transfers"),
         (("--engine", "command:./no-bank"), "--engine: there is no program ./no-bank"),
         (("--engine", "command:"), "--engine: the program is missing"),
     ],
