@@ -22,6 +22,9 @@ settings.register_profile(
 )
 settings.load_profile("repeatable")
 
+# With the default thresholds, the garbage collector takes a tenth of the tests' processor time.
+gc.set_threshold(50_000, 20, 50)
+
 for _name in [name for name in os.environ if name.startswith("PAXOS_BANK_")]:
     del os.environ[_name]
 _DATA = Path(tempfile.mkdtemp(prefix="paxos-bank-tests-"))
@@ -39,7 +42,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """What is loaded by now stays: the garbage collector need not look through it again and again."""
+    """Exclude everything that is loaded by now from garbage collection: it lives until the end."""
     gc.collect()
     gc.freeze()
 
