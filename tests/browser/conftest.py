@@ -86,6 +86,8 @@ class Visitor:
         context = browser.new_context(base_url=self.origin, **options)  # type: ignore[arg-type]
         context.set_default_timeout(WAIT_MS)
         CONTROLS.watch(context)
+        # This tab stays open, so that the tabs of later tests find a running renderer process with warm caches.
+        context.new_page().goto("/static/js/theme.js")
         return context
 
     def _forget(self) -> None:
@@ -136,7 +138,7 @@ class Visitor:
         """Leave, once the page has told of the controls that stand on it now."""
         if CONTROLS.folder is not None and not self.page.is_closed():
             self.page.evaluate("window.lookForControls?.()")
-        for page in self.context.pages:
+        for page in self.context.pages[1:]:
             page.close()
         _idle[self._key].append(self.context)
 

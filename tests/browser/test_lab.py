@@ -80,7 +80,7 @@ def test_a_scenario_runs_a_step_per_click_and_marks_a_guess(visit: Visit, axe: s
     assert grave(page, axe) == []
     story.get_by_label("it aborts").check()
     story.get_by_role("button", name="See what happens").click()
-    expect(story).to_contain_text("You said it aborts. It was it commits")
+    expect(story).to_contain_text("You said it aborts. The right answer: it commits")
     story.get_by_label("Your answer, a number").fill("7")
     story.get_by_label("Your answer, a number").press("Enter")
     expect(story).to_contain_text("1 of 2 answers right")

@@ -82,10 +82,12 @@ def test_a_live_page_looks_back_over_what_was_recorded_and_comes_back_to_live(vi
     page.keyboard.press(",")
     expect(held).to_contain_text("at event")
     expect(page.locator("[data-feed-list]")).to_contain_text("714")
-    where = page.locator("[data-live=where]").inner_text()
-    # The link opens the moment in the recording, on the same page.
-    link = page.get_by_role("link", name="Link to this moment").get_attribute("href")
-    assert link is not None and "recording=live-" in link
+    # The link opens the moment in the recording, on the same page. Both are read in one call, because the
+    # step back may not have been drawn yet.
+    link, where = page.get_by_role("link", name="Link to this moment").evaluate(
+        "(link) => [link.href, document.querySelector('[data-live=where]').innerText]"
+    )
+    assert "recording=live-" in link
     page.goto(link)
     opened(page)
     expect(page.locator("[data-live=where]")).to_have_text(where)

@@ -45,6 +45,8 @@ def test_nothing_moves_when_the_scripts_arrive(visit: Visit, path: str, width: i
     page.route(re.compile("/js/shell.js"), lambda route: waiting.append(route))
     page.goto(path, wait_until="commit")
     page.locator("footer").wait_for()
+    # Text moves a little when the font arrives, whatever the scripts do.
+    page.evaluate("document.fonts.load(`1em ${getComputedStyle(document.body).fontFamily}`).then(() => {})")
     while not waiting:
         page.wait_for_timeout(50)
     before = page.evaluate(TOPS)

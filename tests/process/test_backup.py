@@ -80,5 +80,5 @@ async def test_only_a_bank_of_the_same_size_takes_a_backup(tmp_path: Path) -> No
         with pytest.raises(backup.BackupError, match="10 accounts in 1 clusters, 100 initially on each"):
             await backup.restore(fleet, file, lambda text: None)
         file.write_bytes(file.read_bytes()[:200])
-        with pytest.raises(backup.BackupError, match="no backup"):
+        with pytest.raises(backup.BackupError, match="not a backup"):
             await backup.restore(fleet, file, lambda text: None)
