@@ -7,9 +7,8 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
-# Thousands of processes are started, and pytest rewrites each test file: compiled once, beside the packages.
+# The tests start thousands of Python processes, which must not compile the same modules again and again.
 unset PYTHONDONTWRITEBYTECODE
-export PYTHONPYCACHEPREFIX=$PWD/.venv/compiled
 started=$SECONDS
 broken=()
 
@@ -63,12 +62,12 @@ elif [ "$1" = controls ]; then
   phase controls .venv/bin/python scripts/check_controls.py "$BROWSER_CONTROLS"
 else
   compile_partitioner &
-  py fast "not process and not browser and not deep" "${parallel[@]}"
+  py fast "not process and not browser and not deep" -n 4 --dist worksteal
   wait
   [ -f package.json ] && phase javascript npm test --silent
   # Banks of nine processes wait for timers and disks more than they work, so three share two cores well.
-  py process "process and not deep" -n 3 --dist worksteal "${process[@]}"
-  py browser "not controls" "${parallel[@]}" tests/browser
+  py process "process and not deep" -n 4 --dist worksteal "${process[@]}"
+  py browser "not controls" -n 3 --dist worksteal tests/browser
 fi
 
 .venv/bin/python scripts/test_summary.py "$results" "$((SECONDS - started))" "${broken[@]}"
