@@ -41,7 +41,7 @@ from consensus.protocol.messages.txn import TRACE_NAMES as TXN_NAMES
 from consensus.protocol.messages.txn import TxnMessage
 from consensus.protocol.types import Ballot
 
-PROTOCOL = Path(__file__).parents[1] / "docs" / "protocol.md"
+PROTOCOL = Path(__file__).parents[1] / "docs" / "protocol"
 FAMILIES = {
     "paxos.py": PaxosMessage,
     "txn.py": TxnMessage,
@@ -99,10 +99,9 @@ def number_of(kind: type[Message]) -> int:
     return tag
 
 
-def section(title: str) -> str:
-    """The text of docs/protocol.md under a heading of the second level."""
-    text = PROTOCOL.read_text(encoding="utf-8")
-    return text.split(f"\n## {title}\n", 1)[1].split("\n## ", 1)[0]
+def protocol_page(name: str) -> str:
+    """The text of a page in docs/protocol/."""
+    return (PROTOCOL / name).read_text(encoding="utf-8")
 
 
 # --- round trips -------------------------------------------------------------------
@@ -274,7 +273,7 @@ def test_rows_decode_or_raise_a_value_error(data: bytes) -> None:
 
 def test_message_numbers_are_those_of_the_documentation() -> None:
     documented: dict[int, str] = {}
-    for line in section("Messages").splitlines():
+    for line in protocol_page("messages.md").splitlines():
         if (family := re.search(r"`protocol/messages/(\w+\.py)`", line)) is None:
             continue
         pairs = {int(number): name for number, name in re.findall(r"(\d+) ([A-Z]\w+)", line)}
@@ -286,9 +285,9 @@ def test_message_numbers_are_those_of_the_documentation() -> None:
     assert len(documented) == len(MESSAGES)
 
 
-@pytest.mark.parametrize(("title", "union"), [("Log entries", Entry), ("Journal records", Record)])
-def test_entry_and_record_numbers_are_those_of_the_documentation(title: str, union: Any) -> None:
-    rows = re.findall(r"^\| (\d+) \| (\w+)", section(title), re.MULTILINE)
+@pytest.mark.parametrize(("page", "union"), [("log-entries.md", Entry), ("journal.md", Record)])
+def test_entry_and_record_numbers_are_those_of_the_documentation(page: str, union: Any) -> None:
+    rows = re.findall(r"^\| (\d+) \| (\w+)", protocol_page(page), re.MULTILINE)
     documented = {int(number): name for number, name in rows}
     assert documented == {number_of(kind): kind.__name__ for kind in typing.get_args(union)}
     assert len(rows) == len(typing.get_args(union))

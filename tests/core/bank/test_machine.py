@@ -1,4 +1,4 @@
-"""Entries of the log and what they do: the table in docs/protocol.md, row by row."""
+"""Entries of the log and what they do: the table in docs/protocol/log-entries.md, row by row."""
 
 from __future__ import annotations
 
