@@ -123,18 +123,18 @@ def with_workload(body: dict[str, Any]) -> tuple[dict[str, Any], set[str]]:
         properties = parse_workload(text)
     except LoadError as error:
         raise invalid("workload", str(error)) from error
-    if properties.impossible:
+    if properties.impossible:  # operations that the bank does not offer
         raise invalid("workload", refusal(properties))
-    merged = load_of(properties, given)
+    merged = merge_parameters(properties, given)
     return merged, merged.keys() - given.keys()
 
 
-def load_of(found: PropertyFile, given: Mapping[str, Any]) -> dict[str, Any]:
+def merge_parameters(properties: PropertyFile, given: Mapping[str, Any]) -> dict[str, Any]:
     """The parameters of a property file, overridden by ``given``.
 
     On the live bank, the file's number of accounts is ignored, because that bank has a fixed size.
     """
-    merged = found.under(given)
+    merged = properties.under(given)
     if given.get("bank") == SHOWN and "accounts" not in given:
         merged.pop("accounts", None)
     return merged
@@ -164,16 +164,22 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
         raise invalid("name", f"must be text without zero bytes, not {brief(name)}")
     if name:
         return name
-    kind = "replay" if "replay" in parameters else "YCSB" if parameters.get("mix") == ANY else "custom"
+    if "replay" in parameters:
+        kind = "replay"
+    elif parameters.get("mix") == ANY:  # the mix that a YCSB property file selects
+        kind = "YCSB"
+    else:
+        kind = "custom"
     parts = [parameters.get("preset", kind)]
     engine = parameters.get("engine", PAXOS)
     if engine != PAXOS:
         parts.insert(0, TITLES[engine])
-    parts += [
+    numeric_settings = [
         f"{key.replace('_', ' ')} {value:g}"
         for key, value in parameters.items()
         if key in BY_NAME and BY_NAME[key].is_number
-    ][:4]
+    ]
+    parts += numeric_settings[:4]
     return ", ".join(parts)[:NAME_MAX]
 
 
@@ -194,8 +200,9 @@ def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
 
 
 def summary(row: Benchmark) -> dict[str, Any]:
+    """The JSON form of a run for lists, which leaves out the measurements and the result."""
     row = benchmarks().current(row)
-    tps, p99_ms = _figures(row)
+    tps, p99_ms = _throughput_and_p99(row)
     return {
         **row.to_json(),
         "bank": row.bank,
@@ -206,14 +213,16 @@ def summary(row: Benchmark) -> dict[str, Any]:
     }
 
 
-def _figures(row: Any) -> tuple[float | None, float | None]:
+def _throughput_and_p99(row: Any) -> tuple[float | None, float | None]:
     if "result" in row.get_deferred_fields():
+        # The query for a list does not load the result, but adds these two values to each row.
         return row.tps, row.p99_ms
     result = row.result or {}
     return result.get("throughput_tps"), (result.get("latency_ms") or {}).get("p99")
 
 
 def detail(row: Benchmark) -> dict[str, Any]:
+    """The JSON form of a run, including its measurements over time (``course``) and its result."""
     row = benchmarks().current(row)
     return {**summary(row), "course": row.course, "result": row.result}
 
@@ -239,6 +248,7 @@ class BenchmarkList(BankView):
         try:
             body = members(read_body(request, BenchmarkRequest))
         except Problem as problem:
+            # The schema rejects an engine ``command:…`` like any unknown name. Give the real reason instead.
             if problem.field == "engine" and f"'{COMMAND}" in problem.detail:
                 raise invalid("engine", COMMAND_LINE_ONLY) from problem
             raise
@@ -273,8 +283,8 @@ async def _with_result(benchmark: int) -> Benchmark:
     return row
 
 
-def _file(content: str, kind: str, name: str) -> HttpResponse:
-    response = HttpResponse(content, f"{kind}; charset=utf-8")
+def _attachment(content: str, content_type: str, name: str) -> HttpResponse:
+    response = HttpResponse(content, f"{content_type}; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="{name}"'
     return response
 
@@ -288,7 +298,7 @@ class BenchmarkJson(BankView):
         read_query(request)
         row = await _with_result(benchmark)
         content = await asyncio.to_thread(json.dumps, row.result, ensure_ascii=False, indent=1)
-        return _file(content + "\n", "application/json", f"benchmark-{benchmark}.json")
+        return _attachment(content + "\n", "application/json", f"benchmark-{benchmark}.json")
 
 
 class BenchmarkHtml(BankView):
@@ -304,7 +314,7 @@ class BenchmarkHtml(BankView):
         }
         title = f"Benchmark {row.pk}: {row.name}"
         content = await asyncio.to_thread(htmlfile.text, row.result, title, facts)
-        return _file(content, "text/html", f"benchmark-{benchmark}.html")
+        return _attachment(content, "text/html", f"benchmark-{benchmark}.html")
 
 
 class BenchmarkCsv(BankView):
@@ -314,4 +324,4 @@ class BenchmarkCsv(BankView):
         read_query(request)
         row = await _with_result(benchmark)
         content = await asyncio.to_thread(csvfile.text, row.result)
-        return _file(content, "text/csv", f"benchmark-{benchmark}.csv")
+        return _attachment(content, "text/csv", f"benchmark-{benchmark}.csv")

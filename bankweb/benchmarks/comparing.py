@@ -16,14 +16,15 @@ NOISE_FACTOR: Final = 1.05
 def title(row: dict[str, Any]) -> str:
     """The id and name of a run, plus the name of the measured system if that is not Paxos Bank."""
     system = TITLES[row["parameters"].get("engine", PAXOS)]
-    is_named = system == TITLES[PAXOS] or system in row["name"]
-    return f"{row['id']}: {row['name']}" if is_named else f"{row['id']}: {row['name']} on {system}"
+    needs_system = system != TITLES[PAXOS] and system not in row["name"]
+    return f"{row['id']}: {row['name']} on {system}" if needs_system else f"{row['id']}: {row['name']}"
 
 
 def differing(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
     """Parameters in which the runs differ: the label of each, and its value for every run."""
     per_run = [row["result"]["parameters"] for row in rows]
     names = {name for parameters in per_run for name in parameters}
+    # Names listed in FIGURES come first, in its order; the others follow alphabetically.
     ordered = [*(name for name in FIGURES if name in names), *sorted(names - FIGURES.keys())]
     table = [(name, [parameters.get(name) for parameters in per_run]) for name in ordered]
     return [
@@ -42,5 +43,5 @@ def finding(rows: Sequence[dict[str, Any]]) -> str:
     low, high = (float(row["result"]["throughput_tps"]) for row in (slowest, fastest))
     if high <= low * NOISE_FACTOR:
         return f"All did about {number(high)} operations a second."
-    times = f", {high / low:.1f} times as many as “{title(slowest)}” ({number(low)})" if low else ""
-    return f"“{title(fastest)}” did most: {number(high)} operations a second{times}."
+    comparison = f", {high / low:.1f} times as many as “{title(slowest)}” ({number(low)})" if low else ""
+    return f"“{title(fastest)}” did most: {number(high)} operations a second{comparison}."

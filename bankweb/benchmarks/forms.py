@@ -85,18 +85,21 @@ class BenchmarkForm(forms.Form):
         for name in ("preset", *names(LOAD), *names(DRAWN), *names(BANK), "speed"):
             field = self.fields[name]
             if isinstance(field, forms.ChoiceField):
-                field.choices = [("", plan.values[name]), *((word, word) for word in BY_NAME[name].choices)]
+                field.choices = [
+                    ("", plan.values[name]),
+                    *((choice, choice) for choice in BY_NAME[name].choices),
+                ]
             else:
                 field.widget.attrs["placeholder"] = plan.values[name]
 
-    def point_out(self) -> None:
+    def focus_first_error(self) -> None:
         """Focus the first field with an error."""
         first_invalid = next((name for name in self.fields if name in self.errors), None)
         if first_invalid is not None:
             self.fields[first_invalid].widget.attrs["autofocus"] = True
 
     @property
-    def unseen_preset(self) -> bool:
+    def has_unseen_preset(self) -> bool:
         """Whether a preset was chosen whose values the page did not show.
 
         The hidden field ``shown_for`` names the preset whose values the page shows. Scripts do not send it.
@@ -128,7 +131,8 @@ class BenchmarkForm(forms.Form):
         text = printable(content)
         # If the first byte is not valid UTF-8, accept the file only if that byte is a letter in a legacy code
         # page. Otherwise the file is probably binary.
-        if "\udc80" <= content[:1] <= "\udcff" and not text[:1].isalpha():
+        starts_with_invalid_byte = "\udc80" <= content[:1] <= "\udcff"  # decoded as a surrogate escape
+        if starts_with_invalid_byte and not text[:1].isalpha():
             raise forms.ValidationError("must be text in UTF-8 or UTF-16")
         return text
 
@@ -152,6 +156,7 @@ class BenchmarkForm(forms.Form):
 
     @property
     def load(self) -> list[Any]:
+        """The fields that control how much is sent."""
         return self.group(names(LOAD))
 
     @property
@@ -167,11 +172,12 @@ class BenchmarkForm(forms.Form):
 
 def _field(parameter: Parameter) -> forms.Field:
     """The form field of a parameter; if it is left empty, the preset's value applies."""
-    common = {"required": False, "label": parameter.label, "help_text": parameter.hint}
+    field_options = {"required": False, "label": parameter.label, "help_text": parameter.hint}
     if parameter.choices:
-        choices = [("", parameter.zero), *((word, word) for word in parameter.choices)]
-        return forms.ChoiceField(choices=choices, **common)
-    number = forms.IntegerField if parameter.kind is int else forms.FloatField
-    field = number(min_value=parameter.least, max_value=parameter.most, **common)
+        empty_label = parameter.zero
+        choices = [("", empty_label), *((choice, choice) for choice in parameter.choices)]
+        return forms.ChoiceField(choices=choices, **field_options)
+    field_class = forms.IntegerField if parameter.kind is int else forms.FloatField
+    field = field_class(min_value=parameter.least, max_value=parameter.most, **field_options)
     field.widget.attrs["step"] = "any"
     return field

@@ -19,7 +19,7 @@ from bankweb.benchmarks.progress import now, share
 from bankweb.benchmarks.records import records
 from bankweb.benchmarks.service import SHOWN, shell
 from bankweb.benchmarks.service import benchmarks as service
-from bankweb.benchmarks.uploads import File, file_of_form, unrecognised
+from bankweb.benchmarks.uploads import File, file_of_form, file_with_unknown_columns
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import posting
@@ -28,9 +28,9 @@ from consensus.benchmark.engines import PAXOS
 from consensus.benchmark.explain import cut_short, explained, time
 from consensus.benchmark.options import chosen
 
-LISTED: Final = 100
+RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
-MEASUREMENTS_LISTED: Final = 100
+MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
 """The preset that the form offers first."""
@@ -66,23 +66,25 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     POST returns ``partials/benchmark_plan.html`` with ``form``, ``plan`` and ``file``.
     """
     form = BenchmarkForm(initial={"preset": DEFAULT_PRESET, "bank": "private"})
-    plan, file, waits = planned({"preset": DEFAULT_PRESET}), None, False
+    plan, file, must_show_plan = planned({"preset": DEFAULT_PRESET}), None, False
     if request.method == "POST":
         form = BenchmarkForm(request.POST, request.FILES)
         await asyncio.to_thread(form.is_valid)  # it reads the file
-        file = await _file(request, form)
+        file = await _uploaded_file(request, form)
         plan = file.plan(form.given) if file else planned(form.given)
-        waits = file.waits if file else form.unseen_preset
-        if not form.errors and not waits and not request.POST.keys() & {"look", "forget"}:
+        must_show_plan = file.waits if file else form.has_unseen_preset
+        # The button "look" asks for a preview, and "forget" removes the uploaded file.
+        is_start_request = not request.POST.keys() & {"look", "forget"}
+        if is_start_request and not form.errors and not must_show_plan:
             try:
                 return await _start_runs(request, form, file)
             except Problem as problem:
                 _add_error(form, problem)
     form.show(plan)
-    form.point_out()
+    form.focus_first_error()
     if request.method == "POST" and request.headers.get("HX-Request"):
         return render(request, "partials/benchmark_plan.html", {"form": form, "plan": plan, "file": file})
-    rows = list(map(api.summary, await records.newest(LISTED)))
+    rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
     unfinished = any(row["status"] not in OVER for row in rows)
     if request.headers.get("HX-Request"):
         return render(request, "partials/benchmark_rows.html", {"rows": rows, "unfinished": unfinished})
@@ -91,7 +93,7 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         "plan": plan,
         "file": file,
         "shown_for": form["preset"].value() or "",
-        "waits": waits,
+        "waits": must_show_plan,
         "rows": rows,
         "unfinished": unfinished,
     }
@@ -100,7 +102,7 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     return await asyncio.to_thread(render, request, "benchmarks.html", context, status=status)
 
 
-async def _file(request: HttpRequest, form: BenchmarkForm) -> File | None:
+async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | None:
     """The file of the form, uploaded now or earlier; its errors are shown at its field."""
     upload = request.FILES.get("replay")
     name = upload.name if upload else ""
@@ -110,7 +112,7 @@ async def _file(request: HttpRequest, form: BenchmarkForm) -> File | None:
     try:
         file = await asyncio.to_thread(file_of_form, text, request.POST, name, form.given)
     except Problem as problem:
-        file = unrecognised(problem, request.POST, name)
+        file = file_with_unknown_columns(problem, request.POST, name)
         if file is None:
             _add_error(form, problem)
         else:
@@ -137,12 +139,12 @@ async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | No
 async def _counterpart_id(row: dict[str, Any]) -> int | None:
     """The id of the previous or next run, if it ran the same load on another engine."""
 
-    def load(parameters: dict[str, Any]) -> dict[str, Any]:
+    def without_engine(parameters: dict[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in parameters.items() if name != "engine"}
 
     for neighbour in await records.found([row["id"] - 1, row["id"] + 1]):
         engines = {values.get("engine", PAXOS) for values in (neighbour.parameters, row["parameters"])}
-        if len(engines) == 2 and load(neighbour.parameters) == load(row["parameters"]):
+        if len(engines) == 2 and without_engine(neighbour.parameters) == without_engine(row["parameters"]):
             return int(neighbour.pk)
     return None
 
@@ -172,18 +174,19 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         raise Http404(problem.detail) from problem
     parameters, progress = row["parameters"], row["progress"]
     load = chosen(parameters)
-    done = share(progress, load)
+    fraction_done = share(progress, load)
+    stride = len(row["course"]) // MEASUREMENTS_LISTED_MAX + 1
     context = {
         "row": row,
         "over": row["status"] in OVER,
         "on_show": row["bank"] == SHOWN,
-        "percent": None if done is None else round(100 * done),
+        "percent": None if fraction_done is None else round(100 * fraction_done),
         "load": "" if parameters.get("replay") else planned(parameters).words,
         "now": now(progress, row["course"], parameters.get("engine", PAXOS)),
-        "measurements": row["course"][:: len(row["course"]) // MEASUREMENTS_LISTED + 1],
+        "measurements": row["course"][::stride],
         "beside": await _counterpart_id(row),
         "sentences": await asyncio.to_thread(_sentences, row),
-        "kinds": _kinds(row["result"]) if row["result"] else [],
+        "kinds": _metrics_by_kind(row["result"]) if row["result"] else [],
         "half": time((row["result"] or {}).get("latency_ms", {}).get("p50")),
         "snippets": {
             **posting(request, "api-benchmarks", {**parameters, "bank": row["bank"]}),
@@ -194,7 +197,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     return render(request, template, context)
 
 
-def _kinds(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
+def _metrics_by_kind(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
     """The metrics of all operations, and of each kind that occurred."""
     metrics = {"all": result, **result["by_kind"]}
     kinds = [
@@ -250,15 +253,15 @@ async def compare(request: HttpRequest) -> HttpResponse:
     """
     chosen_ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal()][:COMPARED_MAX]
     rows = [api.detail(row) for row in await records.found(chosen_ids) if row.result is not None]
-    listed = map(api.summary, await records.newest(LISTED))
-    runs = [run for run in listed if run["throughput_tps"] is not None]
+    newest = map(api.summary, await records.newest(RUNS_LISTED_MAX))
+    selectable_runs = [run for run in newest if run["throughput_tps"] is not None]
     response = render(
         request,
         "compare.html",
         {
             "rows": [{**row, "title": title(row)} for row in rows],
             "titles": json.dumps([title(row) for row in rows]),
-            "runs": [{**run, "title": title(run)} for run in runs],
+            "runs": [{**run, "title": title(run)} for run in selectable_runs],
             "chosen": [row["id"] for row in rows],
             "differing": differing(rows),
             "finding": finding(rows),

@@ -37,10 +37,10 @@ def planned(given: Mapping[str, Any]) -> Plan:
     choice_texts = {
         name: f"{source}: {getattr(load, name)}" for name in ("mix", "distribution", "consistency")
     }
-    return Plan(text, {**_values(load), **choice_texts})
+    return Plan(text, {**_placeholders(load), **choice_texts})
 
 
-def _values(load: BenchOptions) -> dict[str, str]:
+def _placeholders(load: BenchOptions) -> dict[str, str]:
     values = {
         parameter.name: _value_text(parameter, getattr(load, parameter.field, parameter.default))
         for parameter in PARAMETERS
@@ -55,4 +55,5 @@ def _values(load: BenchOptions) -> dict[str, str]:
 
 
 def _value_text(parameter: Parameter, value: Any) -> str:
+    """The value as text. If it is 0 or empty and that has a special meaning, the text is that meaning."""
     return parameter.zero if not value and parameter.zero else f"{value}".removesuffix(".0")

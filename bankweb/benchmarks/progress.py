@@ -14,10 +14,11 @@ def share(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
     """The completed fraction of a run, 0 to 1; None before anything is measured."""
     if not progress:
         return None
-    total = progress.get("of")
-    done = progress["ended"] / total if total else progress["seconds"] / load.duration_s
-    # Progress stored by older releases has no steps.
-    return float(progress.get("step", 1) - 1 + min(1.0, done)) / progress.get("steps", 1)
+    operations = progress.get("of")
+    step_fraction = progress["ended"] / operations if operations else progress["seconds"] / load.duration_s
+    # A sweep has one step per rate. Progress stored by older releases has no steps.
+    finished_steps = progress.get("step", 1) - 1
+    return float(finished_steps + min(1.0, step_fraction)) / progress.get("steps", 1)
 
 
 def now(progress: Mapping[str, Any], measurements: Sequence[Sequence[float | None]], engine: str) -> str:
@@ -27,8 +28,8 @@ def now(progress: Mapping[str, Any], measurements: Sequence[Sequence[float | Non
         return f"Starting {system}, then a short warm-up; measuring begins in some seconds."
     text = f"{progress['ended']:,} operations in {progress['seconds']:.1f} s"
     if progress.get("steps", 1) > 1:
-        rate = progress.get("rate")
-        pace = f"{number(rate)} a second are asked for" if rate else "as fast as it goes"
+        target_rate = progress.get("rate")
+        pace = f"{number(target_rate)} a second are asked for" if target_rate else "as fast as it goes"
         text = f"Step {progress['step']} of {progress['steps']}, {pace}: {text}"
     if not measurements:
         return f"{text}."

@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
 FOLDER: Final = "replays"
-NAME: Final = re.compile(r"[0-9a-f]{16}\.csv")
+_STORED_NAME: Final = re.compile(r"[0-9a-f]{16}\.csv")
 RUN_MAX_S: Final = 3_600.0
 """Maximum duration of a replay, since it holds up the queue."""
-UNUSED_S: Final = 3_600.0
+UNUSED_MAX_AGE_S: Final = 3_600.0
 """An unused file is deleted at this age. A newer file may belong to a run that is not stored yet."""
 
 
 def path(name: str) -> Path:
     """The path of a stored file."""
-    assert NAME.fullmatch(name)
+    assert _STORED_NAME.fullmatch(name)
     return Path(settings.BANK_DATA) / FOLDER / name
 
 
@@ -51,10 +51,11 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
     name, trace = look(text, parameters)
     # The time limit does not apply to files in the project's own format (numeric accounts), because the first
     # release accepted them at any length.
-    if trace.accounts and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
-        proposed = proposal(trace.length_s).replace("--", "")
+    is_own_format = not trace.accounts
+    if not is_own_format and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
+        speed_advice = proposal(trace.length_s).replace("--", "")  # REST parameters have no dashes
         raise invalid(
-            "speed", f"{lasting(trace.length_s)} of trace; a run takes less than an hour: {proposed}"
+            "speed", f"{lasting(trace.length_s)} of trace; a run takes less than an hour: {speed_advice}"
         )
     return name
 
@@ -67,7 +68,7 @@ def look(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trac
             were not recognised, the file is stored anyway. ``extra`` then has its name (``replay``), its
             ``columns``, and the recognised ones (``found``).
     """
-    if NAME.fullmatch(text):
+    if _STORED_NAME.fullmatch(text):
         if not path(text).is_file():
             raise invalid("replay", f"there is no file {text} any more")
         path(text).touch()
@@ -76,18 +77,18 @@ def look(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trac
     name = f"{hashlib.sha256(data).hexdigest()[:16]}.csv"
     target = path(name)
     target.parent.mkdir(parents=True, exist_ok=True)
-    part = target.with_suffix(f".{time.monotonic_ns()}.part")
+    temporary = target.with_suffix(f".{time.monotonic_ns()}.part")
     try:
-        part.write_bytes(data)
+        temporary.write_bytes(data)
         try:
-            trace = _read(part, name, parameters or {})
+            trace = _read(temporary, name, parameters or {})
         except Problem as problem:
             if "columns" in problem.extra:
-                part.replace(target)
+                temporary.replace(target)
             raise
-        part.replace(target)
+        temporary.replace(target)
     finally:
-        part.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
     return name, trace
 
 
@@ -101,12 +102,17 @@ def _read(file: Path, name: str, parameters: dict[str, Any]) -> Trace:
     from consensus.benchmark.replay.table import ColumnsError
     from consensus.benchmark.replay.trace import Reading, prepare
 
-    columns, times, decimal = (parameters.get(option, "") for option in ("columns", "time_format", "decimal"))
-    reading = Reading(columns, times, decimal, parameters.get("transactions", 0))
+    parse_options = Reading(
+        parameters.get("columns", ""),
+        parameters.get("time_format", ""),
+        parameters.get("decimal", ""),
+        parameters.get("transactions", 0),
+    )
     try:
         with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
-            return prepare(str(file), folder, reading)
+            return prepare(str(file), folder, parse_options)
     except LoadError as error:
+        # The message is written for the command line, so remove its path and the dashes of its options.
         cause = str(error).removeprefix("replay: ").replace(str(file), "the file").replace("--", "")
         field = "columns" if cause.startswith("columns: ") else "replay"
         problem = invalid(field, cause.removeprefix("columns: "))
@@ -124,7 +130,7 @@ def prune() -> None:
         Benchmark.objects.exclude(parameters__replay=None).values_list("parameters__replay", flat=True)
     )
     for file in folder.iterdir():
-        if file.name not in used and time.time() - file.stat().st_mtime > UNUSED_S:
+        if file.name not in used and time.time() - file.stat().st_mtime > UNUSED_MAX_AGE_S:
             file.unlink(missing_ok=True)
 
 

@@ -49,7 +49,7 @@ class BenchmarkDetail(Benchmark):
 BenchmarkPage = page_of(Benchmark)
 
 
-class BenchmarkLoad(RequestBody):
+class _BenchmarkRequestBase(RequestBody):
     """The fields of a request that are not parameters of the load."""
 
     name: Annotated[str, Meta(max_length=NAME_MAX)] | None = None
@@ -83,14 +83,16 @@ def _type(parameter: Parameter) -> Any:
         kind = Annotated[parameter.kind, Meta(ge=parameter.least, le=parameter.most)]
     else:
         kind = Annotated[str, Meta(max_length=int(parameter.most))]
-    described = [about(f"{parameter.hint[0].upper()}{parameter.hint[1:]}.")]
-    return Annotated[kind, *described, *([example("default")] if parameter.name == "preset" else [])] | None
+    metadata = [about(f"{parameter.hint[0].upper()}{parameter.hint[1:]}.")]
+    if parameter.name == "preset":
+        metadata.append(example("default"))
+    return Annotated[kind, *metadata] | None
 
 
 BenchmarkRequest: Any = msgspec.defstruct(
     "BenchmarkRequest",
-    [(one.name, _type(one), None) for one in PARAMETERS if one.at_site],
-    bases=(BenchmarkLoad,),
+    [(parameter.name, _type(parameter), None) for parameter in PARAMETERS if parameter.at_site],
+    bases=(_BenchmarkRequestBase,),
     module=__name__,
     kw_only=True,
     forbid_unknown_fields=True,

@@ -26,6 +26,7 @@ from consensus.benchmark.parameters import BANK, PARAMETERS
 
 MEASUREMENTS_MAX: Final = 2_000
 INTERVAL_MIN_S: Final = 0.3
+"""The shortest time between two progress reports from which a rate is computed."""
 SHOWN: Final = "shown"
 """The value of ``bank`` for the live bank, which the site shows."""
 PRIVATE: Final = "private"
@@ -34,12 +35,13 @@ PRIVATE: Final = "private"
 class Benchmarks(Processes[Benchmark]):
     """Queues, starts and watches the benchmarks of this site."""
 
-    noun = word = "benchmark"
+    noun = word = "benchmark"  # the name in messages, and the name in the action log
 
     def __init__(self) -> None:
         super().__init__(records)
         self._previous_progress: dict[str, Any] = {}
         self._step_offset_s = 0.0
+        """The total duration of the finished steps of a sweep."""
 
     async def begin(self, parameters: dict[str, Any], name: str, bank: str, actor: str) -> Benchmark:
         """Queue a run.
@@ -78,16 +80,16 @@ class Benchmarks(Processes[Benchmark]):
 
     def on_progress(self, row: Benchmark, line: dict[str, Any]) -> None:
         progress = line["progress"]
-        before = self._previous_progress
-        if progress["seconds"] < before["seconds"]:
+        previous = self._previous_progress
+        if progress["seconds"] < previous["seconds"]:
             # The next step of a sweep starts to count from 0.
-            self._step_offset_s += before["seconds"]
-            before = {"seconds": 0.0, "ended": 0}
-        seconds = progress["seconds"] - before["seconds"]
+            self._step_offset_s += previous["seconds"]
+            previous = {"seconds": 0.0, "ended": 0}
+        interval_s = progress["seconds"] - previous["seconds"]
         row.progress = progress
-        if seconds < INTERVAL_MIN_S and before["seconds"]:
-            return  # the last report is too close to the previous one to compute a rate
-        rate = (progress["ended"] - before["ended"]) / seconds if seconds > 0 else 0.0
+        if interval_s < INTERVAL_MIN_S and previous["seconds"]:
+            return  # this report is too close to the previous one to compute a rate
+        rate = (progress["ended"] - previous["ended"]) / interval_s if interval_s > 0 else 0.0
         self._previous_progress = progress
         at_s = round(self._step_offset_s + progress["seconds"], 2)
         point = [at_s, round(rate, 1), progress["recent_p50_ms"], progress["recent_p99_ms"]]

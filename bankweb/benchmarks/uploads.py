@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
 from bankweb.benchmarks import replays
-from bankweb.benchmarks.api import load_of
+from bankweb.benchmarks.api import merge_parameters
 from bankweb.benchmarks.plan import Plan, planned
 from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
@@ -25,14 +25,15 @@ COLUMNS: Final = {"from": "Who pays", "to": "Who is paid", "amount": "How much",
 """The four columns of a transfer, as the form asks for them."""
 SET_BY_FILE: Final = ("preset", "rate", "duration", "mix", "read_only", "cross_shard")
 """Parameters that a file of transfers determines."""
-BY_FILE: Final = "by the file"
+SET_BY_FILE_PLACEHOLDER: Final = "by the file"
 
 
 def facts(found: PropertyFile) -> list[tuple[str, str]]:
     """The load of a property file, as labels and values."""
     options = found.options
-    reads = options["read_only"]
-    modified = (100 - reads) * options["read_modify_write"] / 100
+    read_percent = options["read_only"]
+    read_modify_percent = (100 - read_percent) * options["read_modify_write"] / 100
+    write_percent = 100 - read_percent - read_modify_percent
     rows = (
         ("Operations", options.get("transactions")),
         ("Seconds", options.get("duration")),
@@ -41,10 +42,14 @@ def facts(found: PropertyFile) -> list[tuple[str, str]]:
         ("Operations a second", options.get("rate")),
         ("Accounts drawn", options["distribution"]),
     )
-    shares = (("read", reads), ("change", 100 - reads - modified), ("read and then change", modified))
-    kinds = ", ".join(f"{share:.3g} % {word}" for word, share in shares if share)
+    shares = (
+        ("read", read_percent),
+        ("change", write_percent),
+        ("read and then change", read_modify_percent),
+    )
+    kinds = ", ".join(f"{share:.3g} % {label}" for label, share in shares if share)
     return [
-        *((word, value if isinstance(value, str) else number(value)) for word, value in rows if value),
+        *((label, value if isinstance(value, str) else number(value)) for label, value in rows if value),
         ("Kinds of operation", kinds),
     ]
 
@@ -57,7 +62,9 @@ class WorkloadFile:
     name: str
     text: str
     found: PropertyFile
+    """The parsed ``text``."""
     is_new: bool
+    """Whether it was uploaded with this request rather than an earlier one."""
 
     @property
     def facts(self) -> list[tuple[str, str]]:
@@ -73,12 +80,13 @@ class WorkloadFile:
         rest = {
             name: value for name, value in given.items() if name not in ("preset", "replay", *names(FILE))
         }
-        return {"name": self.name, **load_of(self.found, rest)}
+        return {"name": self.name, **merge_parameters(self.found, rest)}
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
         plan = planned(self.body(given))
         accounts = self.found.options.get("accounts")
-        return plan._replace(values={**plan.values, **({"accounts": f"{accounts}"} if accounts else {})})
+        from_file = {"accounts": f"{accounts}"} if accounts else {}
+        return plan._replace(values=plan.values | from_file)
 
 
 @dataclass
@@ -92,6 +100,7 @@ class TransferFile:
     trace: Any = None
     """Its :class:`consensus.benchmark.replay.trace.Trace`; None if it cannot be replayed yet."""
     names: list[str] = field(default_factory=list)
+    """The names of the file's columns."""
     found: dict[str, str] = field(default_factory=dict)
     """The column that was detected for each key of :data:`COLUMNS`."""
     chosen: dict[str, str] = field(default_factory=dict)
@@ -122,20 +131,26 @@ class TransferFile:
         """The body for REST; ``given`` are the other fields of the form."""
         speed = {} if self.speed == 1 else {"speed": float(self.speed)}
         rest = {name: value for name, value in given.items() if name != "preset"}
-        return {"name": self.name, **speed, **rest, **mapped(self.chosen), "replay": self.kept}
+        return {"name": self.name, **speed, **rest, **columns_parameter(self.chosen), "replay": self.kept}
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
         plan = planned({})
-        values = {**plan.values, **dict.fromkeys(SET_BY_FILE, BY_FILE), "speed": f"{self.speed}"}
+        values = {
+            **plan.values,
+            **dict.fromkeys(SET_BY_FILE, SET_BY_FILE_PLACEHOLDER),
+            "speed": f"{self.speed}",
+        }
         values["transactions"] = "all of the file"
         if self.trace is None:
             return Plan("The file cannot be replayed yet.", values)
         speed = float(given.get("speed") or self.speed)
-        lasts = lasting(self.trace.length_s)
-        words = f"The {self.trace.transfers:,} transfers of {self.name} at their own times: {lasts}"
+        length_text = lasting(self.trace.length_s)
+        description = (
+            f"The {self.trace.transfers:,} transfers of {self.name} at their own times: {length_text}"
+        )
         if speed != 1:
-            words += f" in the file, {lasting(self.trace.length_s / speed)} at speed {number(speed)}"
-        return Plan(f"{words}.", values)
+            description += f" in the file, {lasting(self.trace.length_s / speed)} at speed {number(speed)}"
+        return Plan(f"{description}.", values)
 
 
 File = WorkloadFile | TransferFile
@@ -146,7 +161,7 @@ def chosen_columns(sent: Mapping[str, str]) -> dict[str, str]:
     return {name: column for name in COLUMNS if (column := sent.get(f"column_{name}", ""))}
 
 
-def mapped(chosen: Mapping[str, str]) -> dict[str, str]:
+def columns_parameter(chosen: Mapping[str, str]) -> dict[str, str]:
     """The ``columns`` parameter for the chosen columns; empty if none was chosen."""
     text = ",".join(f"{name}={column}" for name, column in chosen.items())
     return {"columns": text} if text else {}
@@ -166,6 +181,7 @@ def file_of_form(
     Raises:
         Problem: it is neither a table of transfers nor a property file (400).
     """
+    # The form sends an earlier upload back: a property file as its text, a table as its name on disk.
     previous = sent.get("workload") or sent.get("kept") or ""
     name = (name or sent.get("file_name") or "the file")[:NAME_MAX]
     text = text if text is not None else previous
@@ -179,15 +195,17 @@ def file_of_form(
     chosen = chosen_columns(sent)
     parse_options = {
         option: given[option] for option in (*names(FILE), "transactions") if given.get(option)
-    } | mapped(chosen)
+    } | columns_parameter(chosen)
     stored_name, trace = replays.look(text, parse_options)
     return TransferFile(name, stored_name, stored_name != previous, trace, trace.names, trace.columns, chosen)
 
 
-def unrecognised(problem: Problem, sent: Mapping[str, str], name: str) -> TransferFile | None:
+def file_with_unknown_columns(problem: Problem, sent: Mapping[str, str], name: str) -> TransferFile | None:
     """The file whose columns the user must assign by hand; None if ``problem`` is about something else."""
     if "columns" not in problem.extra:
         return None
-    kept, names, found = (problem.extra[key] for key in ("replay", "columns", "found"))
+    stored_name, column_names, detected = (problem.extra[key] for key in ("replay", "columns", "found"))
     name = (name or sent.get("file_name") or "the file")[:NAME_MAX]
-    return TransferFile(name, kept, True, None, names, found, chosen_columns(sent))
+    return TransferFile(
+        name, stored_name, is_new=True, names=column_names, found=detected, chosen=chosen_columns(sent)
+    )
