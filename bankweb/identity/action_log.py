@@ -22,9 +22,9 @@ _log = logging.getLogger(__name__)
 WAIT_S: Final = 1.0
 """Maximum time that a response waits for the log; the write then continues in the background."""
 _PRUNE_EVERY = 1_000
-_RESULT_MAX = Action._meta.get_field("result").max_length
+_RESULT_CHARS_MAX = Action._meta.get_field("result").max_length
 
-_lost = 0
+_lost_count = 0
 
 
 def actor_of(request: HttpRequest) -> str:
@@ -52,6 +52,7 @@ async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
     """
     handler, row = entry(actor, command, arguments, "begun")
     written = writer().put(handler, row)
+    # Ignore a failure, because ``end`` adds the entry if it is missing.
     written.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
     await asyncio.wait((written,), timeout=WAIT_S)
     return row
@@ -59,8 +60,8 @@ async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
 
 async def end(row: Action, result: str) -> None:
     """Store the result of an action started with :func:`begin`; adds the entry if it is missing."""
-    row.result = result[:_RESULT_MAX]
-    written = writer().put(_end, row)
+    row.result = result[:_RESULT_CHARS_MAX]
+    written = writer().put(_write_results, row)
     written.add_done_callback(partial(_log_if_lost, row))
     await asyncio.wait((written,), timeout=WAIT_S)
 
@@ -69,20 +70,20 @@ def entry(actor: str, command: str, arguments: dict[str, Any], result: str) -> t
     """An entry to pass to :meth:`bankweb.store.Writer.write_together`."""
     now = datetime.datetime.now(datetime.UTC)
     return _write, Action(
-        at=now, actor=actor, command=command, arguments=arguments, result=result[:_RESULT_MAX]
+        at=now, actor=actor, command=command, arguments=arguments, result=result[:_RESULT_CHARS_MAX]
     )
 
 
 def lost() -> int:
     """The number of actions of this process that are missing from the log."""
-    return _lost
+    return _lost_count
 
 
 def _log_if_lost(row: Action, written: asyncio.Future[None]) -> None:
-    global _lost  # noqa: PLW0603  (a per-process counter)
+    global _lost_count  # noqa: PLW0603  (a per-process counter)
     error = None if written.cancelled() else written.exception()
     if error is not None:
-        _lost += 1
+        _lost_count += 1
         _log.error(
             "not in the action log: %s %s %s: %s (%s)",
             row.actor,
@@ -93,7 +94,7 @@ def _log_if_lost(row: Action, written: asyncio.Future[None]) -> None:
         )
 
 
-def _end(rows: list[Action]) -> list[None]:
+def _write_results(rows: list[Action]) -> list[None]:
     missing = []
     for row in rows:
         # If the entry was not committed, another one may have taken its id.
@@ -108,7 +109,8 @@ def _end(rows: list[Action]) -> list[None]:
 
 def _write(rows: list[Action]) -> list[None]:
     Action.objects.bulk_create(rows)
-    last = Action.objects.order_by("-id").values_list("id", flat=True).first() or 0
-    if last // _PRUNE_EVERY != (last - len(rows)) // _PRUNE_EVERY:
-        Action.objects.filter(id__lte=last - settings.AUDIT_ROWS_MAX).delete()
+    last_id = Action.objects.order_by("-id").values_list("id", flat=True).first() or 0
+    # Delete old entries each time the ids pass a multiple of _PRUNE_EVERY.
+    if last_id // _PRUNE_EVERY != (last_id - len(rows)) // _PRUNE_EVERY:
+        Action.objects.filter(id__lte=last_id - settings.AUDIT_ROWS_MAX).delete()
     return [None] * len(rows)

@@ -17,7 +17,9 @@ from django.urls import Resolver404, resolve
 
 from bankweb.identity.roles import Needs, Person, Role, needs_of, refusal
 
-_FORM: Final = re.compile(r'(<form\b(?=[^>]*\smethod="post")[^>]*>)(.*?)(</form>)', re.DOTALL | re.IGNORECASE)
+_POST_FORM: Final = re.compile(
+    r'(<form\b(?=[^>]*\smethod="post")[^>]*>)(.*?)(</form>)', re.DOTALL | re.IGNORECASE
+)
 _ACTION: Final = re.compile(r'\saction="([^"]*)"')
 
 
@@ -26,17 +28,19 @@ def disable(request: HttpRequest, response: HttpResponse, person: Person) -> Non
     if response.streaming or not response.get("Content-Type", "").startswith("text/html"):
         return
 
-    def replaced(form: re.Match[str]) -> str:
-        action = _ACTION.search(form[1])
+    def disable_if_forbidden(form: re.Match[str]) -> str:
+        start_tag, content, end_tag = form.groups()
+        action = _ACTION.search(start_tag)
         path = urlsplit(action[1]).path if action else ""
         needed = _needs_at(path or request.path_info).changing
         if person.role >= needed:
             return form[0]
-        why = escape(refusal(person, needed))
-        return f'{form[1]}<fieldset class="not-allowed" disabled title="{why}">{form[2]}</fieldset>{form[3]}'
+        reason = escape(refusal(person, needed))
+        fieldset = f'<fieldset class="not-allowed" disabled title="{reason}">{content}</fieldset>'
+        return f"{start_tag}{fieldset}{end_tag}"
 
     text = response.content.decode()
-    changed = _FORM.sub(replaced, text)
+    changed = _POST_FORM.sub(disable_if_forbidden, text)
     if changed != text:
         response.content = changed.encode()
 

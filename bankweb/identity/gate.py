@@ -40,9 +40,9 @@ class Gate:
         if token is not None:
             person = await sign_in.holder_of(token)
             if person is not None:
-                if person.user is sign_in.HOLDER and request.path_info.startswith("/admin/"):
+                if person.user is sign_in.BANK_TOKEN_USER and request.path_info.startswith("/admin/"):
                     # Django's admin checks permissions and logs who made each change, so it needs a user row.
-                    person = person._replace(user=await sign_in.holders_row())
+                    person = person._replace(user=await sign_in.bank_token_user_row())
                 _set_user(request, person)
                 # A page of another site cannot make a browser send this header, so CSRF is impossible.
                 request._dont_enforce_csrf_checks = True
@@ -77,11 +77,11 @@ class Gate:
                 else "send the bank's token in the header `Authorization: Token …`"
             )
             return to_response(Problem("unauthenticated", detail, headers={"WWW-Authenticate": "Token"}))
-        address = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request)})}"
+        sign_in_url = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request)})}"
         if request.headers.get("HX-Request"):
             # The browser would follow a redirect and insert the page in place of the fragment.
-            return HttpResponse(status=401, headers={"HX-Redirect": address})
-        return redirect(address)
+            return HttpResponse(status=401, headers={"HX-Redirect": sign_in_url})
+        return redirect(sign_in_url)
 
 
 def is_api(request: HttpRequest) -> bool:
@@ -93,12 +93,12 @@ def page_of(request: HttpRequest) -> str:
     is_fragment = "HX-Request" in request.headers
     if request.method in ("GET", "HEAD") and not is_fragment:
         return request.get_full_path()
-    address = urlsplit(request.headers.get("HX-Current-URL") or request.headers.get("Referer", ""))
-    if address.netloc != request.get_host():
+    page_url = urlsplit(request.headers.get("HX-Current-URL") or request.headers.get("Referer", ""))
+    if page_url.netloc != request.get_host():
         return "/"
     # A path that begins with two slashes would name another host.
-    path = "/" + address.path.lstrip("/")
-    return f"{path}?{address.query}" if address.query else path
+    path = "/" + page_url.path.lstrip("/")
+    return f"{path}?{page_url.query}" if page_url.query else path
 
 
 def _url_after_sign_in(request: HttpRequest) -> str:

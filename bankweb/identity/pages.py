@@ -7,7 +7,7 @@ from django.shortcuts import redirect, render
 from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.http import require_http_methods, require_POST
 
-from bankweb.identity import sign_in as signing
+from bankweb.identity import sign_in as sessions
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -20,24 +20,24 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
         next: the path to open afterwards.
     """
     form = request.POST
-    target = _local_path(request, form.get("next") or request.GET.get("next") or "/")
+    next_path = _local_path(request, form.get("next") or request.GET.get("next") or "/")
     token, error = form.get("token", "").strip(), ""
     name = "" if token else form.get("username", "").strip()
     if request.method == "POST":
         if name:
-            error = await signing.sign_in_by_password(request, name, form.get("password", ""))
-        elif not await signing.sign_in(request, token):
+            error = await sessions.sign_in_by_password(request, name, form.get("password", ""))
+        elif not await sessions.sign_in(request, token):
             error = "This is not the token of this bank."
         if not error:
-            return redirect(target)
-    context = {"error": error, "username": name, "next": target}
+            return redirect(next_path)
+    context = {"error": error, "username": name, "next": next_path}
     return render(request, "sign_in.html", context, status=403 if error else 200)
 
 
 @require_POST
 async def sign_out(request: HttpRequest) -> HttpResponse:
     """``/sign-out/``: ends the session and goes to ``sign-in``. No fields."""
-    await signing.sign_out(request)
+    await sessions.sign_out(request)
     return redirect("sign-in")
 
 

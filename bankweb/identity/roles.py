@@ -27,6 +27,7 @@ class Role(IntEnum):
 
     @property
     def phrase(self) -> str:
+        """The role's name with its article, such as "an operator"."""
         return f"an {self.name.lower()}" if self > Role.VIEWER else f"a {self.name.lower()}"
 
 
@@ -92,8 +93,10 @@ def role_of(user: Any) -> Role:
         return Role.NOBODY
     if user.is_superuser:
         return Role.ADMIN
-    names = set(user.groups.values_list("name", flat=True))
-    return next((role for role in (Role.OPERATOR, Role.VIEWER) if role.name.lower() in names), Role.NOBODY)
+    group_names = set(user.groups.values_list("name", flat=True))
+    return next(
+        (role for role in (Role.OPERATOR, Role.VIEWER) if role.name.lower() in group_names), Role.NOBODY
+    )
 
 
 async def person_of(user: Any) -> Person | None:

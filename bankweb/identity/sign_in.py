@@ -20,7 +20,8 @@ from bankweb.identity.tokens import digest, is_token
 OPENED_WITH: Final = "opened_with"
 """The session key that records how the user signed in: the bank token's digest, or :data:`PASSWORD`."""
 PASSWORD: Final = "password"
-_TOKEN: Final = "token:"
+_TOKEN_KEY_PREFIX: Final = "token:"
+"""Distinguishes the key of a personal token from a session key (see :func:`key_of`)."""
 
 
 class Holder:
@@ -40,12 +41,12 @@ class Holder:
         return self.username
 
 
-HOLDER = Holder()
+BANK_TOKEN_USER = Holder()
 
 
 async def holder_of(token: str) -> Person | None:
     """The owner of a token from a request header; None if the token is not valid."""
-    return Person(HOLDER, Role.ADMIN) if is_token(token) else await personal_tokens.holder_of(token)
+    return Person(BANK_TOKEN_USER, Role.ADMIN) if is_token(token) else await personal_tokens.holder_of(token)
 
 
 async def sign_in(request: HttpRequest, token: str) -> bool:
@@ -57,7 +58,7 @@ async def sign_in(request: HttpRequest, token: str) -> bool:
         # The ``?token=…`` URL was opened again in another tab, so keep the session. With a new session, the
         # site would refuse the first tab's forms, and signing out would not end that tab's session.
         return True
-    await _open(request, await holders_row(), digest())
+    await _open_session(request, await bank_token_user_row(), digest())
     return True
 
 
@@ -68,17 +69,17 @@ async def sign_in_by_password(request: HttpRequest, name: str, password: str) ->
         return "There is no such name with this password."
     if await person_of(user) is None:
         return f"{name} has no role yet. An admin can choose one in /admin/."
-    await _open(request, user, PASSWORD)
+    await _open_session(request, user, PASSWORD)
     return ""
 
 
-async def _open(request: HttpRequest, user: Any, opened_with: str) -> None:
+async def _open_session(request: HttpRequest, user: Any, opened_with: str) -> None:
     await alogin(request, user, backend=settings.AUTHENTICATION_BACKENDS[0])
     await request.session.aset(OPENED_WITH, opened_with)
     await action_log.record(user.username, "sign-in", {}, "ok")
 
 
-async def holders_row() -> Any:
+async def bank_token_user_row() -> Any:
     """The user row of the bank token's holder; always an admin, regardless of edits in ``/admin/``."""
     rights = {"is_staff": True, "is_superuser": True, "is_active": True}
     user, is_new = await get_user_model().objects.aget_or_create(
@@ -103,7 +104,7 @@ async def signed_in(request: HttpRequest) -> Person | None:
     if settings.SESSION_COOKIE_NAME not in request.COOKIES:
         return None
     user = await aget_user(request)
-    if not user.is_authenticated or not is_current(request.session):
+    if not user.is_authenticated or not is_session_valid(request.session):
         return None
     return await person_of(user)
 
@@ -111,7 +112,8 @@ async def signed_in(request: HttpRequest) -> Person | None:
 async def signed_in_with(cookies: Mapping[str, str]) -> tuple[Person | None, str]:
     """Like :func:`signed_in`, but takes cookies instead of a request, and also returns the session key."""
     key = cookies.get(settings.SESSION_COOKIE_NAME, "")
-    return (await sync_to_async(person_in)(key) if key else None), key
+    person = await sync_to_async(person_in)(key) if key else None
+    return person, key
 
 
 def key_of(token: str) -> str:
@@ -119,22 +121,23 @@ def key_of(token: str) -> str:
 
     It is "" for the bank's token, which does not expire.
     """
-    return "" if is_token(token) else _TOKEN + personal_tokens.digest_of(token)
+    return "" if is_token(token) else _TOKEN_KEY_PREFIX + personal_tokens.digest_of(token)
 
 
 def person_in(session_key: str) -> Person | None:
     """The person of a stored session, or of a token (:func:`key_of`); reads the database."""
-    if session_key.startswith(_TOKEN):
-        return personal_tokens.holder_of_digest(session_key.removeprefix(_TOKEN))
+    if session_key.startswith(_TOKEN_KEY_PREFIX):
+        return personal_tokens.holder_of_digest(session_key.removeprefix(_TOKEN_KEY_PREFIX))
     session = import_module(settings.SESSION_ENGINE).SessionStore(session_key)
+    # Django's ``get_user`` takes a request, but uses only its session.
     user = get_user(SimpleNamespace(session=session))
-    if not user.is_authenticated or not is_current(session):
+    if not user.is_authenticated or not is_session_valid(session):
         return None
     role = role_of(user)
     return Person(user, role) if role else None
 
 
-def is_current(session: Mapping[str, Any]) -> bool:
+def is_session_valid(session: Mapping[str, Any]) -> bool:
     """Whether a loaded session was opened with a password, or with the bank's current token."""
     opened_with = str(session.get(OPENED_WITH, ""))
     return opened_with == PASSWORD or hmac.compare_digest(opened_with, digest())

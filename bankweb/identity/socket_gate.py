@@ -59,7 +59,7 @@ class _Guarded:
         else:
             if not _same_site(headers):
                 # A page of another site must not find out whether a user is signed in.
-                await receive()
+                await receive()  # the "websocket.connect" event
                 await send({"type": "websocket.close"})
                 return
             cookies = parse_cookie(headers.get(b"cookie", b"").decode("latin-1"))
@@ -67,7 +67,8 @@ class _Guarded:
         if person is not None and person.role >= self._needed:
             await self._application({**scope, "session_key": session_key}, receive, send)
             return
-        await receive()
+        # Accept the connection first, because a rejected handshake cannot carry a close code.
+        await receive()  # the "websocket.connect" event
         await send({"type": "websocket.accept"})
         if person is not None:
             document = {"type": "refused", "text": refusal(person, self._needed)}
@@ -80,5 +81,5 @@ def _same_site(headers: dict[bytes, bytes]) -> bool:
     """Whether the Origin header has a host of this site."""
     origin = urlsplit(headers.get(b"origin", b"").decode("latin-1"))
     host, _ = split_domain_port(origin.netloc.lower())
-    same = headers.get(b"host", b"").decode("latin-1").lower() == origin.netloc.lower()
-    return bool(host) and same and validate_host(host, settings.ALLOWED_HOSTS)
+    matches_host_header = headers.get(b"host", b"").decode("latin-1").lower() == origin.netloc.lower()
+    return bool(host) and matches_host_header and validate_host(host, settings.ALLOWED_HOSTS)

@@ -37,7 +37,7 @@ async def tokens(request: HttpRequest) -> HttpResponse:
             personal one.
     """
     is_shared = actor_of(request) == settings.BANK_ACTOR
-    form, made = TokenForm(), ""
+    form, new_token = TokenForm(), ""
     rows = [] if is_shared else await sync_to_async(personal_tokens.of)(request.user)
     if request.method == "POST":
         _require_session(request, is_shared)
@@ -46,10 +46,10 @@ async def tokens(request: HttpRequest) -> HttpResponse:
             form.add_error(None, f"You have {len(rows)} tokens; revoke one first.")
         if form.is_valid():
             name, days = form.cleaned_data["name"], form.cleaned_data["days"]
-            made = await sync_to_async(personal_tokens.make)(request.user, name, days)
+            new_token = await sync_to_async(personal_tokens.make)(request.user, name, days)
             await action_log.record(actor_of(request), "token", {"name": name, "days": days}, "ok")
             rows, form = await sync_to_async(personal_tokens.of)(request.user), TokenForm()
-    context: dict[str, Any] = {"form": form, "made": made, "rows": rows, "is_shared": is_shared}
+    context: dict[str, Any] = {"form": form, "made": new_token, "rows": rows, "is_shared": is_shared}
     response = render(request, "tokens.html", context)
     response["Cache-Control"] = "no-store"
     return response
