@@ -89,20 +89,21 @@ class ScenarioList(BankView):
         Each comes with its last run.
         """
         read_query(request)
-        last: dict[str, Verdict] = {}
+        last_runs: dict[str, Verdict] = {}
         for row in await records.newest(KEPT_MAX):
             if row.kind == SCENARIO:
-                last.setdefault(row.parameters["scenario"], row)
-        uploaded = {one.name: one.scenario for one in await asyncio.to_thread(lessons) if one.scenario}
+                last_runs.setdefault(row.parameters["scenario"], row)
+        all_lessons = await asyncio.to_thread(lessons)
+        uploaded = {lesson.name: lesson.scenario for lesson in all_lessons if lesson.scenario}
         results = [
             {
                 "name": name,
                 "title": scenario.title,
                 "about": scenario.about,
                 "next": scenario.next,
-                "steps": [unnamed(step.caption) for step in scenario.steps],
+                "steps": [unnamed(step.caption) for step in scenario.steps],  # without node placeholders
                 "misfit": misfit(scenario, topology()) or None,
-                "last": summary(last[name]) if name in last else None,
+                "last": summary(last_runs[name]) if name in last_runs else None,
             }
             for name, scenario in {**scenarios(), **uploaded}.items()
         ]

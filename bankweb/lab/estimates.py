@@ -15,7 +15,7 @@ from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.runs.records import now
 from consensus.benchmark.options import chosen
 
-START_S: Final = 10.0
+OVERHEAD_S: Final = 10.0
 """Time to start a private bank and to check its history at the end."""
 # Rough durations of a scenario, a whole report, and one seed of a simulation.
 SCENARIO_S: Final = 30.0
@@ -23,7 +23,7 @@ REPORT_S: Final = 150.0
 SEED_S: Final = 2.0
 
 
-class Ahead(NamedTuple):
+class RunAhead(NamedTuple):
     """A run that the queued run has to wait for.
 
     Attributes:
@@ -37,40 +37,42 @@ class Ahead(NamedTuple):
     stop: str = ""
 
 
-def ahead(row: Verdict) -> list[Ahead]:
+def ahead(row: Verdict) -> list[RunAhead]:
     """The runs ahead of a queued run, in queue order."""
     service = lab()
     waiting = [other for other in service.waiting if other.pk < row.pk]
-    first = [service.running] if service.running is not None and service.running.pk != row.pk else []
+    running = [service.running] if service.running is not None and service.running.pk != row.pk else []
     entries = [
-        Ahead(
+        RunAhead(
             other.name,
             reverse("verdict", args=[other.pk]),
             _time_left(other),
             reverse("verdict-cancel", args=[other.pk]),
         )
-        for other in [*first, *waiting]
+        for other in [*running, *waiting]
     ]
     if entries or not on_show(row):
         return entries
-    return [_experiment_entry(one) for one in experiments().holders]
+    # The run is first in the lab's queue, but waits for the live bank.
+    return [_experiment_entry(holder) for holder in experiments().holders]
 
 
-def _experiment_entry(holder: Experiment) -> Ahead:
+def _experiment_entry(holder: Experiment) -> RunAhead:
     """The entry for an experiment, such as a benchmark, that has exclusive use of the live bank.
 
     The remaining time can only be estimated for a benchmark with a fixed duration.
     """
     benchmark = benchmarks().running
     if benchmark is None or holder != benchmarks().experiment(benchmark):
-        return Ahead(holder.title, holder.path, "")
+        return RunAhead(holder.title, holder.path, "")
     load = chosen(benchmark.parameters)
     progress = benchmark.progress or {}
     left = ""
     if not load.transactions:
-        steps = progress.get("steps", 1)
-        left = _in_words(steps * load.duration_s * (1 - (share(progress, load) or 0.0)))
-    return Ahead(holder.title, holder.path, left, reverse("benchmark-cancel", args=[benchmark.pk]))
+        total_s = progress.get("steps", 1) * load.duration_s  # a sweep has several steps
+        fraction_done = share(progress, load) or 0.0
+        left = _in_words(total_s * (1 - fraction_done))
+    return RunAhead(holder.title, holder.path, left, reverse("benchmark-cancel", args=[benchmark.pk]))
 
 
 def _time_left(row: Verdict) -> str:
@@ -85,14 +87,15 @@ def _time_left(row: Verdict) -> str:
 def _in_words(seconds: float) -> str:
     if seconds <= 0:
         return "it should finish any moment"
-    return (
-        f"about {math.ceil(seconds / 10) * 10} s" if seconds < 100 else f"about {math.ceil(seconds / 60)} min"
-    )
+    if seconds < 100:
+        return f"about {math.ceil(seconds / 10) * 10} s"
+    return f"about {math.ceil(seconds / 60)} min"
 
 
 def _estimated_duration_s(kind: str, parameters: dict[str, Any]) -> float:
     if kind == VERIFY:
-        return START_S + float(parameters["duration"])
+        return OVERHEAD_S + float(parameters["duration"])
     if kind == SIMULATION:
-        return SEED_S * (1 + int(parameters["last"]) - int(parameters["seed"]))
+        seed_count = int(parameters["last"]) - int(parameters["seed"]) + 1
+        return SEED_S * seed_count
     return REPORT_S if kind == REPORT else SCENARIO_S

@@ -31,8 +31,8 @@ def keep(run: FailedRun) -> str:
     folder = _folder()
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{name}.json").write_bytes(data)
-    stored = sorted(folder.glob("*.json"), key=lambda path: path.stat().st_mtime)
-    for path in stored[:-KEPT_MAX]:
+    oldest_first = sorted(folder.glob("*.json"), key=lambda path: path.stat().st_mtime)
+    for path in oldest_first[:-KEPT_MAX]:
         path.unlink(missing_ok=True)
     return f"{reverse('step')}?run={name}"
 

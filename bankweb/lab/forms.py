@@ -8,21 +8,21 @@ from typing import Any, Final
 from django import forms
 
 from bankweb.lab.models import SIMULATION, VERIFY
-from bankweb.lab.schemas import NUMBERS
+from bankweb.lab.schemas import NUMBER_LIMITS
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.verification.nemesis.faults import ALL_KINDS, KINDS
 
-EXAMPLE: Final = """[
+EXAMPLE_SCHEDULE: Final = """[
   {"at_us": 200000, "kind": "crash_leader", "node": 1, "for_us": 500000},
   {"at_us": 900000, "kind": "isolate", "node": 5, "for_us": 400000}
 ]"""
 """Times are in microseconds: the leader of node 1's cluster crashes after 0.2 s, for half a second."""
 
 
-def _number_field(label: str, name: str, hint: str = "") -> forms.IntegerField:
-    default, least, most = NUMBERS[name]
+def _number_field(label: str, name: str, placeholder: str = "") -> forms.IntegerField:
+    default, least, most = NUMBER_LIMITS[name]
     field = forms.IntegerField(min_value=least, max_value=most, required=False, label=label)
-    field.widget.attrs["placeholder"] = hint or str(default)
+    field.widget.attrs["placeholder"] = placeholder or str(default)
     return field
 
 
@@ -37,7 +37,7 @@ class SimulationForm(forms.Form):
     steps = _number_field("Steps under faults", "steps")
     schedule = forms.CharField(
         required=False,
-        initial=EXAMPLE,
+        initial=EXAMPLE_SCHEDULE,
         label="Faults, each with its time (JSON)",
         widget=forms.Textarea(attrs={"rows": 4, "spellcheck": "false"}),
     )
@@ -49,7 +49,7 @@ class SimulationForm(forms.Form):
         the button that runs the schedule (``name="scheduled"``).
         """
         text = self.cleaned_data["schedule"].strip()
-        untouched = text.split() == EXAMPLE.split()
+        untouched = text.split() == EXAMPLE_SCHEDULE.split()
         if not text or (untouched and "scheduled" not in self.data):
             return None
         try:

@@ -38,7 +38,7 @@ def lessons() -> list[Lesson]:
         files = sorted(path for path in _folder().iterdir() if path.suffix == SUFFIX)
     except FileNotFoundError:
         return []
-    return [_read(path) for path in files[:LESSONS_MAX] if _is_name(path.stem)]
+    return [_read(path) for path in files[:LESSONS_MAX] if _is_valid_name(path.stem)]
 
 
 def find(name: object) -> Scenario | None:
@@ -47,10 +47,12 @@ def find(name: object) -> Scenario | None:
     Raises:
         Problem: the lesson's file has mistakes (409).
     """
-    if type(name) is not str or name in scenarios():
-        return scenarios()[name] if type(name) is str else None
+    if type(name) is not str:
+        return None
+    if name in scenarios():
+        return scenarios()[name]
     path = path_of(name)
-    if not _is_name(name) or not path.is_file():
+    if not _is_valid_name(name) or not path.is_file():
         return None
     lesson = _read(path)
     if lesson.scenario is None:
@@ -70,7 +72,8 @@ def save(file_name: str, data: bytes) -> str:
         Problem: the file has mistakes, or its name is empty or taken by a built-in scenario (400); the disk
             is full or there are too many lessons (503).
     """
-    name = re.sub(r"[^a-z0-9]+", "-", Path(file_name).stem.lower()).strip("-")[:NAME_MAX].strip("-")
+    slug = re.sub(r"[^a-z0-9]+", "-", Path(file_name).stem.lower()).strip("-")
+    name = slug[:NAME_MAX].strip("-")
     if not name:
         raise invalid("lesson", "needs a file name with letters or digits, like my-lesson.yaml")
     if name in scenarios():
@@ -101,7 +104,7 @@ def save(file_name: str, data: bytes) -> str:
 
 def remove(name: str) -> bool:
     """Delete a lesson; returns False if it does not exist."""
-    if not _is_name(name):
+    if not _is_valid_name(name):
         return False
     try:
         path_of(name).unlink()
@@ -118,7 +121,7 @@ def _read(path: Path) -> Lesson:
         return Lesson(path.stem, None, str(error))
 
 
-def _is_name(text: str) -> bool:
+def _is_valid_name(text: str) -> bool:
     return len(text) <= NAME_MAX and NAME.fullmatch(text) is not None
 
 

@@ -33,7 +33,7 @@ from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import OVER, QUEUED
 from consensus.simulation.scenarios import SCENARIOS
-from consensus.simulation.schedule import KINDS as SCHEDULED
+from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
 from consensus.simulation.stepping.rules import RULES
 
 RUNS_LISTED_MAX: Final = 100
@@ -57,19 +57,21 @@ async def lab(request: HttpRequest) -> HttpResponse:
     * ``rows``: the runs, newest first (:func:`bankweb.lab.api.summary`).
     * ``unfinished``: whether any of them is queued or running.
     """
-    return await _lab(request, SimulationForm, "simulation")
+    return await _start_page(request, SimulationForm, "simulation")
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def verify(request: HttpRequest) -> HttpResponse:
     """``/lab/verify/``: the lab's start page. POST starts a temporary bank and verifies it under faults."""
-    return await _lab(request, VerifyForm, "verify")
+    return await _start_page(request, VerifyForm, "verify")
 
 
-async def _lab(request: HttpRequest, kind: type[SimulationForm | VerifyForm], name: str) -> HttpResponse:
+async def _start_page(
+    request: HttpRequest, form_class: type[SimulationForm | VerifyForm], form_name: str
+) -> HttpResponse:
     page_forms: dict[str, forms.Form] = {"simulation": SimulationForm(), "verify": VerifyForm()}
     if request.method == "POST":
-        form = page_forms[name] = kind(request.POST)
+        form = page_forms[form_name] = form_class(request.POST)
         if form.is_valid():
             try:
                 return redirect("verdict", await _start_run(request, form.body()))
@@ -79,7 +81,7 @@ async def _lab(request: HttpRequest, kind: type[SimulationForm | VerifyForm], na
     context = {
         "rows": rows,
         "unfinished": any(row["status"] not in OVER for row in rows),
-        "scheduled": SCHEDULED,
+        "scheduled": SCHEDULE_FAULT_KINDS,
         "troubles": [(name, scenario.about) for name, scenario in SCENARIOS.items()],
         "stories": cards(),
         "rules": RULES,
@@ -107,6 +109,8 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
     * ``percent``: its progress, or None.
     * ``faults``: the rendered timeline of faults (:mod:`bankweb.lab.timeline`).
     * ``hits``: how many faults a verification has injected.
+    * ``verified``: a verification's faults by kind (:func:`_fault_summary`).
+    * ``single``: whether the run is a simulation of one seed.
     * ``counts``: the event counts of a simulation.
     * ``failures``: the failing seeds that are shown; ``failures_left`` counts the rest.
     * ``shell`` and ``body``: the command line and the POST body that repeat the run.
@@ -124,9 +128,9 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
         "over": row["status"] in OVER,
         "ahead": ahead(stored) if row["status"] == QUEUED else [],
         "percent": _percent(row),
-        "faults": await asyncio.to_thread(_faults, row),
-        "counts": _counts(row),
-        "failures": await asyncio.to_thread(_failures, row),
+        "faults": await asyncio.to_thread(_fault_timeline, row),
+        "counts": _event_counts(row),
+        "failures": await asyncio.to_thread(_shown_failures, row),
         "failures_left": max(0, len((row["result"] or {}).get("failures", ())) - FAILURES_MAX),
         "hits": sum(fault["phase"] == "begin" for fault in row["progress"].get("faults", ())),
         "verified": _fault_summary(row),
@@ -134,7 +138,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
         "recorded": bool(row["recording"]) and recordings.find(row["recording"]) is not None,
         "shell": shell_line(stored),
         "path": "scenarios" if row["kind"] == SCENARIO else "verdicts",
-        "body": json.dumps(_body(row["kind"], row["parameters"])),
+        "body": json.dumps(_repeat_body(row["kind"], row["parameters"])),
         "cases": reports.cases(row["progress"], row["result"]) if row["kind"] == REPORT else [],
         "single": row["kind"] == SIMULATION and row["parameters"]["seed"] == row["parameters"]["last"],
     }
@@ -142,7 +146,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
     return render(request, template, context)
 
 
-def _body(kind: str, parameters: dict[str, Any]) -> dict[str, Any]:
+def _repeat_body(kind: str, parameters: dict[str, Any]) -> dict[str, Any]:
     """The body of a POST that repeats the run."""
     if kind == SCENARIO:
         by_step = {"by_step": True} if parameters.get("by_step") else {}
@@ -159,7 +163,7 @@ def _percent(row: dict[str, Any]) -> int | None:
     return round(100 * int(progress["done"]) / int(progress["of"]))
 
 
-def _faults(row: dict[str, Any]) -> SafeString | None:
+def _fault_timeline(row: dict[str, Any]) -> SafeString | None:
     if row["kind"] == VERIFY:
         faults = row["progress"].get("faults")
         return _render_timeline(timeline.of_verify(faults, row["progress"]["seconds"])) if faults else None
@@ -172,13 +176,13 @@ def _render_timeline(picture: dict[str, Any]) -> SafeString:
     return render_to_string("partials/fault_timeline.html", {"picture": picture})
 
 
-def _counts(row: dict[str, Any]) -> list[tuple[str, int, int]]:
+def _event_counts(row: dict[str, Any]) -> list[tuple[str, int, int]]:
     """For each kind of event in a simulation: its name, its total, and how many seeds had at least one."""
     if row["kind"] != SIMULATION or row["result"] is None:
         return []
-    counters = [{**run["coverage"], **run["seen"]} for run in row["result"]["runs"]]
-    table = [(name, [int(one[name]) for one in counters]) for name in COUNTER_NAMES]
-    table.append(("faults", [sum(one["faults"].values()) for one in counters]))
+    per_seed = [{**run["coverage"], **run["seen"]} for run in row["result"]["runs"]]
+    table = [(name, [int(counters[name]) for counters in per_seed]) for name in COUNTER_NAMES]
+    table.append(("faults", [sum(counters["faults"].values()) for counters in per_seed]))
     return [(name.replace("_", " "), sum(counts), sum(map(bool, counts))) for name, counts in table]
 
 
@@ -190,7 +194,7 @@ def _fault_summary(row: dict[str, Any]) -> list[tuple[str, int, float | None]]:
     return [(kind, injected.get(kind, 0), outage_ms.get(kind)) for kind in sorted({*injected, *outage_ms})]
 
 
-def _failures(row: dict[str, Any]) -> list[dict[str, Any]]:
+def _shown_failures(row: dict[str, Any]) -> list[dict[str, Any]]:
     if row["kind"] != SIMULATION or row["result"] is None:
         return []
     return [
@@ -199,15 +203,16 @@ def _failures(row: dict[str, Any]) -> list[dict[str, Any]]:
             "picture": _render_timeline(timeline.of_schedule(failure["schedule"]))
             if failure["schedule"]
             else None,
-            "kept": json.dumps({"seed": failure["seed"], "steps": failure["steps"], **_schedule_of(failure)}),
+            "kept": _schedule_file(failure),
         }
         for failure in row["result"]["failures"][:FAILURES_MAX]
     ]
 
 
-def _schedule_of(failure: dict[str, Any]) -> dict[str, Any]:
-    """The fields that a file for ``simulate --schedule`` needs besides ``seed`` and ``steps``."""
-    return {name: failure[name] for name in ("scenario", "invariant", "schedule")}
+def _schedule_file(failure: dict[str, Any]) -> str:
+    """The content of a file with which ``simulate --schedule`` repeats the failure."""
+    names = ("seed", "steps", "scenario", "invariant", "schedule")
+    return json.dumps({name: failure[name] for name in names})
 
 
 @require_POST
@@ -227,7 +232,7 @@ async def repeat(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/again/``: repeat a run and redirect to the new one. No fields."""
     try:
         row = await records.find(verdict)
-        body = _body(row.kind, row.parameters)
+        body = _repeat_body(row.kind, row.parameters)
         if row.kind == SCENARIO:
             return page_of(await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request)))
         return redirect("verdict", await _start_run(request, body))
@@ -252,5 +257,5 @@ def _body_of_seed(row: Verdict, seed: int) -> dict[str, Any]:
     body = {"kind": SIMULATION, "seed": seed, "steps": parameters.get("steps")}
     body["scenario"] = parameters.get("scenario") or None
     failures = (row.result or {}).get("failures", ())
-    failed = next((failure for failure in failures if failure["seed"] == seed), None)
-    return body if failed is None else {**body, "schedule": failed["schedule"]}
+    seed_failure = next((failure for failure in failures if failure["seed"] == seed), None)
+    return body if seed_failure is None else {**body, "schedule": seed_failure["schedule"]}

@@ -27,8 +27,9 @@ def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
     }
     match line:
         case {"begins": caption}:
-            first = {"first": carried_over.pop("waits")["step"]} if "waits" in carried_over else {}
-            return carried_over | first | {"begins": caption}
+            if "waits" in carried_over:  # a click has started this step
+                carried_over["first"] = carried_over.pop("waits")["step"]
+            return carried_over | {"begins": caption}
         case {"doing": text}:
             return progress | {"doing": text}
         case {"step": step}:

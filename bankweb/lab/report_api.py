@@ -31,8 +31,8 @@ async def _document(request: HttpRequest, verdict: int) -> dict[str, Any]:
     return dict(row.result)
 
 
-def _attachment(content: str, kind: str, verdict: int, suffix: str) -> HttpResponse:
-    response = HttpResponse(content, f"{kind}; charset=utf-8")
+def _attachment(content: str, content_type: str, verdict: int, suffix: str) -> HttpResponse:
+    response = HttpResponse(content, f"{content_type}; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="report-{verdict}.{suffix}"'
     return response
 

@@ -36,7 +36,7 @@ class ReportForm(forms.Form):
         max_value=reports.ACCOUNTS_MAX,
         required=False,
         label="Accounts",
-        widget=forms.NumberInput(attrs={"placeholder": reports.ACCOUNTS}),
+        widget=forms.NumberInput(attrs={"placeholder": reports.ACCOUNTS_DEFAULT}),
     )
 
     async def queue_report(self, actor: str) -> int | None:
@@ -76,14 +76,14 @@ async def report(request: HttpRequest) -> HttpResponse:
             except Problem as problem:
                 messages.error(request, problem.detail)
     rows = [row for row in await records.newest(KEPT_MAX) if row.kind == REPORT]
-    finished = next((row for row in rows if row.verdict and row.progress.get("of") == len(CASES)), None)
+    complete = next((row for row in rows if row.verdict and row.progress.get("of") == len(CASES)), None)
+    seconds = None
+    if complete and complete.started and complete.ended:
+        seconds = (complete.ended - complete.started).seconds
     context = {
         "form": form,
         "row": api.detail(await records.find(rows[0].pk)) if rows else None,
-        "seconds": finished
-        and finished.started
-        and finished.ended
-        and (finished.ended - finished.started).seconds,
+        "seconds": seconds,
         "cases": CASES,
     }
     return render(request, "report.html", context, status=422 if form.errors else 200)

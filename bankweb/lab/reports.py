@@ -21,12 +21,12 @@ from bankweb.testsets.files import read_sets
 from consensus import project
 from consensus.course.report.cases import CASES
 
-ACCOUNTS: Final = 9_000
+ACCOUNTS_DEFAULT: Final = 9_000
 ACCOUNTS_MIN: Final = 25
 """The minimum number of accounts. The report's largest bank has five clusters, which all need accounts."""
 FILES_KEPT: Final = 50
-NAME_CHARS: Final = 100
-_UPLOAD: Final = re.compile(r"[0-9a-f]{16}")
+NAME_CHARS_MAX: Final = 100
+_UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
 
 async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
@@ -44,9 +44,9 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
             raise invalid("content", "cannot be encoded as UTF-8") from None
         return parameters | await keep(data, name or "")
     if upload is not None:
-        if not _UPLOAD.fullmatch(upload) or not _path(upload).is_file():
+        if not _UPLOAD_ID.fullmatch(upload) or not _path(upload).is_file():
             raise invalid("upload", "this file is no longer stored; send its content again")
-        return parameters | {"name": (name or "")[:NAME_CHARS] or "content", "upload": upload}
+        return parameters | {"name": (name or "")[:NAME_CHARS_MAX] or "content", "upload": upload}
     if name is not None:
         raise invalid("name", "can only be used with content")
     return parameters
@@ -62,7 +62,7 @@ async def keep(data: bytes, name: str) -> dict[str, Any]:
     await read_sets(data)
     upload = hashlib.sha256(data).hexdigest()[:16]
     await asyncio.to_thread(_write, _path(upload), data)
-    return {"name": name[:NAME_CHARS] or "content", "upload": upload}
+    return {"name": name[:NAME_CHARS_MAX] or "content", "upload": upload}
 
 
 def _write(path: Path, data: bytes) -> None:
@@ -85,12 +85,12 @@ def options(parameters: dict[str, Any]) -> list[str]:
 
 def shell_line(parameters: dict[str, Any]) -> str:
     """The shell command for the same report."""
-    words = [project.command("report")]
+    arguments = [project.command("report")]
     if "upload" in parameters:
-        words.append("--file FILE")
+        arguments.append("--file FILE")
     if "accounts" in parameters:
-        words.append(f"--accounts {parameters['accounts']}")
-    return " ".join((*words, "--output report.html"))
+        arguments.append(f"--accounts {parameters['accounts']}")
+    return " ".join((*arguments, "--output report.html"))
 
 
 class CaseState(NamedTuple):
@@ -114,15 +114,17 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
     running = {case["case"]: case for case in progress.get("running", ())}
     states = []
     for case in CASES:
-        ended = finished.get(case.number)
+        outcome = finished.get(case.number)
         title, asks = case.title, case.asks
-        if ended is not None:
-            title = ended.get("title", title)
-            state, seconds = "ok" if ended["ok"] else "not ok", ended["seconds"]
-            states.append(CaseState(case.number, title, asks, state, seconds, ended.get("wrong", [])))
+        if outcome is not None:
+            title = outcome.get("title", title)
+            state = "ok" if outcome["ok"] else "not ok"
+            states.append(
+                CaseState(case.number, title, asks, state, outcome["seconds"], outcome.get("wrong", []))
+            )
         elif case.number in running and result is None:
-            since = max(0.0, time.time() - running[case.number]["since"])
-            states.append(CaseState(case.number, title, asks, "running", since, []))
+            elapsed_s = max(0.0, time.time() - running[case.number]["since"])
+            states.append(CaseState(case.number, title, asks, "running", elapsed_s, []))
         elif result is None:
             states.append(CaseState(case.number, title, asks, "waits", None, []))
     return states

@@ -9,7 +9,7 @@ import msgspec
 
 from bankweb.lab import lessons, reports
 from bankweb.lab.models import REPORT, SCENARIO, SIMULATION, VERIFY, Verdict
-from bankweb.lab.schemas import NUMBERS, ScenarioRequest, VerdictRequest
+from bankweb.lab.schemas import NUMBER_LIMITS, ScenarioRequest, VerdictRequest
 from bankweb.lab.service import SHOWN, lab
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import members
@@ -17,10 +17,10 @@ from bankweb.rest.problems import Problem, brief, invalid
 from consensus.scenarios.fitting import misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.simulation.scenarios import SCENARIOS
-from consensus.simulation.schedule import KINDS as SCHEDULED
+from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
 from consensus.simulation.schedule import Fault
 from consensus.verification.nemesis.faults import ALL_KINDS
-from consensus.verification.nemesis.faults import KINDS as FAULTS
+from consensus.verification.nemesis.faults import KINDS as DEFAULT_FAULT_KINDS
 
 FIELDS_BY_KIND: Final = {
     SIMULATION: ("seed", "last", "steps", "scenario", "schedule"),
@@ -44,13 +44,14 @@ async def start(request: VerdictRequest, actor: str) -> Verdict:
             raise invalid(name, f"cannot be used with kind {kind}")
     if kind == REPORT:
         return await queue(kind, await reports.parameters_of(fields), actor)
-    return await queue(kind, _simulation(fields) if kind == SIMULATION else _verify(fields), actor)
+    parameters = _simulation_parameters(fields) if kind == SIMULATION else _verify_parameters(fields)
+    return await queue(kind, parameters, actor)
 
 
-def _simulation(fields: dict[str, Any]) -> dict[str, Any]:
+def _simulation_parameters(fields: dict[str, Any]) -> dict[str, Any]:
     """The parameters of a simulation, with defaults for missing ones."""
     parameters: dict[str, Any] = {
-        name: fields.get(name, NUMBERS[name][0]) for name in ("seed", "last", "steps")
+        name: fields.get(name, NUMBER_LIMITS[name].default) for name in ("seed", "last", "steps")
     }
     if parameters["last"] is None:
         parameters["last"] = parameters["seed"]
@@ -63,26 +64,28 @@ def _simulation(fields: dict[str, Any]) -> dict[str, Any]:
     if "schedule" in fields:
         if parameters["seed"] != parameters["last"]:
             raise invalid("schedule", "can only be used with a single seed")
-        parameters["schedule"] = _schedule(fields["schedule"])
+        parameters["schedule"] = _checked_schedule(fields["schedule"])
     return parameters
 
 
-def _schedule(value: Any) -> list[dict[str, Any]]:
+def _checked_schedule(value: Any) -> list[dict[str, Any]]:
     try:
         faults = msgspec.convert(value, list[Fault])
     except msgspec.ValidationError as error:
         raise invalid("schedule", f"is not a list of faults: {error}") from error
     for fault in faults:
-        if fault.kind not in SCHEDULED:
+        if fault.kind not in SCHEDULE_FAULT_KINDS:
             raise invalid("schedule", f"has an unknown kind {brief(fault.kind)}")
     plain: list[dict[str, Any]] = msgspec.to_builtins(faults)
     return plain
 
 
-def _verify(fields: dict[str, Any]) -> dict[str, Any]:
+def _verify_parameters(fields: dict[str, Any]) -> dict[str, Any]:
     """The parameters of a verification, with defaults for missing ones."""
-    parameters = {name: fields.get(name, NUMBERS[name][0]) for name in ("duration", "clients", "seed")}
-    faults = fields.get("faults", FAULTS)
+    parameters = {
+        name: fields.get(name, NUMBER_LIMITS[name].default) for name in ("duration", "clients", "seed")
+    }
+    faults = fields.get("faults", DEFAULT_FAULT_KINDS)
     if any(fault not in ALL_KINDS for fault in faults):
         raise invalid("faults", f"must be a list of {', '.join(ALL_KINDS)}, not {brief(faults)}")
     parameters["faults"] = [fault for fault in ALL_KINDS if fault in faults]

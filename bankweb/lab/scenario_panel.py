@@ -27,8 +27,9 @@ from consensus.scenarios.steps import FIRST
 LEAD_IN_US: Final = 300_000
 """Playback of the recording starts this long before the first step."""
 ICONS: Final = {"cut off": "failed"} | {
-    word: word for word in ("leader", "follower", "candidate", "learner", "failed", "paused", "killed")
+    state: state for state in ("leader", "follower", "candidate", "learner", "failed", "paused", "killed")
 }
+"""The icon for each state of a node."""
 
 
 def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
@@ -65,7 +66,7 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         }
         for index, step in enumerate(document.get("steps", ()))
     ]
-    waits = None if over or _clicked(row) else row.progress.get("waits")
+    waiting_step = None if over or _clicked(row) else row.progress.get("waits")
     guessed = [answer for answer in answers if answer["guess"]]
     context = {
         "id": row.pk,
@@ -78,12 +79,12 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         "steps": steps,
         "latest": steps[row.progress.get("first", 0) :] if by_step(row) else steps[-1:],
         "of": row.progress.get("of"),
-        "waits": waits,
+        "waits": waiting_step,
         "now": _now(row),
-        "looked": _with_node_list(row.progress.get("looked")),
+        "looked": _bank_state_as_lists(row.progress.get("looked")),
         "ok": row.result["ok"] if row.result else None,
         "score": (sum(answer["right"] for answer in guessed), len(guessed)) if guessed else None,
-        "ahead": [one._asdict() for one in ahead(row)] if row.status == QUEUED else [],
+        "ahead": [run._asdict() for run in ahead(row)] if row.status == QUEUED else [],
     }
     if over:
         context |= {
@@ -91,25 +92,33 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
             "play": _playback_url(row, _begin_us(steps)),
             "proof": document.get("proof", []),
         }
-    seen = zlib.crc32(json.dumps(context).encode())
-    guess = visitor_answers.get(waits["step"], "") if waits else ""
-    return {**context, "seen": seen, "guess": guess, "say": _announcement(context["latest"], waits, over)}
+    checksum = zlib.crc32(json.dumps(context).encode())
+    guess = visitor_answers.get(waiting_step["step"], "") if waiting_step else ""
+    return {
+        **context,
+        "seen": checksum,
+        "guess": guess,
+        "say": _announcement(context["latest"], waiting_step, over),
+    }
 
 
-def _announcement(latest: list[dict[str, Any]], waits: dict[str, Any] | None, over: bool) -> str:
+def _announcement(latest: list[dict[str, Any]], waiting_step: dict[str, Any] | None, over: bool) -> str:
     """Text for screen readers after each click: results of the last steps, and the next step."""
-    if not waits and not over:
+    if not waiting_step and not over:
         return ""
     sentences = [f"{step['caption']} {step['told']}." for step in latest]
-    if waits:
-        question = waits["asked"]["question"] if waits["asked"] else ""
-        sentences.append(f"Next: {waits['caption']} {question}")
+    if waiting_step:
+        question = waiting_step["asked"]["question"] if waiting_step["asked"] else ""
+        sentences.append(f"Next: {waiting_step['caption']} {question}")
     return " ".join(sentences)
 
 
 def _begin_us(steps: list[dict[str, Any]]) -> int:
     """The time shortly before the first step, in microseconds since 1970."""
-    return int(steps[0]["over_us"] - 1e3 * steps[0].get("took_ms", 0) - LEAD_IN_US) if steps else 0
+    if not steps:
+        return 0
+    end_us, duration_us = steps[0]["over_us"], 1e3 * steps[0].get("took_ms", 0)
+    return int(end_us - duration_us - LEAD_IN_US)
 
 
 def _playback_url(row: Verdict, at_us: int) -> str:
@@ -121,11 +130,11 @@ def _playback_url(row: Verdict, at_us: int) -> str:
 
 def _next_scenario(row: Verdict) -> dict[str, str]:
     """The next scenario, and the bank it runs on."""
-    known = scenarios()
-    before = known.get(row.parameters["scenario"])
-    name = before.next if before else FIRST
-    bank = SHOWN if on_show(row) and not misfit(known[name], topology()) else PRIVATE
-    return {"name": name, "title": known[name].title, "about": known[name].about, "bank": bank}
+    built_in = scenarios()
+    current = built_in.get(row.parameters["scenario"])
+    name = current.next if current else FIRST
+    bank = SHOWN if on_show(row) and not misfit(built_in[name], topology()) else PRIVATE
+    return {"name": name, "title": built_in[name].title, "about": built_in[name].about, "bank": bank}
 
 
 def _graded(answer: dict[str, Any], visitor_answers: dict[int, str]) -> dict[str, Any]:
@@ -153,17 +162,20 @@ def _clicked(row: Verdict) -> bool:
     return bool(row.progress.get("waits", {}).get("clicked"))
 
 
-def _with_node_list(looked: dict[str, Any] | None) -> dict[str, Any] | None:
+def _bank_state_as_lists(bank_state: dict[str, Any] | None) -> dict[str, Any] | None:
     """Convert the nodes' states and balances to lists, because a template cannot index by a variable."""
-    if looked is None:
+    if bank_state is None:
         return None
     return {
         "accounts": [
             {
                 "account": account,
-                "holds": [{"node": node, "balance": held[node]} for node in sorted(held, key=int)],
+                "holds": [
+                    {"node": node, "balance": balance_by_node[node]}
+                    for node in sorted(balance_by_node, key=int)
+                ],
             }
-            for account, held in looked["balances"].items()
+            for account, balance_by_node in bank_state["balances"].items()
         ],
         "clusters": [
             {
@@ -171,17 +183,17 @@ def _with_node_list(looked: dict[str, Any] | None) -> dict[str, Any] | None:
                 "nodes": [
                     {
                         "id": node,
-                        "word": word,
-                        "icon": ICONS.get(word, "unknown"),
+                        "word": node_state,
+                        "icon": ICONS.get(node_state, "unknown"),
                         "holds": [
-                            {"account": account, "balance": held[node]}
-                            for account, held in looked["balances"].items()
-                            if node in held
+                            {"account": account, "balance": balance_by_node[node]}
+                            for account, balance_by_node in bank_state["balances"].items()
+                            if node in balance_by_node
                         ],
                     }
-                    for node, word in nodes.items()
+                    for node, node_state in nodes.items()
                 ],
             }
-            for cluster, nodes in looked["nodes"].items()
+            for cluster, nodes in bank_state["nodes"].items()
         ],
     }

@@ -5,7 +5,7 @@ A *verdict* is one run (a simulation, verification, scenario or report) together
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, NamedTuple
 
 from msgspec import Meta
 
@@ -19,13 +19,21 @@ from consensus.simulation.scenarios import SCENARIOS
 from consensus.verification.nemesis.faults import ALL_KINDS
 
 SCHEDULE_MAX: Final = 1_000
-NUMBERS: Final[dict[str, tuple[int | None, int, int]]] = {
-    "seed": (1, 0, 2**31 - 1),
-    "last": (None, 0, 2**31 - 1),
-    "steps": (STEPS, 100, 200_000),
-    "duration": (30, 5, 3_600),
-    "clients": (12, 1, 200),
-    "accounts": (reports.ACCOUNTS, reports.ACCOUNTS_MIN, reports.ACCOUNTS_MAX),
+
+
+class Limits(NamedTuple):
+    default: int | None
+    least: int
+    most: int
+
+
+NUMBER_LIMITS: Final = {
+    "seed": Limits(1, 0, 2**31 - 1),
+    "last": Limits(None, 0, 2**31 - 1),
+    "steps": Limits(STEPS, 100, 200_000),
+    "duration": Limits(30, 5, 3_600),
+    "clients": Limits(12, 1, 200),
+    "accounts": Limits(reports.ACCOUNTS_DEFAULT, reports.ACCOUNTS_MIN, reports.ACCOUNTS_MAX),
 }
 """Default, minimum and maximum value of each number in a request."""
 
@@ -66,7 +74,7 @@ VerdictPage = page_of(Verdict)
 
 
 def _limits(name: str) -> Meta:
-    default, least, most = NUMBERS[name]
+    default, least, most = NUMBER_LIMITS[name]
     return Meta(ge=least, le=most, extra_json_schema=None if default is None else {"default": default})
 
 

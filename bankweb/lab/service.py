@@ -22,7 +22,7 @@ from bankweb.lab.records import records
 from bankweb.lab.verdicts import verdict_of
 from bankweb.observatory import labels, recordings
 from bankweb.observatory.live import live_feed
-from bankweb.orchestration.experiments import SCENARIO as EXPERIMENT
+from bankweb.orchestration.experiments import SCENARIO as SCENARIO_EXPERIMENT
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.orchestration.node_connections import connections
 from bankweb.runs.processes import Processes
@@ -43,14 +43,14 @@ RECORDING_PREFIX: Final = "scenario-"
 RECORDINGS_MAX: Final = 20
 """Recordings of scenarios to keep; the oldest are deleted."""
 FAULTS_SHOWN_MAX: Final = 600
-FAILED_SHOWN_MAX: Final = 100
+FAILED_SEEDS_SHOWN_MAX: Final = 100
 
 
 class Lab(Processes[Verdict]):
     """The lab's queue of runs."""
 
     noun = "run of the lab"
-    word = "lab"
+    word = "lab"  # the name in the action log
 
     def __init__(self) -> None:
         super().__init__(records)
@@ -64,14 +64,22 @@ class Lab(Processes[Verdict]):
         if row.kind == VERIFY:
             return ["verify", *_verify_options(row.parameters), "--json", "--progress"]
         if row.kind == SCENARIO:
-            where = (
+            bank_options = (
                 ["--bank", str(settings.BANK_DATA)]
                 if on_show(row)
                 else ["--trace", str(_recording_path(row))]
             )
             pause = ["--pause", PAUSE_S] if on_show(row) or by_step(row) else []
             steps = ["--steps", str(CLICK_TIMEOUT_S)] if by_step(row) else []
-            return ["scenario", _scenario_argument(row), *where, *pause, *steps, "--json", "--progress"]
+            return [
+                "scenario",
+                _scenario_argument(row),
+                *bank_options,
+                *pause,
+                *steps,
+                "--json",
+                "--progress",
+            ]
         if row.kind == REPORT:
             return ["report", *reports.options(row.parameters), "--json", "--progress"]
         options = ["simulate", *_simulate_options(row.parameters), "--json", "--progress"]
@@ -86,11 +94,11 @@ class Lab(Processes[Verdict]):
     def experiment(self, row: Verdict) -> Experiment | None:
         if not on_show(row):
             return None
-        return Experiment(EXPERIMENT, row.name, reverse("verdict", args=[row.pk]))
+        return Experiment(SCENARIO_EXPERIMENT, row.name, reverse("verdict", args=[row.pk]))
 
     def on_start(self, row: Verdict) -> None:
         if on_show(row):
-            row.recording = live_feed().run
+            row.recording = live_feed().run  # the id of the site's current recording
 
     def reads_input(self, row: Verdict) -> bool:
         return by_step(row)
@@ -105,6 +113,7 @@ class Lab(Processes[Verdict]):
         if current is not self.running or waits.get("step") != step or waits.get("clicked"):
             return False
         current.progress = {**current.progress, "waits": {**waits, "clicked": True}}
+        # The command reads a line before each step. Once its input is closed, it no longer waits.
         if rest:
             self.close_input()
         else:
@@ -116,7 +125,7 @@ class Lab(Processes[Verdict]):
         if row.kind == SCENARIO:
             row.progress = progress.after(before, line)
             if "begins" in line and (experiment := self.experiment(row)) is not None:
-                experiments().goes_on(experiment)
+                experiments().goes_on(experiment)  # from now on, resets of the bank are refused
                 connections().on_event({"k": "mark", "n": 0, "ts": line["at_us"], "text": line["begins"]})
             elif "step" in line and on_show(row):
                 step = line["step"]
@@ -135,12 +144,18 @@ class Lab(Processes[Verdict]):
         if row.kind == REPORT:
             row.progress = line["progress"]
             return
-        step = line["progress"]
-        failed = before.get("failed", [])
-        if step["failed"] and len(failed) < FAILED_SHOWN_MAX:
-            failed = [*failed, step["seed"]]
-        committed = before.get("committed", 0) + step["committed"]
-        row.progress = {"done": step["done"], "of": step["of"], "failed": failed, "committed": committed}
+        # A simulation prints one line per seed.
+        seed_result = line["progress"]
+        failed_seeds = before.get("failed", [])
+        if seed_result["failed"] and len(failed_seeds) < FAILED_SEEDS_SHOWN_MAX:
+            failed_seeds = [*failed_seeds, seed_result["seed"]]
+        committed = before.get("committed", 0) + seed_result["committed"]
+        row.progress = {
+            "done": seed_result["done"],
+            "of": seed_result["of"],
+            "failed": failed_seeds,
+            "committed": committed,
+        }
 
     def extra_fields(self, row: Verdict) -> dict[str, Any]:
         return {"recording": row.recording, "verdict": row.verdict}

@@ -12,5 +12,6 @@ def link(board: dict[str, str], moves: list[str], **more: str) -> str:
 
     ``board`` holds the query parameters that define the initial setup, and ``more`` any others.
     """
-    query = {**board, **({"moves": ",".join(moves)} if moves else {}), **more}
+    moves_parameter = {"moves": ",".join(moves)} if moves else {}
+    query = board | moves_parameter | more
     return f"{reverse('step')}?{urlencode(query, safe=',')}" if query else reverse("step")

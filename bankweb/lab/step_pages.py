@@ -75,27 +75,29 @@ async def step(request: HttpRequest) -> HttpResponse:
     * ``news``: the effects of the last move.
     """
     board, moves = _board(request.GET), _moves(request.GET)
-    name = board.get("rule", "")
+    rule_name = board.get("rule", "")
     run = await asyncio.to_thread(failed_runs.find, board["run"]) if "run" in board else None
     if "run" in board and run is None:
-        failed = {"rules": RULES, "problem": RUN_GONE_MESSAGE, "start": reverse("step")}
-        return render(request, "step.html", failed, status=404)
+        error_context = {"rules": RULES, "problem": RUN_GONE_MESSAGE, "start": reverse("step")}
+        return render(request, "step.html", error_context, status=404)
     if request.GET.get("amount"):
         moves.append("pay {node} {payer}-{payee} {amount}".format_map(_payment(request)))
         return redirect(_link(board, moves))
-    kept = bool(name) and request.GET.get("kept") == "1"
+    keep_rule = bool(rule_name) and request.GET.get("kept") == "1"
     try:
-        view = await asyncio.to_thread(_player(run).play, _request(board, moves, run, kept=kept))
+        view = await asyncio.to_thread(
+            _player(run).play, _player_request(board, moves, run, keep_rule=keep_rule)
+        )
     except Problem as problem:
-        failed = {"rules": RULES, "problem": problem.detail, "start": _link(board, [])}
-        return render(request, "step.html", failed, status=503)
-    names = list(RULES)
-    commit = "commit" in board or (bool(name) and RULES[name].commit)
+        error_context = {"rules": RULES, "problem": problem.detail, "start": _link(board, [])}
+        return render(request, "step.html", error_context, status=503)
+    has_two_clusters = "commit" in board or (bool(rule_name) and RULES[rule_name].commit)
+    accepts_payments = not (has_two_clusters or run or "search" in board)
     context: dict[str, Any] = {
         "rules": RULES,
-        "name": name,
-        "rule": RULES.get(name),
-        "kept": kept,
+        "name": rule_name,
+        "rule": RULES.get(rule_name),
+        "kept": keep_rule,
         "view": view,
         "nodes": [_node(view, node, board, moves) for node in view.nodes],
         "turns": [
@@ -103,10 +105,8 @@ async def step(request: HttpRequest) -> HttpResponse:
             for number, turn in enumerate(view.turns, start=1)
         ],
         "used": len(view.turns),
-        "leaders": []
-        if commit or run or "search" in board
-        else [node.id for node in view.nodes if node.leads],
-        "commit": commit,
+        "leaders": [node.id for node in view.nodes if node.leads] if accepts_payments else [],
+        "commit": has_two_clusters,
         "searched": "search" in board,
         "next": _move_link(board, moves, view.run.next if view.run else request.GET.get("next", "")),
         "others": [_move_link(board, moves, move) for move in view.run.others] if view.run else [],
@@ -116,9 +116,9 @@ async def step(request: HttpRequest) -> HttpResponse:
         "news": "; ".join([*(view.turns[-1].effects if view.turns else []), view.reason]),
         "start": _link(board, []),
         "undo": _link(board, moves[:-1]),
-        "with_rule": _link(board, moves, kept=True),
+        "with_rule": _link(board, moves, keep_rule=True),
         "without_rule": _link(board, moves),
-        "following": _link({"rule": names[(names.index(name) + 1) % len(names)]}, []) if name else "",
+        "following": _link({"rule": _rule_after(rule_name)}, []) if rule_name else "",
     }
     return render(request, "step.html", context)
 
@@ -127,30 +127,35 @@ async def step(request: HttpRequest) -> HttpResponse:
 async def record(request: HttpRequest) -> HttpResponse:
     """``/lab/step/record/``: save the moves (fields ``rule``, ``moves``) as a recording, and open it."""
     board, moves = _board(request.POST), _moves(request.POST)
-    name = board.get("rule", "")
+    rule_name = board.get("rule", "")
     try:
         run = await asyncio.to_thread(failed_runs.find, board["run"]) if "run" in board else None
         if "run" in board and run is None:
             raise Problem("not_found", RUN_GONE_MESSAGE)
-        view = await asyncio.to_thread(_player(run).play, _request(board, moves, run, filmed=True))
-        title = f"Without the rule “{RULES[name].title}”" if name else "All rules on, step by step"
+        view = await asyncio.to_thread(_player(run).play, _player_request(board, moves, run, with_trace=True))
+        title = f"Without the rule “{RULES[rule_name].title}”" if rule_name else "All rules on, step by step"
         if run is not None:
             title = f"Seed {run.seed}, step by step"
-        path = await asyncio.to_thread(
-            _save_recording, b"".join(line + b"\n" for line in map(bytes, view.trace)), title
-        )
+        trace = b"".join(line + b"\n" for line in map(bytes, view.trace))
+        path = await asyncio.to_thread(_save_recording, trace, title)
     except (Problem, TraceError, recordings.FullError, OSError) as error:
         messages.error(request, f"Not recorded: {error}")
         return redirect(_link(board, moves))
-    name = path.name.removesuffix(SEGMENT_SUFFIX)
-    await action_log.record(actor_of(request), "recording", {"id": name}, "ok")
-    return redirect("recording", name)
+    recording_id = path.name.removesuffix(SEGMENT_SUFFIX)
+    await action_log.record(actor_of(request), "recording", {"id": recording_id}, "ok")
+    return redirect("recording", recording_id)
 
 
 def _save_recording(trace: bytes, title: str) -> Path:
     path = recordings.upload(BytesIO(trace))
     labels.rename(path, title)
     return path
+
+
+def _rule_after(name: str) -> str:
+    """The name of the next rule; the first rule follows the last."""
+    names = list(RULES)
+    return names[(names.index(name) + 1) % len(names)]
 
 
 def _moves(fields: QueryDict) -> list[str]:
@@ -166,11 +171,17 @@ def _player(run: FailedRun | None) -> Player:
     return player if run is None else run_player
 
 
-def _request(
-    board: dict[str, str], moves: list[str], run: FailedRun | None, kept: bool = False, filmed: bool = False
+def _player_request(
+    board: dict[str, str],
+    moves: list[str],
+    run: FailedRun | None,
+    keep_rule: bool = False,
+    with_trace: bool = False,
 ) -> Request:
-    searched = int(board.get("search", "0"))
-    return Request(moves, board.get("rule", ""), kept, filmed, "commit" in board, searched, run)
+    proposed_slots = int(board.get("search", "0"))
+    return Request(
+        moves, board.get("rule", ""), keep_rule, with_trace, "commit" in board, proposed_slots, run
+    )
 
 
 def _board(fields: QueryDict) -> dict[str, str]:
@@ -190,8 +201,8 @@ def _board(fields: QueryDict) -> dict[str, str]:
     return board | ({"search": fields["search"]} if fields.get("search") in SEARCH_VALUES else {})
 
 
-def _link(board: dict[str, str], moves: list[str], kept: bool = False) -> str:
-    return link(board, moves, **({"kept": "1"} if kept else {}))
+def _link(board: dict[str, str], moves: list[str], keep_rule: bool = False) -> str:
+    return link(board, moves, **({"kept": "1"} if keep_rule else {}))
 
 
 def _move_link(board: dict[str, str], moves: list[str], move: str) -> dict[str, str]:

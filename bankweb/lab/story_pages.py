@@ -117,13 +117,17 @@ async def answer(request: HttpRequest, verdict: int) -> HttpResponse:
 
 def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
     """Store the submitted answer and return its step; None if that step is not waiting for a click."""
-    text = request.POST.get("step", "")
-    waits: dict[str, Any] = lab().current(row).progress.get("waits") or {}
-    if not text.isdecimal() or waits.get("step") != int(text[:9]) or waits.get("clicked"):
+    step_text = request.POST.get("step", "")
+    waiting_step: dict[str, Any] = lab().current(row).progress.get("waits") or {}
+    if (
+        not step_text.isdecimal()
+        or waiting_step.get("step") != int(step_text[:9])
+        or waiting_step.get("clicked")
+    ):
         return None
-    if waits["asked"] is not None:
-        guesses().keep(row.pk, visitor(request), waits["step"], request.POST.get("answer", ""))
-    return int(waits["step"])
+    if waiting_step["asked"] is not None:  # the step has a question
+        guesses().keep(row.pk, visitor(request), waiting_step["step"], request.POST.get("answer", ""))
+    return int(waiting_step["step"])
 
 
 async def _scenario_run(verdict: int) -> Verdict:

@@ -8,16 +8,18 @@ from typing import Any, Final, NamedTuple
 
 from consensus.protocol.faults import BY_NAME, CLOCK, DISK, FAULTS, LINK, NETWORK, NODE, PROCESS, SITE
 
-# Sizes in SVG units: the whole picture, the height of a row, and the labels on the left.
+# Sizes in SVG units: the width of the picture, the height of a row, and the width of the labels on the left.
 WIDTH: Final = 1_000
-ROW: Final = 24
-LEFT: Final = 150
-RIGHT: Final = 12
+ROW_HEIGHT: Final = 24
+LEFT_MARGIN: Final = 150
+RIGHT_MARGIN: Final = 12
 """The right margin, which holds half of the last number on the axis."""
-BAR_MIN: Final = 12.0
+BAR_WIDTH_MIN: Final = 12.0
 """The minimum width of a bar, which leaves room for its icon."""
-LETTER: Final = 7.5
+LETTER_WIDTH: Final = 7.5
 """Width of a letter of a bar's label."""
+TEXT_BASELINE: Final = 16
+"""The distance from the top of a row to the baseline of its text."""
 TICKS_MAX: Final = 10
 
 
@@ -45,8 +47,8 @@ FAMILIES: Final = (
 
 
 def _family(kind: str) -> Family:
-    hits = BY_NAME[kind].hits
-    return next(family for family in FAMILIES if hits in family.hits)
+    target_kind = BY_NAME[kind].hits
+    return next(family for family in FAMILIES if target_kind in family.hits)
 
 
 class Bar(NamedTuple):
@@ -100,34 +102,37 @@ def _layout(bars: list[Bar]) -> dict[str, Any]:
     """Compute the rows, bars, axis and legend that ``partials/fault_timeline.html`` draws."""
     bars = sorted(bars, key=lambda bar: bar.begin)
     end = max((bar.end for bar in bars), default=0.0) or 1.0
-    scale = (WIDTH - LEFT - RIGHT) / end
+    scale = (WIDTH - LEFT_MARGIN - RIGHT_MARGIN) / end
     rows, drawn, y = [], [], 0
     order = [fault.name for family in FAMILIES for fault in FAULTS if fault.hits in family.hits]
     for kind in sorted({bar.kind for bar in bars}, key=order.index):
         bars_of_kind = [bar for bar in bars if bar.kind == kind]
-        lanes = _lanes(bars_of_kind, BAR_MIN / scale)
-        rows.append({"name": kind.replace("_", " "), "y": y, "text_y": y + 16})
-        drawn += [_bar(bar, y + ROW * lane, scale) for bar, lane in zip(bars_of_kind, lanes, strict=True)]
-        y += ROW * (1 + max(lanes))
-    used = {_family(bar.kind) for bar in bars}
+        lanes = _lanes(bars_of_kind, BAR_WIDTH_MIN / scale)
+        rows.append({"name": kind.replace("_", " "), "y": y, "text_y": y + TEXT_BASELINE})
+        drawn += [
+            _bar(bar, y + ROW_HEIGHT * lane, scale) for bar, lane in zip(bars_of_kind, lanes, strict=True)
+        ]
+        y += ROW_HEIGHT * (1 + max(lanes))
+    used_families = {_family(bar.kind) for bar in bars}
     return {
         "width": WIDTH,
-        "height": y + ROW,
-        "left": LEFT,
+        "height": y + ROW_HEIGHT,
+        "left": LEFT_MARGIN,
         "foot": y,
-        "foot_text": y + 16,
+        "foot_text": y + TEXT_BASELINE,
         "end_s": end,
         "rows": rows,
-        "ticks": [{"x": round(LEFT + at * scale, 1), "text": f"{at:g}"} for at in _ticks(end)],
+        "ticks": [{"x": round(LEFT_MARGIN + at * scale, 1), "text": f"{at:g}"} for at in _ticks(end)],
         "bars": sorted(drawn, key=lambda bar: bar["begin_s"]),
-        "legend": [family for family in FAMILIES if family in used],
+        "legend": [family for family in FAMILIES if family in used_families],
     }
 
 
 def _bar(bar: Bar, y: int, scale: float) -> dict[str, Any]:
     family = _family(bar.kind)
-    width = max(BAR_MIN, (bar.end - bar.begin) * scale)
-    x = LEFT + bar.begin * scale
+    width = max(BAR_WIDTH_MIN, (bar.end - bar.begin) * scale)
+    x = LEFT_MARGIN + bar.begin * scale
+    label_fits = width > BAR_WIDTH_MIN + LETTER_WIDTH * len(bar.target) + 4
     return {
         "x": round(x, 1),
         "y": y + 3,
@@ -135,11 +140,11 @@ def _bar(bar: Bar, y: int, scale: float) -> dict[str, Any]:
         "kind": bar.kind.replace("_", " "),
         "hue": family.hue,
         "shape": family.shape,
-        "shape_x": round(x + BAR_MIN / 2, 1),
+        "shape_x": round(x + BAR_WIDTH_MIN / 2, 1),
         "shape_y": y + 12,
-        "label": bar.target if width > BAR_MIN + LETTER * len(bar.target) + 4 else "",
-        "label_x": round(x + BAR_MIN + 2, 1),
-        "label_y": y + 16,
+        "label": bar.target if label_fits else "",
+        "label_x": round(x + BAR_WIDTH_MIN + 2, 1),
+        "label_y": y + TEXT_BASELINE,
         "row": bar.target,
         "begin_s": bar.begin,
         "span_s": bar.end - bar.begin,
@@ -151,18 +156,19 @@ def _lanes(bars: list[Bar], min_width_s: float) -> list[int]:
 
     ``min_width_s`` is the width of the narrowest bar, in seconds.
     """
-    free: list[float] = []
+    busy_until: list[float] = []
     lanes = []
     for bar in bars:
-        lane = next((lane for lane, until in enumerate(free) if until <= bar.begin), len(free))
-        free[lane : lane + 1] = [max(bar.end, bar.begin + min_width_s)]
+        lane = next((lane for lane, until in enumerate(busy_until) if until <= bar.begin), len(busy_until))
+        # Assigning to a slice replaces the entry of an existing lane, or appends one for a new lane.
+        busy_until[lane : lane + 1] = [max(bar.end, bar.begin + min_width_s)]
         lanes.append(lane)
     return lanes
 
 
 def _ticks(end: float) -> list[float]:
     """Round numbers of seconds from 0 to ``end``."""
-    rough = end / TICKS_MAX
-    power = 10.0 ** math.floor(math.log10(rough))
-    step = next(factor * power for factor in (1, 2, 5, 10) if factor * power >= rough)
+    min_step = end / TICKS_MAX
+    power = 10.0 ** math.floor(math.log10(min_step))
+    step = next(factor * power for factor in (1, 2, 5, 10) if factor * power >= min_step)
     return [round(index * step, 6) for index in range(int(end / step + 1e-9) + 1)]

@@ -18,6 +18,6 @@ def verdict_of(kind: str, result: dict[str, Any]) -> str:
         passed = result["ok"]
     elif kind == REPORT:
         passed = result["passed"] == len(result["cases"])
-    else:
+    else:  # a simulation
         passed = not result["failures"]
     return OK if passed else VIOLATION

@@ -21,9 +21,10 @@ def shown_scenario(context: dict[str, Any]) -> dict[str, Any] | None:
     The scenario in ``?scenario=`` is preferred. Otherwise it is the first in the queue.
     """
     service = lab()
-    rows = [service.running] if service.running is not None else []
-    unfinished = [row for row in [*rows, *service.waiting] if on_show(row)]
-    row = min(unfinished, key=lambda row: row.pk != asked_scenario(context), default=None)
+    running = [service.running] if service.running is not None else []
+    unfinished = [row for row in [*running, *service.waiting] if on_show(row)]
+    first = unfinished[0] if unfinished else None
+    row = next((row for row in unfinished if row.pk == asked_scenario(context)), first)
     return None if row is None else scenario_panel(row, visitor(context["request"]))
 
 
