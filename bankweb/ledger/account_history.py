@@ -35,7 +35,7 @@ class History(NamedTuple):
     """The stored transactions of an account.
 
     Attributes:
-        rows: the transactions, newest first, in the form of :func:`seen_from`. Each also has
+        rows: the transactions, newest first, in the form of :func:`with_effect_on`. Each also has
             ``reset_follows``, which is true if the bank was reset between this row and the next newer one.
         next: the cursor for older rows, "" at the end.
         changes: the committed changes since the bank was last reset, oldest first.
@@ -55,13 +55,13 @@ class History(NamedTuple):
 async def history_of(account: AccountId) -> History:
     """The history of an account, from its newest :data:`ROWS` stored transactions."""
     page = await history.page({"account": account}, "", ROWS)
-    rows = [seen_from(account, row) for row in page.rows]
+    rows = [with_effect_on(account, row) for row in page.rows]
     _mark_resets(rows)
     return History(rows, page.next, _changes(rows), await read(records.oldest))
 
 
-def seen_from(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
-    """Add its effect on ``account`` to a transaction (see :func:`bankweb.ledger.history.describe`).
+def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
+    """A transaction (see :func:`bankweb.ledger.history.describe`), plus its effect on ``account``.
 
     ``why`` is the reason why it did not commit, or "". ``delta`` is the change to this account, and
     ``others`` lists the other accounts. ``balance`` and ``version`` are the account's values after the
@@ -71,8 +71,8 @@ def seen_from(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
     return {
         **row,
         "why": in_words(row["reason"]) if row["reason"] else "",
-        "delta": sum(delta for leg, delta in row["legs"] if leg == account),
-        "others": [leg for leg, _ in row["legs"] if leg != account],
+        "delta": sum(delta for leg_account, delta in row["legs"] if leg_account == account),
+        "others": [leg_account for leg_account, _ in row["legs"] if leg_account != account],
         "balance": None if after is None else after["balance"],
         "version": None if after is None else after["version"],
     }

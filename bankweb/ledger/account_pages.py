@@ -10,7 +10,7 @@ from django.shortcuts import redirect, render
 from django.utils.html import escape
 from django.views.decorators.http import require_safe
 
-from bankweb.ledger import history as kept
+from bankweb.ledger import history as stored_transactions
 from bankweb.ledger.account_history import History, history_of
 from bankweb.ledger.balance_chart import chart_of
 from bankweb.ledger.recorded_changes import changes_from_recording
@@ -20,7 +20,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.redistribution.account_moves import home_in_words, moves_of
 from bankweb.rest.problems import Problem
 
-ROWS: Final = 50
+ROWS_SHOWN: Final = 50
 MISSED_MAX: Final = 3
 """The page lists at most this many changes that a lagging replica has not applied."""
 
@@ -29,7 +29,7 @@ MISSED_MAX: Final = 3
 async def find_account(request: HttpRequest) -> HttpResponse:
     """``/accounts/?account=7``: redirects to the account's page; with no number, to the transfer form."""
     number = request.GET.get("account", "").strip()
-    if number.isascii() and number.isdecimal() and len(number) < 19:
+    if number.isascii() and number.isdecimal() and len(number) < 19:  # fits in an int64
         return redirect("account", int(number))
     return redirect("transactions")
 
@@ -64,7 +64,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
       separately because reading a long recording takes a moment.
     """
     try:
-        now = await replicas_of(account)
+        current_state = await replicas_of(account)
     except Problem as problem:
         raise Http404(
             f"There is no account {account}: this bank has accounts 1 to {topology().accounts:,}."
@@ -78,49 +78,50 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
             "recorded": await changes_from_recording(account),
         }
         return render(request, "partials/account_recorded.html", recorded)
-    seen = _digest(now)
-    is_part = bool(request.headers.get("HX-Request"))
-    is_history = request.GET.get("part") == "history"
-    if is_part and not is_history and request.GET.get("seen") == seen:
+    digest = _digest(current_state)
+    is_htmx = bool(request.headers.get("HX-Request"))
+    wants_history = request.GET.get("part") == "history"
+    if is_htmx and not wants_history and request.GET.get("seen") == digest:
         return HttpResponse(status=204)
     history = await history_of(account)
-    for row in now["replicas"]:
-        row["missed"] = _missed(history, row["version"], now["version"])
-    context = {"account": account, "now": now, "seen": seen}
-    if is_part and not is_history:
+    for row in current_state["replicas"]:
+        row["missed"] = _missed_changes(history, row["version"], current_state["version"])
+    context = {"account": account, "now": current_state, "seen": digest}
+    if is_htmx and not wants_history:
         response = render(request, "partials/account_now.html", context)
         response["HX-Trigger"] = "account-changed"
         return response
-    context |= _history_context(account, now, history)
-    if is_part:
+    context |= _history_context(account, current_state, history)
+    if is_htmx:
         return render(request, "partials/account_history.html", context)
-    context["moves"] = await moves_of(account) if now["epoch"] else []
+    context["moves"] = await moves_of(account) if current_state["epoch"] else []  # epoch 0: never moved
     return render(request, "account.html", context)
 
 
-def _history_context(account: int, now: dict[str, Any], history: History) -> dict[str, Any]:
+def _history_context(account: int, current_state: dict[str, Any], history: History) -> dict[str, Any]:
     return {
         "history": history,
-        "rows": history.rows[:ROWS],
-        "chart": chart_of(history.changes, now["balance"], now["version"]),
-        "unlisted": history.unlisted(now["version"]),
+        "rows": history.rows[:ROWS_SHOWN],
+        "chart": chart_of(history.changes, current_state["balance"], current_state["version"]),
+        "unlisted": history.unlisted(current_state["version"]),
         "is_whole": not history.next,
-        "more": len(history.rows) > ROWS or bool(history.next),
-        "kept_max": kept.kept_max(),
+        "more": len(history.rows) > ROWS_SHOWN or bool(history.next),
+        "kept_max": stored_transactions.kept_max(),
         "run": live_feed().run,
     }
 
 
-def _digest(now: dict[str, Any]) -> str:
+def _digest(current_state: dict[str, Any]) -> str:
     """A digest that changes whenever the page's table of replicas would change."""
     rows = [
-        (row["node"], row["state"], row["role"], row["version"], row["balance"]) for row in now["replicas"]
+        (row["node"], row["state"], row["role"], row["version"], row["balance"])
+        for row in current_state["replicas"]
     ]
-    text = f"{rows}{now['cluster']}{now['moving_to']}{now['trouble']}"
+    text = f"{rows}{current_state['cluster']}{current_state['moving_to']}{current_state['trouble']}"
     return f"{zlib.crc32(text.encode()):08x}"
 
 
-def _missed(history: History, version: int | None, newest: int | None) -> list[Any]:
+def _missed_changes(history: History, version: int | None, newest: int | None) -> list[Any]:
     """The latest changes that a replica at ``version`` lacks."""
     if version is None or newest is None or version >= newest:
         return []

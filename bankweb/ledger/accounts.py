@@ -46,7 +46,7 @@ MAX_AGE: Final = Param(
     least=1,
     most=60_000,
 )
-POSITION: Final = OpenApiParameter(
+POSITION_HEADER: Final = OpenApiParameter(
     "Session-Position",
     {
         "type": "string",
@@ -56,7 +56,7 @@ POSITION: Final = OpenApiParameter(
     OpenApiParameter.HEADER,
     description="For `ryw`: copy this header from the response whose effects the read must see.",
 )
-_POSITION: Final = re.compile(r"([0-9]{1,18})=([0-9]{1,18})", re.ASCII)
+_ACCOUNT_VERSION_PAIR: Final = re.compile(r"([0-9]{1,18})=([0-9]{1,18})", re.ASCII)
 POSITION_BYTES_MAX: Final = 2_500
 
 
@@ -81,6 +81,7 @@ class Accounts(BankView):
         )
         # A truncated answer has no account above its `next`, so the page ends at the lowest `next`.
         complete_up_to = min((body["next"] for body in answers if body["next"] is not None), default=last)
+        # Each account is a list that starts with its number.
         rows = [
             _row(owner, account)
             for owner, body in zip(owners, answers, strict=True)
@@ -97,6 +98,7 @@ def _owners(first: AccountId, last: AccountId) -> list[Cluster]:
     if first > last:
         return []
     owners = [cluster for cluster in topology().clusters if cluster.first_account <= cluster.last_account]
+    # Once any account has moved, the clusters' initial ranges no longer rule out an owner.
     if not has_moved():
         owners = [
             cluster for cluster in owners if cluster.first_account <= last and cluster.last_account >= first
@@ -104,7 +106,7 @@ def _owners(first: AccountId, last: AccountId) -> list[Cluster]:
     return sorted(owners, key=lambda cluster: cluster.first_account)
 
 
-def _span(owner: Cluster, first: AccountId, last: AccountId) -> dict[str, AccountId]:
+def _range_within(owner: Cluster, first: AccountId, last: AccountId) -> dict[str, AccountId]:
     """The part of a range in which a cluster may own accounts."""
     if has_moved():
         return {"from": first, "to": last}
@@ -128,7 +130,7 @@ class AccountSummary(BankView):
         query = read_query(request, FROM, TO)
         first, last = query["from"], min(query["to"] or INT64_MAX, topology().accounts)
         calls = [
-            connections().call(best_node(owner.id), "summary", **_span(owner, first, last))
+            connections().call(best_node(owner.id), "summary", **_range_within(owner, first, last))
             for owner in _owners(first, last)
         ]
         parts = [part for part in await asyncio.gather(*calls) if part["count"]]
@@ -145,7 +147,7 @@ class AccountDetail(BankView):
     @documented(
         "Read an account",
         schemas.Account,
-        params=(CONSISTENCY, MAX_AGE, POSITION),
+        params=(CONSISTENCY, MAX_AGE, POSITION_HEADER),
         errors=(404, 409, 503),
     )
     async def get(self, request: HttpRequest, account: int) -> HttpResponse:
@@ -155,27 +157,27 @@ class AccountDetail(BankView):
         means that the account is locked by a cross-cluster transfer that was not decided in time.
         """
         query = read_query(request, CONSISTENCY, MAX_AGE)
-        owner_of(account)
+        owner_of(account)  # raises 404 if there is no such account
         level = Level[query["consistency"].upper()]
         if query["max_age_ms"] is not None and level != Level.BOUNDED:
             raise invalid("max_age_ms", "goes with consistency=bounded only")
         min_versions = _versions_of_header(request.headers.get("Session-Position", ""))
         versions = (min_versions.get(account, 0),) if level == Level.RYW else ()
         bound_ms = query["max_age_ms"] or BOUND_MS_DEFAULT
-        values = await gateway().read(account, level, bound_ms if level == Level.BOUNDED else 0, versions)
-        if values.outcome != "ok":
-            raise _read_problem(values, account)
-        version, balance = values.values[account]
+        result = await gateway().read(account, level, bound_ms if level == Level.BOUNDED else 0, versions)
+        if result.outcome != "ok":
+            raise _read_problem(result, account)
+        version, balance = result.values[account]
         body = {
             "id": account,
-            "cluster": values.cluster,
+            "cluster": result.cluster,
             "balance": balance,
             "value": balance,
             "version": version,
-            "position": {"cluster": values.cluster, "slot": values.slot},
+            "position": {"cluster": result.cluster, "slot": result.slot},
             "consistency": query["consistency"],
-            "epoch": values.epoch,
-            "latency_ms": round(values.latency_ms, 3),
+            "epoch": result.epoch,
+            "latency_ms": round(result.latency_ms, 3),
         }
         return answer(body, headers={"Session-Position": f"{account}={version}"})
 
@@ -185,20 +187,20 @@ def _versions_of_header(header: str) -> dict[int, int]:
     if not header:
         return {}
     parts = header.split(",")
-    matches = [_POSITION.fullmatch(part.strip()) for part in parts]
+    matches = [_ACCOUNT_VERSION_PAIR.fullmatch(part.strip()) for part in parts]
     if len(header) > POSITION_BYTES_MAX or not all(matches):
         raise invalid("Session-Position", f"must be account=version pairs, not {brief(header)}")
     return {int(match[1]): int(match[2]) for match in matches if match}
 
 
-def _read_problem(values: ReadValues, account: AccountId) -> Problem:
-    reason = values.reason or "unavailable"
+def _read_problem(result: ReadValues, account: AccountId) -> Problem:
+    reason = result.reason or "unavailable"
     if reason == "unknown_account":
         return Problem("not_found", f"there is no account {account}", "account")
     if reason == VERSION_UNKNOWN:
         # A retry cannot help: the bank was reset, or its data was restored from an older backup.
-        return Problem("conflict", values.detail, "Session-Position", extra={"reason": reason})
-    detail = values.detail or f"the read was refused until the deadline: {in_words(reason)}"
+        return Problem("conflict", result.detail, "Session-Position", extra={"reason": reason})
+    detail = result.detail or f"the read was refused until the deadline: {in_words(reason)}"
     return Problem("refused", detail, extra={"reason": reason})
 
 

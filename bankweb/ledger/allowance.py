@@ -9,14 +9,14 @@ from __future__ import annotations
 import time
 from typing import Final
 
-PER_S: Final = 50.0
+RATE_PER_S: Final = 50.0
 """Single REST calls per second whose steps are recorded, on average."""
 BURST: Final = 100.0
 """The number of REST calls that can be recorded in a burst after an idle period."""
 
 
 class Allowance:
-    """A token bucket with the rate :data:`PER_S` and the size :data:`BURST`."""
+    """A token bucket with the rate :data:`RATE_PER_S` and the size :data:`BURST`."""
 
     def __init__(self) -> None:
         self._tokens = BURST
@@ -30,7 +30,7 @@ class Allowance:
         if source != "rest":
             return True
         now_s = time.monotonic() if now_s is None else now_s
-        self._tokens = min(BURST, self._tokens + PER_S * (now_s - self._refilled_at_s))
+        self._tokens = min(BURST, self._tokens + RATE_PER_S * (now_s - self._refilled_at_s))
         self._refilled_at_s = now_s
         if self._tokens < 1:
             return False

@@ -35,7 +35,7 @@ _log = logging.getLogger(__name__)
 RATE_TPS: Final = 10.0
 ACCOUNTS: Final = 20
 """The number of accounts that take part in each cluster; fewer in a small cluster."""
-SPARED: Final = 30
+UNUSED_AT_END: Final = 30
 """The number of accounts at the end of a cluster's range that are never used.
 
 Users tend to try the first and the last accounts of a range, so ambient traffic stays away from both ends.
@@ -46,11 +46,11 @@ AMOUNT_MAX: Final = 3
 IN_FLIGHT_MAX: Final = 20
 BACKOFF_S: Final = 5.0
 """How long a cluster that did not answer is skipped."""
-OTHERS_TPS: Final = 100.0
+OTHER_TRAFFIC_MAX_TPS: Final = 100.0
 """Ambient traffic pauses while other traffic exceeds this rate."""
 RATE_WINDOW_S: Final = 3.0
 """The time over which other traffic is counted."""
-SWITCH: Final = "ambient"
+SWITCH_NAME: Final = "ambient"
 SWITCH_POLL_S: Final = 1.0
 """Polling interval after the database has failed to confirm a change of the switch."""
 
@@ -77,9 +77,10 @@ def ranges() -> list[Range]:
 
 
 def _range(cluster: Cluster) -> Range:
-    size = cluster.last_account - cluster.first_account + 1
-    last = cluster.last_account - min(SPARED, size // 3)
-    first = max(cluster.first_account, last - min(ACCOUNTS, max(2, size // 3)) + 1)
+    third = (cluster.last_account - cluster.first_account + 1) // 3
+    count = min(ACCOUNTS, max(2, third))
+    last = cluster.last_account - min(UNUSED_AT_END, third)
+    first = max(cluster.first_account, last - count + 1)
     return Range(cluster.id, first, last)
 
 
@@ -88,6 +89,7 @@ class Rate:
 
     def __init__(self) -> None:
         self._counts: deque[tuple[float, int]] = deque(maxlen=4_096)
+        """Pairs of a time and the number of events added at that time, oldest first."""
 
     def add(self, count: int) -> None:
         if count:
@@ -115,7 +117,7 @@ class Ambient:
         self._balances: dict[AccountId, int] = {}
         """The last balance that the bank returned for each account."""
         self._skipped_until: dict[ClusterId, float] = {}
-        self._all, self._own = Rate(), Rate()
+        self._all_traffic, self._own_traffic = Rate(), Rate()
         self._in_flight: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
 
@@ -128,7 +130,7 @@ class Ambient:
         applies. If there is none, the traffic is on only if the setting is ``fresh``.
         """
         setting = settings.BANK_AMBIENT
-        stored = None if setting in ("on", "off") else await switches.read(SWITCH)
+        stored = None if setting in ("on", "off") else await switches.read(SWITCH_NAME)
         self._set_switch(setting in ("on", "fresh") if stored is None else stored)
 
     async def switch(self, *, on: bool, actor: str) -> None:
@@ -141,7 +143,7 @@ class Ambient:
 
     async def _switch(self, on: bool, actor: str) -> None:
         try:
-            await switches.write(SWITCH, on=on, actor=actor)
+            await switches.write(SWITCH_NAME, on=on, actor=actor)
         except StoreError:
             # The connection may have broken after the commit; the stored value is authoritative.
             polling = start(self._apply_if_stored(on))
@@ -157,7 +159,7 @@ class Ambient:
         """Wait until the database can be read, then apply ``on`` if that is the stored value."""
         while True:
             try:
-                stored = await switches.read(SWITCH)
+                stored = await switches.read(SWITCH_NAME)
             except DatabaseError:
                 await asyncio.sleep(SWITCH_POLL_S)
             else:
@@ -207,7 +209,7 @@ class Ambient:
             await asyncio.sleep(due - time.monotonic())
             self._announce_mode(*self._current_mode())
             if self.mode == ON and len(self._in_flight) < IN_FLIGHT_MAX:
-                task = asyncio.ensure_future(self._transfer(*self._pair()))
+                task = asyncio.ensure_future(self._transfer(*self._pick_accounts()))
                 self._in_flight.add(task)
                 task.add_done_callback(self._in_flight.discard)
 
@@ -216,7 +218,7 @@ class Ambient:
         holders = experiments().holders
         if holders:
             return SILENT, ", ".join(holder.title for holder in holders)
-        if self.others_tps() > OTHERS_TPS:
+        if self.others_tps() > OTHER_TRAFFIC_MAX_TPS:
             return YIELDING, "there is much other traffic"
         if not self._available_ranges():
             return WAITING, "no cluster answers"
@@ -224,17 +226,17 @@ class Ambient:
 
     def others_tps(self) -> float:
         """Transactions and reads per second of other traffic."""
-        return (self._all.total() - self._own.total()) / RATE_WINDOW_S
+        return (self._all_traffic.total() - self._own_traffic.total()) / RATE_WINDOW_S
 
     def _available_ranges(self) -> list[Range]:
         now = time.monotonic()
-        return [one for one in ranges() if self._skipped_until.get(one.cluster, 0.0) <= now]
+        return [accounts for accounts in ranges() if self._skipped_until.get(accounts.cluster, 0.0) <= now]
 
-    def _pair(self) -> tuple[AccountId, AccountId]:
+    def _pick_accounts(self) -> tuple[AccountId, AccountId]:
         """Payer and payee: of two accounts, the one with more money pays."""
         available, rng = self._available_ranges(), self._rng
         if len(available) > 1 and rng.random() < CROSS_SHARE:
-            one, other = (rng.randint(r.first, r.last) for r in rng.sample(available, 2))
+            one, other = (rng.randint(accounts.first, accounts.last) for accounts in rng.sample(available, 2))
         else:
             home = rng.choice(available)
             one, other = rng.sample(range(home.first, home.last + 1), 2)
@@ -249,7 +251,7 @@ class Ambient:
         self.sent += 1
         try:
             result = await gateway().submit_ambient(legs)
-            self._own.add(1)
+            self._own_traffic.add(1)
             if result.outcome == UNKNOWN:
                 # While a transaction is unresolved, the bank must keep all later outcomes of its session. So
                 # try once to resolve it.
@@ -257,7 +259,7 @@ class Ambient:
                 result = await gateway().resolve(result.id, legs)
         except Problem as problem:
             _log.info("ambient: %s", problem)
-            self._skipped_until = {one.cluster: time.monotonic() + BACKOFF_S for one in ranges()}
+            self._skipped_until = {accounts.cluster: time.monotonic() + BACKOFF_S for accounts in ranges()}
             return
         if result.outcome == REFUSED:
             self._back_off(result)
@@ -281,8 +283,9 @@ class Ambient:
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
     ) -> None:
         for event in events:
+            # An "agg" event has a node's aggregated counts for one interval.
             if event.get("k") == "agg" and event.get("tx"):
-                self._all.add(
+                self._all_traffic.add(
                     sum(int(event["tx"].get(name, 0)) for name in ("committed", "aborted", "reads"))
                 )
 

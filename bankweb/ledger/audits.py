@@ -13,14 +13,14 @@ from bankweb.rest.fields import Param, read_query
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
-TOTALS: Final = Param("totals", "bool", "Leave out the accounts.", default=False)
+TOTALS_ONLY: Final = Param("totals", "bool", "Leave out the accounts.", default=False)
 
 
 class Audit(BankView):
     @documented(
         "Count all money in one consistent cut",
         schemas.Audit,
-        params=(TOTALS,),
+        params=(TOTALS_ONLY,),
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
@@ -30,7 +30,7 @@ class Audit(BankView):
         transactions share no account, it may include either one without the other. Returns 503 while a
         cluster has no majority.
         """
-        query = read_query(request, TOTALS)
+        query = read_query(request, TOTALS_ONLY)
         cut = await cuts.take(accounts=not query["totals"])
         body = {
             "number": cut.number,

@@ -63,12 +63,14 @@ def chart_of(changes: Sequence[Change], balance: int | None, version: int | None
         return round(HEIGHT * (1 - value / max(1, highest)), 1)
 
     lines: list[Line] = []
-    at_x, at_y, known_version = 0.0, y(changes[0].balance - changes[0].delta), changes[0].version - 1
+    previous_x, previous_y = 0.0, y(changes[0].balance - changes[0].delta)
+    previous_version = changes[0].version - 1
     for change in changes:
-        here, before = x(change.at), y(change.balance - change.delta)
-        is_known = change.version == known_version + 1
-        lines += [Line(at_x, at_y, here, before, is_known), Line(here, before, here, y(change.balance), True)]
-        at_x, at_y, known_version = here, y(change.balance), change.version
+        change_x, y_before, y_after = x(change.at), y(change.balance - change.delta), y(change.balance)
+        is_consecutive = change.version == previous_version + 1
+        lines.append(Line(previous_x, previous_y, change_x, y_before, known=is_consecutive))
+        lines.append(Line(change_x, y_before, change_x, y_after, known=True))
+        previous_x, previous_y, previous_version = change_x, y_after, change.version
     if balance is not None:
-        lines.append(Line(at_x, at_y, WIDTH, y(balance), version == known_version))
+        lines.append(Line(previous_x, previous_y, WIDTH, y(balance), known=version == previous_version))
     return Chart(lines, highest, min(balances), first, now)

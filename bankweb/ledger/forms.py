@@ -28,21 +28,21 @@ class TransferForm(forms.Form):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        last = topology().accounts
+        last_account = topology().accounts
         for name in ("sender", "receiver", "amount"):
             widget = self.fields[name].widget
             widget.attrs |= {"inputmode": "numeric", "autocomplete": "off", "required": True}
         for name in ("sender", "receiver"):
-            self.fields[name].max_value = last
-            self.fields[name].widget.attrs["max"] = last
+            self.fields[name].max_value = last_account
+            self.fields[name].widget.attrs["max"] = last_account
 
     def clean(self) -> dict[str, Any]:
         values = super().clean() or self.cleaned_data
         sender, receiver = values.get("sender"), values.get("receiver")
-        last = topology().accounts
+        last_account = topology().accounts
         for name in ("sender", "receiver"):
-            if (values.get(name) or 1) > last:
-                self.add_error(name, f"Accounts are numbered 1 to {last}.")
+            if (values.get(name) or 1) > last_account:
+                self.add_error(name, f"Accounts are numbered 1 to {last_account}.")
         if sender is not None and sender == receiver:
             self.add_error("receiver", "Choose an account other than the sender.")
         return values
@@ -59,7 +59,7 @@ class FilterForm(forms.Form):
     outcome = forms.ChoiceField(
         choices=[
             ("", "any outcome"),
-            *((word, word) for word in ("committed", "aborted", "unknown", "refused")),
+            *((outcome, outcome) for outcome in ("committed", "aborted", "unknown", "refused")),
         ],
         required=False,
     )
@@ -67,5 +67,5 @@ class FilterForm(forms.Form):
 
     def values(self) -> dict[str, Any]:
         """The filters with valid values."""
-        self.is_valid()
+        self.is_valid()  # fills ``cleaned_data``
         return {name: value for name, value in self.cleaned_data.items() if value}

@@ -68,16 +68,16 @@ class Reservation:
         """Let the bank delete the outcomes; call this once the answers are stored."""
         guard, self._guard = self._guard, None
         if guard is not None:
-            _drop(self._client, guard)
+            _drop_tx_id(self._client, guard)
 
     def drop(self) -> None:
         """Give up the ids; nothing was or will be submitted under them."""
         self.release()
         for tx_id in self.tx_ids:
-            _drop(self._client, tx_id)
+            _drop_tx_id(self._client, tx_id)
 
 
-def _drop(client: Any, tx_id: TxId) -> None:
+def _drop_tx_id(client: Any, tx_id: TxId) -> None:
     # After a reset, the client no longer has its sessions and their ids.
     with contextlib.suppress(ClientError):
         client.drop_tx_id(tx_id)
@@ -164,29 +164,29 @@ class Gateway:
         """
         client = await self.client()
         results: dict[int, TxResult] = {}
-        missing = len(batch)
+        pending_count = len(batch)
         finished = asyncio.Event()
 
-        def done(index: int, result: TxResult) -> None:
-            nonlocal missing
+        def on_result(index: int, result: TxResult) -> None:
+            nonlocal pending_count
             results[index] = result
             self._batch_slots.release()
-            missing -= 1
-            if not missing:
+            pending_count -= 1
+            if not pending_count:
                 finished.set()
 
         for index, legs in enumerate(batch):
             await self._batch_slots.acquire()
             tx_id = tx_ids[index] if tx_ids is not None else None
             try:
-                client.submit_nowait(legs, partial(done, index), tx_id=tx_id)
+                client.submit_nowait(legs, partial(on_result, index), tx_id=tx_id)
             except ClientError as error:
                 reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
                 clusters = client.clusters_of(legs)
-                done(index, TxResult(tx_id or _NO_ID, REFUSED, reason, clusters, legs, None, 0, 0.0))
+                on_result(index, TxResult(tx_id or _NO_ID, REFUSED, reason, clusters, legs, None, 0, 0.0))
             if index % YIELD_EVERY == YIELD_EVERY - 1:
                 await asyncio.sleep(0)
-        if missing:
+        if pending_count:
             await finished.wait()
         return [results[index] for index in range(len(batch))]
 
@@ -214,13 +214,17 @@ class Gateway:
             if legs:
                 result: TxResult = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
             elif has_moved():
+                # The payer may have moved since, so ``clusters[0]`` may no longer be the cluster to ask.
                 return TxResult(tx_id, UNKNOWN, "wrong_owner", clusters, legs, None, 0, 0.0)
             else:
                 result = await client.resolve(tx_id, cluster=clusters[0], deadline_s=deadline_s)
         touched = result.clusters
         if result.outcome != COMMITTED:
             # Only a commit lists its clusters. For other outcomes, use the current owners of the accounts.
-            touched = tuple(dict.fromkeys((*touched[:1], *client.clusters_of(legs)))) if legs else clusters
+            if legs:
+                touched = tuple(dict.fromkeys((*touched[:1], *client.clusters_of(legs))))  # no duplicates
+            else:
+                touched = clusters
         return msgspec.structs.replace(result, legs=legs or result.legs, clusters=touched)
 
     async def read(
@@ -239,7 +243,7 @@ class _as_problems:
     def __enter__(self) -> None:
         return None
 
-    def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
+    def __exit__(self, error_type: Any, error: BaseException | None, traceback: Any) -> None:
         if isinstance(error, ClientSaturatedError):
             raise Problem("overloaded", str(error)) from error
         if isinstance(error, ClientError):

@@ -46,7 +46,7 @@ from bankweb.rest.fields import INT64_MAX
 from bankweb.store import read
 from consensus.trace.words import in_words
 
-PAGE: Final = 50
+PAGE_SIZE: Final = 50
 """The number of rows on a page."""
 
 
@@ -75,7 +75,8 @@ async def ended(tx: str) -> Ended | None:
     """The stored record of a transaction, even if it is still waiting to be stored; None if there is none."""
     pending = unstored().find(tx)
     if pending is not None:
-        return pending[0]
+        record, _ = pending
+        return record
     row = await read(records.find, tx)
     return None if row is None else records.ended_of(row)
 
@@ -85,24 +86,26 @@ async def final(txs: list[str]) -> dict[str, bytes]:
     bodies = await read(records.final, txs)
     for tx in txs:
         pending = unstored().find(tx)
-        if pending is not None and pending[0].is_final:
-            bodies[tx] = pending[0].body
+        if pending is not None:
+            record, _ = pending
+            if record.is_final:
+                bodies[tx] = record.body
     return bodies
 
 
-async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE) -> Page:
+async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> Page:
     """A page of stored transactions, newest first. ``filters`` may contain ``outcome`` and ``account``.
 
     The first page begins with transactions that are not in the database yet.
     """
-    is_first = not (cursor.isascii() and cursor.isdecimal() and len(cursor) < len(str(INT64_MAX)))
-    before = INT64_MAX if is_first else int(cursor)
+    has_cursor = cursor.isascii() and cursor.isdecimal() and len(cursor) < len(str(INT64_MAX))
+    before = int(cursor) if has_cursor else INT64_MAX
     outcome, account = filters.get("outcome") or "", filters.get("account") or 0
     pending = [
         describe_ended(ended, created)
-        for ended, created in (unstored().newest() if is_first else ())
+        for ended, created in (() if has_cursor else unstored().newest())
         if outcome in ("", ended.outcome) and (not account or account in ended.legs[::2])
-    ][: limit - 1]
+    ][: limit - 1]  # leave room for a stored row, whose id is the cursor of the next page
     room_left = limit - len(pending)
     rows = await read(records.page, before, room_left + 1, outcome, account)
     next_cursor = str(rows[room_left - 1].pk) if len(rows) > room_left else ""
@@ -143,8 +146,8 @@ def _describe(
     incarnation: int | None = None,
 ) -> dict[str, Any]:
     sender = receiver = amount = None
-    if len(legs) == 2 and legs[0][1] < 0:
-        sender, receiver, amount = legs[0][0], legs[1][0], legs[1][1]
+    if len(legs) == 2 and legs[0][1] < 0:  # a transfer, with the debit first
+        (sender, _), (receiver, amount) = legs
     transaction = {
         **body,
         "legs": legs,
@@ -157,10 +160,10 @@ def _describe(
         "incarnation": incarnation,
         "url": reverse("transaction", args=[body["id"]]),
     }
-    return {**transaction, "text": _sentence(transaction), "sides": _sides(transaction)}
+    return {**transaction, "text": _sentence(transaction), "sides": _results_by_cluster(transaction)}
 
 
-def _sides(transaction: dict[str, Any]) -> list[dict[str, Any]]:
+def _results_by_cluster(transaction: dict[str, Any]) -> list[dict[str, Any]]:
     clusters = transaction["clusters"]
     cluster_of: dict[int, int] = {}
     if transaction["amount"] is not None and clusters:
@@ -172,9 +175,11 @@ def _sides(transaction: dict[str, Any]) -> list[dict[str, Any]]:
         {
             "cluster": cluster,
             "position": positions.get(cluster),
-            "accounts": [pair for pair in balances if cluster_of.get(pair[0], 0) == cluster],
+            "accounts": [
+                (account, balance) for account, balance in balances if cluster_of.get(account, 0) == cluster
+            ],
         }
-        for cluster in (*clusters, 0)
+        for cluster in (*clusters, 0)  # 0 collects the accounts whose cluster is unknown
     ]
     return [side for side in sides if side["position"] or side["accounts"]]
 
@@ -192,10 +197,10 @@ def _sentence(tx: dict[str, Any]) -> str:
         return f"{subject} is committed{where}."
     if outcome == "aborted":
         sender_state = tx["accounts"].get(str(tx["sender"]))
-        had = (
+        balance_note = (
             f" (it had {sender_state['balance']})" if reason == "insufficient_funds" and sender_state else ""
         )
-        return f"{subject} is aborted: {in_words(reason)}{had}{where}."
+        return f"{subject} is aborted: {in_words(reason)}{balance_note}{where}."
     if outcome == "refused":
         return f"{subject} was refused: {in_words(reason)}. Nothing was done."
     if reason in FORGOTTEN:

@@ -32,13 +32,13 @@ async def look_up(text: str) -> dict[str, Any] | None:
 async def _resolved(tx_id: TxId, transaction: dict[str, Any]) -> dict[str, Any]:
     legs = tuple(value for leg in transaction["legs"] for value in leg)
     result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]))
-    ended = to_stored(result, legs, transaction["source"], transaction["actor"])
+    record = to_stored(result, legs, transaction["source"], transaction["actor"])
     if result.final:
-        await unstored().keep(ended)
+        await unstored().keep(record)
     elif result.reason in FORGOTTEN:
         # The bank may have deleted the outcome because another request has already fetched and stored it.
         stored = await history.find(str(tx_id))
         if stored is not None and stored["outcome"] != UNKNOWN:
             return stored
     created: datetime.datetime = transaction["created"]
-    return history.describe_ended(ended, created)
+    return history.describe_ended(record, created)

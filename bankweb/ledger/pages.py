@@ -52,12 +52,13 @@ async def transactions(request: HttpRequest) -> HttpResponse:
     await processes.refresh()
     filters = FilterForm(request.GET)
     page = await history.page(filters.values(), request.GET.get("cursor", ""))
+    older_page_url = ""
+    if page.next:
+        older_page_url = f"{reverse('transactions')}?{urlencode({**filters.values(), 'cursor': page.next})}"
     context = {
         "transactions": page.rows,
         "filters": filters,
-        "next_url": f"{reverse('transactions')}?{urlencode({**filters.values(), 'cursor': page.next})}"
-        if page.next
-        else "",
+        "next_url": older_page_url,
         "kept_max": history.kept_max(),
     }
     if request.headers.get("HX-Request"):
@@ -74,23 +75,23 @@ async def _send(request: HttpRequest) -> HttpResponse:
     came_from = "cluster" if request.POST.get("next") == "cluster" else "transactions"
     is_htmx = bool(request.headers.get("HX-Request"))
     form = TransferForm(request.POST)
-    outcome = None
+    sent = None
     if form.is_valid():
         answer = await sending.from_form(actor_of(request), form.transfer(), form.cleaned_data["key"])
         if answer.error:
             form.add_error(None, answer.error)
         else:
-            outcome = answer.transaction
+            sent = answer.transaction
             if not is_htmx:
-                messages.add_message(request, _level(outcome["outcome"]), outcome["text"])
-                return redirect(f"{reverse(came_from)}?{urlencode({'tx': outcome['id']})}")
-            repeat = {name: form.cleaned_data[name] for name in ("sender", "receiver", "amount")}
-            form = TransferForm(initial=repeat)
-    context: dict[str, Any] = {"form": form, "outcome": outcome, "next": came_from}
-    status = 200 if outcome else 422
+                messages.add_message(request, _message_level(sent["outcome"]), sent["text"])
+                return redirect(f"{reverse(came_from)}?{urlencode({'tx': sent['id']})}")
+            same_values = {name: form.cleaned_data[name] for name in ("sender", "receiver", "amount")}
+            form = TransferForm(initial=same_values)
+    context: dict[str, Any] = {"form": form, "outcome": sent, "next": came_from}
+    status = 200 if sent else 422
     if is_htmx:
         response = render(request, "partials/transfer.html", context, status=status)
-        if outcome:
+        if sent:
             response["HX-Trigger"] = "transaction-kept"
         return response
     page = await history.page({}, "")
@@ -104,7 +105,7 @@ async def _send(request: HttpRequest) -> HttpResponse:
     return render(request, "transactions.html", context, status=status)
 
 
-def _level(outcome: str) -> int:
+def _message_level(outcome: str) -> int:
     return {"committed": messages.SUCCESS, "aborted": messages.WARNING}.get(outcome, messages.ERROR)
 
 
@@ -125,9 +126,9 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     await processes.refresh()
     details = await look_up(tx_id)
     if details is None:
-        run = live_feed().run
-        if await asyncio.to_thread(_is_recorded, run, tx_id):
-            return redirect(f"{reverse('recording', args=[run])}?{urlencode({'tx': tx_id})}#steps")
+        recording_id = live_feed().run
+        if await asyncio.to_thread(_is_recorded, recording_id, tx_id):
+            return redirect(f"{reverse('recording', args=[recording_id])}?{urlencode({'tx': tx_id})}#steps")
         raise Http404(
             f"No transaction {tx_id[:80]} is known here. The site keeps the last {history.kept_max():,}"
             " transfers that were sent through its forms and its REST interface. Those of scenarios,"
@@ -138,8 +139,8 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     return render(request, template, context)
 
 
-def _is_recorded(run: str, tx: str) -> bool:
-    path = recordings.find(run)
+def _is_recorded(recording_id: str, tx: str) -> bool:
+    path = recordings.find(recording_id)
     try:
         return path is not None and recordings.has_transaction(path, tx)
     except TraceError:  # nothing is recorded yet, or the recording is being deleted

@@ -21,43 +21,52 @@ from consensus.protocol.types import AccountId
 from consensus.trace.events import TraceError
 from consensus.trace.transactions import Row
 
-ROWS: Final = 20
+ROWS_MAX: Final = 20
 
 
 async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
-    """The newest transactions of an account that the site has not stored, at most :data:`ROWS`.
+    """The newest transactions of an account that the site has not stored, at most :data:`ROWS_MAX`.
 
     Each row has the time (``at``), the ``outcome``, whether it is ``ambient`` traffic, and the ``url`` of its
     steps. ``delta`` is the change to the account and ``other`` is the other account. They are None and 0 if
     the account is neither the sender nor the receiver.
     """
-    run = live_feed().run
+    recording_id = live_feed().run
     changes: list[dict[str, Any]] = []
-    for row in await asyncio.to_thread(_recorded, account, run):
-        if len(changes) == ROWS:
+    for row in await asyncio.to_thread(_recorded_transactions, account, recording_id):
+        if len(changes) == ROWS_MAX:
             break
         summary = row.about
+        # "kept" marks a transaction that was traced in full. Those that the site stored are left out.
         if summary["kept"] and await history.find(summary["id"]) is not None:
             continue
-        pays, is_party = summary["from"] == account, account in (summary["from"], summary["to"])
+        if account == summary["from"]:
+            delta, other = -summary["amt"], summary["to"]
+        elif account == summary["to"]:
+            delta, other = summary["amt"], summary["from"]
+        else:
+            delta, other = None, 0
+        recording_url = reverse("recording", args=[recording_id])
         changes.append(
             {
                 "at": datetime.datetime.fromtimestamp(summary["ts"] / 1e6, datetime.UTC),
                 "outcome": summary["outcome"],
-                "delta": (-summary["amt"] if pays else summary["amt"]) if is_party else None,
-                "other": summary["to" if pays else "from"] if is_party else 0,
+                "delta": delta,
+                "other": other,
                 "ambient": summary["ambient"],
-                "url": f"{reverse('recording', args=[run])}?{urlencode({'tx': summary['id']})}#steps",
+                "url": f"{recording_url}?{urlencode({'tx': summary['id']})}#steps",
             }
         )
     return changes
 
 
-def _recorded(account: AccountId, run: str) -> list[Row]:
-    """The transactions of an account in the recording of ``run``, newest first."""
-    path = recordings.find(run)
+def _recorded_transactions(account: AccountId, recording_id: str) -> list[Row]:
+    """The transactions of an account in a recording, newest first."""
+    path = recordings.find(recording_id)
+    if path is None:
+        return []
     try:
-        rows = recordings.transaction_rows(path)[0] if path is not None else []
+        rows, _ = recordings.transaction_rows(path)
     except TraceError:  # nothing is recorded yet, or the recording is being deleted
         return []
     return [row for row in reversed(rows) if account in row.accounts]

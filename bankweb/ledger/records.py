@@ -131,13 +131,16 @@ def _now() -> datetime.datetime:
 def claim(attempts: list[Claiming]) -> list[Claimed]:
     """Claim each key unless it is already claimed, and return the claim that now holds it."""
     now = connection.ops.adapt_datetimefield_value(_now())
-    rows = [(w.actor, w.key, w.body_hash, _encode(w.tx_ids).decode(), now) for w in attempts]
+    rows = [
+        (attempt.actor, attempt.key, attempt.body_hash, _encode(attempt.tx_ids).decode(), now)
+        for attempt in attempts
+    ]
     keys = sorted({attempt.key for attempt in attempts})
     placeholders = ", ".join(["%s"] * len(keys))
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT_CLAIM, rows)
         cursor.execute(f"SELECT id, actor, key, tx_ids FROM ledger_claim WHERE key IN ({placeholders})", keys)
-        stored = {(actor, key): (row, tx_ids) for row, actor, key, tx_ids in cursor.fetchall()}
+        stored = {(actor, key): (row_id, tx_ids) for row_id, actor, key, tx_ids in cursor.fetchall()}
     return [
         _claimed(attempt, *stored[attempt.actor, attempt.key], tx_ids)
         for attempt, (_, _, _, tx_ids, _) in zip(attempts, rows, strict=True)
@@ -149,8 +152,9 @@ def is_claimed(actor: str, key: str) -> bool:
     return Claim.objects.filter(actor=actor, key=key).exists()
 
 
-def _claimed(attempt: Claiming, row_id: int, tx_ids: str, own_tx_ids: str) -> Claimed:
-    if tx_ids == own_tx_ids:
+def _claimed(attempt: Claiming, row_id: int, stored_tx_ids: str, attempted_tx_ids: str) -> Claimed:
+    """The claim that holds the attempt's key. It is the attempt's own claim if it has the same ids."""
+    if stored_tx_ids == attempted_tx_ids:
         return Claimed(
             row_id, True, attempt.actor, attempt.key, attempt.body_hash, attempt.tx_ids, None, "", _now()
         )
@@ -222,25 +226,25 @@ def _keep_steps(cursor: Any, item: Steps) -> bool:
 def end_batch(ended: list[BatchEnded]) -> list[None]:
     """Store the answers of batches; an existing one is replaced."""
     for item in ended:
-        body = zlib.compress(item.body, 1)
-        batch = _batch_of(item)
-        if batch is not None:
-            Batch.objects.filter(pk=batch).update(body=body)
+        body = zlib.compress(item.body, level=1)
+        batch_id = _stored_batch_id(item)
+        if batch_id is not None:
+            Batch.objects.filter(pk=batch_id).update(body=body)
         else:
-            batch = Batch.objects.create(body=body, is_keyed=item.claim is not None, created=_now()).pk
+            batch_id = Batch.objects.create(body=body, is_keyed=item.claim is not None, created=_now()).pk
             Span.objects.bulk_create(
-                Span(batch_id=batch, session=session, first=first, last=last, offset=offset)
+                Span(batch_id=batch_id, session=session, first=first, last=last, offset=offset)
                 for session, first, last, offset in item.spans
             )
         if item.claim is not None:
-            Claim.objects.filter(pk=item.claim.id, key=item.claim.key).update(batch=batch)
+            Claim.objects.filter(pk=item.claim.id, key=item.claim.key).update(batch=batch_id)
         if item.singles:
             end(item.singles)
-    _prune(PRUNE_EVERY)
+    _prune(PRUNE_EVERY)  # always prunes
     return [None] * len(ended)
 
 
-def _batch_of(item: BatchEnded) -> int | None:
+def _stored_batch_id(item: BatchEnded) -> int | None:
     """The primary key of this batch if it is already stored, else None."""
     if not item.spans:
         return None
@@ -258,20 +262,21 @@ def _prune(count: int) -> None:
     if _rows_since_prune < PRUNE_EVERY:
         return
     _rows_since_prune = 0
-    old = _now() - datetime.timedelta(hours=settings.KEY_HOURS)
-    Claim.objects.filter(created__lt=old).delete()
-    Batch.objects.filter(is_keyed=True, created__lt=old).delete()
+    cutoff = _now() - datetime.timedelta(hours=settings.KEY_HOURS)
+    Claim.objects.filter(created__lt=cutoff).delete()
+    Batch.objects.filter(is_keyed=True, created__lt=cutoff).delete()
     unkeyed = Batch.objects.filter(is_keyed=False).order_by("-pk").values_list("pk", flat=True)
     surplus = list(unkeyed[settings.KEPT_BATCHES_MAX :])
     Batch.objects.filter(pk__in=surplus).delete()
-    last = Kept.objects.order_by("-pk").values_list("pk", flat=True).first() or 0
-    oldest = last - settings.KEPT_TRANSACTIONS_MAX
-    Kept.objects.filter(pk__lte=oldest).delete()
+    newest_pk = Kept.objects.order_by("-pk").values_list("pk", flat=True).first() or 0
+    last_obsolete_pk = newest_pk - settings.KEPT_TRANSACTIONS_MAX
+    Kept.objects.filter(pk__lte=last_obsolete_pk).delete()
     # Legs are stored in the order of their transactions, so every leg before the first leg of a remaining
     # transaction is obsolete.
-    first = KeptLeg.objects.filter(kept__gt=oldest).order_by("pk").values_list("pk", flat=True).first()
-    if first is not None:
-        KeptLeg.objects.filter(pk__lt=first).delete()
+    remaining_legs = KeptLeg.objects.filter(kept__gt=last_obsolete_pk)
+    first_leg_pk = remaining_legs.order_by("pk").values_list("pk", flat=True).first()
+    if first_leg_pk is not None:
+        KeptLeg.objects.filter(pk__lt=first_leg_pk).delete()
 
 
 # --- reading -------------------------------------------------------------------------------------
@@ -351,18 +356,18 @@ def find_in_batch(tx_id: TxId) -> tuple[Any, datetime.datetime] | None:
     return item_of(zlib.decompress(span.batch.body), index), span.batch.created
 
 
-class _Results(msgspec.Struct):
+class _BatchAnswer(msgspec.Struct):
     results: list[msgspec.Raw]
 
 
-_results = msgspec.json.Decoder(_Results)
+_batch_answer_decoder = msgspec.json.Decoder(_BatchAnswer)
 
 
 def results_of(body: bytes) -> list[msgspec.Raw]:
     """The results in a batch's answer, each as JSON, so that one can be read without decoding thousands."""
-    return _results.decode(body).results
+    return _batch_answer_decoder.decode(body).results
 
 
-def item_of(body: bytes, place: int) -> Any:
+def item_of(body: bytes, index: int) -> Any:
     """One result of a batch's answer."""
-    return msgspec.json.decode(results_of(body)[place])
+    return msgspec.json.decode(results_of(body)[index])
