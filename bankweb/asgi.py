@@ -60,7 +60,8 @@ Scope = dict[str, Any]
 Receive = Callable[[], Awaitable[dict[str, Any]]]
 SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
-CLOSE_NOWHERE: Final = 4404
+CLOSE_UNKNOWN_PATH: Final = 4404
+"""The websocket close code that corresponds to HTTP 404."""
 GC_THRESHOLDS: Final = (50_000, 20, 50)
 """High GC thresholds: the live state has many acyclic objects, and scanning them wastes time."""
 
@@ -80,7 +81,7 @@ class Handler(ASGIHandler):
         request_started.disconnect(reset_queries)
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
-        if not _is_from_program(scope):
+        if not _is_api_call_with_token(scope):
             await self.handle(scope, receive, send)
             return
         # This is Django's ``handle`` with two parts removed. There is no task that waits for the client to
@@ -92,13 +93,13 @@ class Handler(ASGIHandler):
             return
         with contextlib.closing(body):
             set_script_prefix(get_script_prefix(scope))
-            request, refused = self.create_request(scope, body)
-            response = await self.run_get_response(request) if refused is None else refused
+            request, error_response = self.create_request(scope, body)
+            response = await self.run_get_response(request) if error_response is None else error_response
             await self.send_response(response, send)
             response.close()
 
 
-def _is_from_program(scope: Scope) -> bool:
+def _is_api_call_with_token(scope: Scope) -> bool:
     """Whether an ASGI scope is a REST request with a token (see :func:`bankweb.middleware.is_program`)."""
     return scope["path"].startswith("/api/") and any(
         name == b"authorization" and value.startswith(b"Token ") for name, value in scope["headers"]
@@ -110,7 +111,7 @@ class Nowhere(AsyncWebsocketConsumer):
 
     async def connect(self) -> None:
         await self.accept()
-        await self.close(CLOSE_NOWHERE)
+        await self.close(CLOSE_UNKNOWN_PATH)
 
 
 async def close() -> None:
@@ -191,7 +192,7 @@ at_first_worker(partition_records.fail_unfinished)
 at_first_worker(live_feed().record)
 at_first_worker(clocks().begin)
 at_first_worker(ambient().begin)
-at_first_worker(resolver.take_up)
+at_first_worker(resolver.take_up)  # resolves the outcomes that earlier site processes left unknown
 _close_with_daphne()
 _adapt_daphne()
 

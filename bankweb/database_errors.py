@@ -43,10 +43,12 @@ def described(error: BaseException) -> str:
     cause: Any = error
     while cause.__cause__ is not None:
         cause = cause.__cause__
-    sqlite = getattr(cause, "sqlite_errorname", None)
-    if sqlite:
-        return _BY_SQLITE.get("_".join(sqlite.split("_")[:2]), "the site's log says why")
-    state = getattr(cause, "sqlstate", None)
-    if state:
-        return _BY_SQLSTATE.get(state) or _BY_SQLSTATE.get(state[:2], "the site's log says why")
+    sqlite_code = getattr(cause, "sqlite_errorname", None)
+    if sqlite_code:
+        primary_code = "_".join(sqlite_code.split("_")[:2])  # SQLITE_IOERR_WRITE becomes SQLITE_IOERR
+        return _BY_SQLITE.get(primary_code, "the site's log says why")
+    sqlstate = getattr(cause, "sqlstate", None)
+    if sqlstate:
+        error_class = sqlstate[:2]
+        return _BY_SQLSTATE.get(sqlstate) or _BY_SQLSTATE.get(error_class, "the site's log says why")
     return _UNREACHABLE if type(cause).__name__ == "OperationalError" else "the site's log says why"

@@ -13,7 +13,7 @@ from typing import Any
 from django.db import OperationalError, connection
 
 _thread_state = threading.local()
-"""``opened``: identifies the file that the thread's connection has opened."""
+"""``file_id``: the device and inode of the file that the thread's connection has opened."""
 
 
 def follow() -> None:
@@ -34,10 +34,11 @@ def follow() -> None:
         stat = os.stat(database.settings_dict["NAME"])
     except OSError as error:
         database.close()
+        # Imitate the error of the driver, so that ``database_errors.described`` finds the remedy.
         cause = sqlite3.OperationalError(str(error))
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
         raise OperationalError("the database's file is gone") from cause
     file_id = (stat.st_dev, stat.st_ino)
-    if database.connection is not None and getattr(_thread_state, "opened", file_id) != file_id:
+    if database.connection is not None and getattr(_thread_state, "file_id", file_id) != file_id:
         database.close()
-    _thread_state.opened = file_id
+    _thread_state.file_id = file_id

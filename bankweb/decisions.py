@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 T = TypeVar("T")
 RETRY_S: Final = 1.0
 """Seconds between two attempts to reach the database."""
-ANSWER_S: Final = 15.0
+CONFIRM_TIMEOUT_S: Final = 15.0
 """Maximum time in seconds that a response waits for the database to confirm a write."""
 
 
@@ -42,7 +42,7 @@ async def stored(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
             except DatabaseError:
                 await asyncio.sleep(RETRY_S)
             else:
-                break
+                break  # the database is readable and does not have the decision
         raise
 
 
@@ -61,14 +61,15 @@ async def insist(write: Callable[[], Awaitable[Any]]) -> None:
 async def decided(work: Coroutine[Any, Any, T]) -> T:
     """Run ``work``, which stores a decision and then acts on it, and return its result.
 
-    If that takes longer than :data:`ANSWER_S`, this raises, but ``work`` continues in the background.
+    After :data:`CONFIRM_TIMEOUT_S`, this raises, but ``work`` continues in the background.
 
     Raises:
         Problem: it is not known yet whether the decision is stored (503).
     """
     task = start(work)
-    done, _ = await asyncio.wait((task,), timeout=ANSWER_S)
+    done, _ = await asyncio.wait((task,), timeout=CONFIRM_TIMEOUT_S)
     if not done:
+        # Retrieve a later exception, so that asyncio does not log it as never retrieved.
         task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
         detail = "the site's database has not confirmed this request; it will be carried out if it was stored"
         raise Problem("unavailable", detail)

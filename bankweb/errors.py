@@ -23,14 +23,14 @@ from bankweb.store import StoreError
 
 _log = logging.getLogger(__name__)
 
-_PAGES: Final = (403, 404, 500, 503)
+_STATUSES_WITH_TEMPLATE: Final = (403, 404, 500, 503)
 
 
-def _answer(request: HttpRequest, code: str, detail: str, back: str = "") -> HttpResponse:
+def _error_response(request: HttpRequest, code: str, detail: str, back: str = "") -> HttpResponse:
     if is_api(request):
         return to_response(Problem(code, detail))
     status = KINDS[code].status
-    if status not in _PAGES:
+    if status not in _STATUSES_WITH_TEMPLATE:
         return HttpResponse(detail, "text/plain; charset=utf-8", status)
     # "page": "error" keeps the template from loading the scripts of the requested page.
     context = {"reason": detail, "back": back, "page": "error"}
@@ -38,19 +38,18 @@ def _answer(request: HttpRequest, code: str, detail: str, back: str = "") -> Htt
 
 
 def bad_request(request: HttpRequest, exception: Any = None) -> HttpResponse:
-    return _answer(request, "bad_request", "the request is not acceptable")
+    return _error_response(request, "bad_request", "the request is not acceptable")
 
 
 def forbidden(request: HttpRequest, exception: Any = None) -> HttpResponse:
-    return _answer(request, "forbidden", str(exception or "") or "this user may not do that")
+    return _error_response(request, "forbidden", str(exception or "") or "this user may not do that")
 
 
 def not_found(request: HttpRequest, exception: Any = None) -> HttpResponse:
-    # The resolver's exception has a dict of patterns, not a sentence.
-    detail = (
-        str(exception.args[0]) if exception and exception.args and isinstance(exception.args[0], str) else ""
-    )
-    return _answer(request, "not_found", detail or "there is nothing at this address")
+    # The URL resolver's exception has a dict of patterns, not a sentence.
+    has_message = exception and exception.args and isinstance(exception.args[0], str)
+    detail = str(exception.args[0]) if has_message else ""
+    return _error_response(request, "not_found", detail or "there is nothing at this address")
 
 
 def internal(request: HttpRequest) -> HttpResponse:
@@ -62,11 +61,11 @@ def internal(request: HttpRequest) -> HttpResponse:
     error = sys.exception()
     if isinstance(error, DatabaseError | StoreError):
         _log.error("%s %s: the site's database: %s", request.method, request.path, error)
-        response = _answer(request, "unavailable", f"The site's database failed: {described(error)}.")
+        response = _error_response(request, "unavailable", f"The site's database failed: {described(error)}.")
         response["Retry-After"] = str(RETRY_AFTER_S)
         response._has_been_logged = True  # stops Django from logging a traceback
         return response
-    return _answer(request, "internal", "the site's log has the reason")
+    return _error_response(request, "internal", "the site's log has the reason")
 
 
 @requires_csrf_token
@@ -83,4 +82,4 @@ def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
         "The form is older than your session, as after signing in again in another tab. Nothing was done;"
         f" go back to the form and send it again ({reason.rstrip('.')})."
     )
-    return _answer(request, "forbidden", detail, page_of(request))
+    return _error_response(request, "forbidden", detail, page_of(request))
