@@ -31,20 +31,19 @@ Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 def is_program(request: HttpRequest) -> bool:
     """Whether the request is for REST and has a token, valid or not; then it needs no cookies."""
-    return request.path_info.startswith("/api/") and request.META.get("HTTP_AUTHORIZATION", "").startswith(
-        "Token "
-    )
+    authorization = request.META.get("HTTP_AUTHORIZATION", "")
+    return request.path_info.startswith("/api/") and authorization.startswith("Token ")
 
 
 class Inline:
     """A mixin for a ``MiddlewareMixin`` class that runs its hooks on the event loop."""
 
-    for_browsers = True
+    browsers_only = True
     """Whether REST requests with a token skip this middleware."""
     get_response: Handler
 
     async def __acall__(self, request: HttpRequest) -> Any:
-        if self.for_browsers and is_program(request):
+        if self.browsers_only and is_program(request):
             return await self.get_response(request)
         before = getattr(self, "process_request", None)
         after = getattr(self, "process_response", None)
@@ -79,7 +78,7 @@ class Common(Inline, CommonMiddleware):
     page, so caches (including the browser's back/forward cache) must distinguish the two.
     """
 
-    for_browsers = False
+    browsers_only = False
 
     def process_request(self, request: HttpRequest) -> HttpResponse | None:
         if request.method not in ("GET", "HEAD") and self.should_redirect_with_slash(request):
@@ -132,7 +131,7 @@ class StaticFiles(WhiteNoiseMiddleware):
         if served.file is not None:
             with served.file:
                 response.content = served.file.read()
-        del response["Content-Type"]
+        del response["Content-Type"]  # Django's default; WhiteNoise supplies all headers
         for name, value in served.headers:
             response[name] = value
         return response
@@ -168,7 +167,7 @@ class SecureHeaders:
     def __init__(self, get_response: Handler) -> None:
         assert iscoroutinefunction(get_response)
         self.get_response = get_response
-        self._hsts = getattr(settings, "SECURE_HSTS_SECONDS", 0)
+        self._hsts_seconds = getattr(settings, "SECURE_HSTS_SECONDS", 0)
         markcoroutinefunction(self)
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
@@ -179,15 +178,15 @@ class SecureHeaders:
         response.headers.setdefault("Referrer-Policy", "same-origin")
         response.headers.setdefault("Cross-Origin-Opener-Policy", "same-origin")
         response.headers.setdefault("X-Frame-Options", "DENY")
-        changes = getattr(response, "csp", {})
-        policy = _policy(nonce, changes) if nonce.used or changes else _STRICT
+        overrides = getattr(response, "csp", {})
+        policy = _policy(nonce, overrides) if nonce.used or overrides else _DEFAULT_POLICY
         response.headers.setdefault("Content-Security-Policy", policy)
-        if self._hsts and request.is_secure():
-            response.headers.setdefault("Strict-Transport-Security", f"max-age={self._hsts}")
+        if self._hsts_seconds and request.is_secure():
+            response.headers.setdefault("Strict-Transport-Security", f"max-age={self._hsts_seconds}")
         return response
 
 
-def _policy(nonce: Nonce, changes: dict[str, str]) -> str:
+def _policy(nonce: Nonce, overrides: dict[str, str]) -> str:
     directives = {
         "default-src": "'self'",
         "script-src": f"'self' 'nonce-{nonce}'" if nonce.used else "'self'",
@@ -196,10 +195,10 @@ def _policy(nonce: Nonce, changes: dict[str, str]) -> str:
         "base-uri": "'none'",
         "form-action": "'self'",
         "frame-ancestors": "'none'",
-        **changes,
+        **overrides,
     }
     return "; ".join(f"{name} {value}" for name, value in directives.items())
 
 
-_STRICT: Final = _policy(Nonce(), {})
+_DEFAULT_POLICY: Final = _policy(Nonce(), {})
 """The policy for most responses: only content from this site."""

@@ -64,8 +64,11 @@ def owner_of(account: AccountId) -> Cluster:
         Problem: there is no such account (404).
     """
     home = home_of(account)
-    known = live_feed().state["owners"].get(str(account))
-    return home if known is None else topology().cluster_by_id.get(known[0], home)
+    reported = live_feed().state["owners"].get(str(account))
+    if reported is None:
+        return home
+    owner_id = reported[0]
+    return topology().cluster_by_id.get(owner_id, home)
 
 
 async def replicas_of(account: AccountId) -> dict[str, Any]:
@@ -82,7 +85,7 @@ async def replicas_of(account: AccountId) -> dict[str, Any]:
     replicas: list[dict[str, Any]] = []
     for cluster in (owner, *others):
         rows = list(await asyncio.gather(*(_replica(node, account) for node in cluster.members)))
-        replicas = replicas or rows
+        replicas = replicas or rows  # the reported owner's rows, in case no cluster has the account
         if any(row["balance"] is not None and row["state"] == "up" for row in rows):
             owner, replicas = cluster, rows
             break
@@ -134,18 +137,22 @@ def _explain_difference(row: dict[str, Any], newest: dict[str, Any]) -> str:
         return "It does not hold the account (yet, or any more): the account has just moved."
     behind = newest["version"] - row["version"]
     if row["state"] == "failed":
-        missed = f"it has missed {_changes(behind)} of this account" if behind > 0 else "no change was missed"
+        missed = (
+            f"it has missed {_changes_text(behind)} of this account" if behind > 0 else "no change was missed"
+        )
         return (
             f"The fault Fail has cut it off from the others; {missed}. Its process still runs and answers"
             " this site, so its balance is known. It catches up once it recovers."
         )
     if behind > 0:
-        here, there = f"slot {row['applied']:,}", f"n{newest['node']} up to slot {newest['applied']:,}"
-        return f"It is {_changes(behind)} behind: it has applied the log up to {here}, {there}."
+        return (
+            f"It is {_changes_text(behind)} behind: it has applied the log up to slot {row['applied']:,}, "
+            f"n{newest['node']} up to slot {newest['applied']:,}."
+        )
     return ""
 
 
-def _changes(count: int) -> str:
+def _changes_text(count: int) -> str:
     return "one change" if count == 1 else f"{count:,} changes"
 
 
@@ -167,10 +174,11 @@ def _unavailability(cluster: Cluster) -> str:
     up = sum(node["state"] == "up" for node in row["nodes"])
     needed = majority(len(cluster.members))
     if up < needed:
-        count = (
+        shortage = (
             f"{up} of its {len(cluster.members)} nodes {'is' if up == 1 else 'are'} up, {needed} are needed"
         )
         return (
-            f"Cluster {cluster.id} has no majority: {count}. Transfers of this account wait for another node."
+            f"Cluster {cluster.id} has no majority: {shortage}. "
+            "Transfers of this account wait for another node."
         )
     return "" if row["leader"] else f"Cluster {cluster.id} is choosing a leader; transfers wait for it."

@@ -22,7 +22,7 @@ KEY_BYTES_MAX: Final = 200
 
 
 def transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
-    """The legs of a transfer.
+    """The legs of a transfer. ``where`` is its path in the request body, for error messages.
 
     Raises:
         Problem: an account or the amount is wrong (400).
@@ -47,14 +47,14 @@ def transaction(body: Any, where: str = "") -> Legs:
 
 def _legs(pairs: list[list[int]], where: str) -> Legs:
     """Flatten the legs, after checks that the schema cannot express."""
-    last = topology().accounts
-    accounts: set[int] = set()
+    last_account = topology().accounts
+    seen_accounts: set[int] = set()
     for index, (account, _) in enumerate(pairs):
-        if not 1 <= account <= last:
-            raise invalid(f"{where}[{index}][0]", f"must be an account 1..{last}, not {account}")
-        if account in accounts:
+        if not 1 <= account <= last_account:
+            raise invalid(f"{where}[{index}][0]", f"must be an account 1..{last_account}, not {account}")
+        if account in seen_accounts:
             raise invalid(f"{where}[{index}][0]", f"account {account} already appears in an earlier leg")
-        accounts.add(account)
+        seen_accounts.add(account)
     total = sum(delta for _, delta in pairs)
     if total:
         raise invalid(where, f"deltas must sum to zero, not {total}")

@@ -43,53 +43,60 @@ class _Unresolved(msgspec.Struct, eq=False):
     """A transaction with an unknown outcome. ``due_s`` is the monotonic time of the next attempt."""
 
     ended: Ended
+    """The record of the request that ended without a final outcome."""
     due_s: float
     wait_s: float
+    """The current backoff, which doubles with each attempt."""
 
 
 class Resolver:
     """Keeps requesting the outcomes that this process does not know yet."""
 
     def __init__(self) -> None:
-        self._open: dict[str, _Unresolved] = {}
+        self._unresolved: dict[str, _Unresolved] = {}
 
     def __len__(self) -> int:
-        return len(self._open)
+        return len(self._unresolved)
 
     def add(self, unknown: Iterable[Ended]) -> None:
         """Start to resolve transactions, one second from now."""
         due_s = time.monotonic() + FIRST_WAIT_S
         for ended in unknown:
-            self._open.setdefault(ended.tx, _Unresolved(ended, due_s, FIRST_WAIT_S))
-        if self._open and not _tasks:
+            self._unresolved.setdefault(ended.tx, _Unresolved(ended, due_s, FIRST_WAIT_S))
+        if self._unresolved and not _tasks:
             task = asyncio.get_running_loop().create_task(self._run())
             _tasks.add(task)
             task.add_done_callback(_tasks.discard)
 
     async def _run(self) -> None:
-        while self._open:
+        while self._unresolved:
             now = time.monotonic()
-            due = [entry for entry in self._open.values() if entry.due_s <= now]
+            due = [entry for entry in self._unresolved.values() if entry.due_s <= now]
             if not due:
-                await asyncio.sleep(min(FIRST_WAIT_S, *(entry.due_s - now for entry in self._open.values())))
+                await asyncio.sleep(
+                    min(FIRST_WAIT_S, *(entry.due_s - now for entry in self._unresolved.values()))
+                )
                 continue
-            # Try the newest first, because thousands of older ones may be waiting for a cluster that is down.
+            # The newest have the shortest backoff. Try them first, because thousands of older ones may be
+            # waiting for a cluster that is down.
             due.sort(key=lambda entry: entry.wait_s)
-            for entry in due[:RESOLVING_MAX]:
+            due = due[:RESOLVING_MAX]
+            for entry in due:
                 entry.wait_s = min(2 * entry.wait_s, WAIT_MAX_S)
                 entry.due_s = now + entry.wait_s
-            requests = (self._ask(entry.ended) for entry in due[:RESOLVING_MAX])
+            requests = (self._request_outcome(entry.ended) for entry in due)
             for error in await asyncio.gather(*requests, return_exceptions=True):
                 if error is not None:
                     _log.error("a transaction stays in doubt", exc_info=error)
 
-    async def _ask(self, unresolved: Ended) -> None:
+    async def _request_outcome(self, unresolved: Ended) -> None:
         result = await gateway().resolve(parse_tx_id(unresolved.tx), unresolved.legs, deadline_s=DEADLINE_S)
         if result.final:
             ended = to_stored(result, unresolved.legs, unresolved.source, unresolved.actor, unresolved.claim)
             await unstored().keep(ended)
+        # If the bank has deleted the outcome, further requests are useless.
         if result.final or result.reason in FORGOTTEN:
-            del self._open[unresolved.tx]
+            del self._unresolved[unresolved.tx]
 
 
 @cache

@@ -22,7 +22,11 @@ def to_body(result: TxResult) -> dict[str, Any]:
 
 
 def to_stored(result: TxResult, legs: Legs, source: str, actor: str, claim: Claimed | None = None) -> Ended:
-    """The record to store for a transaction's result, whether or not the outcome is final."""
+    """The record to store for a transaction's result, whether or not the outcome is final.
+
+    ``source`` is ``form``, ``rest`` or ``batch``. ``actor`` is the user who sent the transaction. ``claim``
+    is the stored Idempotency-Key of the request, if it had one.
+    """
     body = to_body(result)
     return Ended(
         str(result.id),

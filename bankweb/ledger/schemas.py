@@ -1,4 +1,4 @@
-"""REST bodies of transactions, accounts, audits and ambient traffic."""
+"""REST bodies of transactions, accounts, audits and ambient traffic (the site's background transfers)."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Batch(RequestBody):
     items: Any
 
 
-_ITEMS: Final[dict[str, Any]] = {
+_TRANSACTION_LIST_SCHEMA: Final[dict[str, Any]] = {
     "type": "array",
     "items": {"$ref": "#/components/schemas/TransactionRequest"},
     "minItems": 1,
@@ -49,10 +49,10 @@ _ITEMS: Final[dict[str, Any]] = {
 }
 BATCH_SCHEMA: Final[dict[str, Any]] = {
     "oneOf": [
-        _ITEMS,
+        _TRANSACTION_LIST_SCHEMA,
         {
             "type": "object",
-            "properties": {"items": _ITEMS},
+            "properties": {"items": _TRANSACTION_LIST_SCHEMA},
             "required": ["items"],
             "additionalProperties": False,
         },
@@ -96,6 +96,7 @@ class Transaction(Body):
     latency_ms: float
 
 
+# A transaction as it is stored in the site's history.
 class KeptTransaction(Transaction):
     legs: Annotated[list[Leg], about("Pairs [account, delta]; empty if they are not stored.")]
     sender: int | None
@@ -186,6 +187,7 @@ class AccountSummary(Body):
     total: int
 
 
+# A cut is a consistent snapshot of all clusters. This is one cluster's part of it.
 class ClusterCut(Body):
     cluster: int
     slot: Annotated[int, about("Slot of the cut in the cluster's log.")]

@@ -61,17 +61,19 @@ class FormAnswer(NamedTuple):
 
 _running: dict[tuple[str, str], tuple[str, asyncio.Task[Answer]]] = {}
 """Keyed requests in flight in this process; a retry waits for the original request."""
-_allowance = Allowance()
+_tracing_allowance = Allowance()
+"""A rate limit on the transactions whose steps the nodes trace in full."""
 
 
 async def _once(actor: str, key: str, digest: str, work: Coroutine[Any, Any, Answer]) -> Answer:
     """Run ``work``, or wait for the same request if it is already running."""
-    running = _running.get((actor, key))
-    if running is not None:
+    original = _running.get((actor, key))
+    if original is not None:
         work.close()
-        if running[0] != digest:
+        original_digest, original_task = original
+        if original_digest != digest:
             raise _key_reused()
-        return await asyncio.shield(running[1])
+        return await asyncio.shield(original_task)
     task = asyncio.ensure_future(work)
     _running[actor, key] = (digest, task)
     task.add_done_callback(lambda _: _running.pop((actor, key), None))
@@ -99,7 +101,7 @@ async def single(actor: str, legs: Legs, key: str, source: str = "rest") -> Answ
 
 
 async def _without_key(actor: str, legs: Legs, source: str) -> Answer:
-    is_traced = _allowance.takes(source)
+    is_traced = _tracing_allowance.takes(source)
     reservation = await gateway().reserve(1, keep=is_traced)
     try:
         return await _send(reservation, legs, actor, source, is_traced)
@@ -109,11 +111,11 @@ async def _without_key(actor: str, legs: Legs, source: str) -> Answer:
 
 
 async def _with_key(actor: str, legs: Legs, key: str, digest: str, source: str) -> Answer:
-    is_traced = _allowance.takes(source)
+    is_traced = _tracing_allowance.takes(source)
     reservation = await _reserve((legs,), actor, key, keep=is_traced)
     claimed = await _claim(reservation, actor, key, digest)
     if not claimed.is_new:
-        return await _repeat(claimed, legs, actor, source)
+        return await _answer_repeat(claimed, legs, actor, source)
     try:
         return await _send(reservation, legs, actor, source, is_traced, claimed)
     except Problem:
@@ -172,10 +174,10 @@ def _refusal(result: TxResult) -> Problem:
         return Problem(
             "overloaded", "the bank has too much to do; nothing was done, send it again", extra=extra
         )
-    names = ", ".join(map(str, result.clusters))
-    why = result.detail or f"cluster {names} refused until the deadline: {in_words(reason)}"
-    until = " once a majority is up and connected" if reason == NO_MAJORITY else ""
-    return Problem("refused", f"{why}; nothing was done, send it again{until}", extra=extra)
+    cluster_ids = ", ".join(map(str, result.clusters))
+    why = result.detail or f"cluster {cluster_ids} refused until the deadline: {in_words(reason)}"
+    condition = " once a majority is up and connected" if reason == NO_MAJORITY else ""
+    return Problem("refused", f"{why}; nothing was done, send it again{condition}", extra=extra)
 
 
 def _position_header(position: str) -> dict[str, str]:
@@ -192,9 +194,11 @@ async def _reserve(items: Sequence[Legs], actor: str, key: str, *, keep: bool = 
         Problem: the cluster of a paying account does not answer (503); nothing was done.
     """
     reservation = await gateway().reserve(len(items), keep=keep)
+    # Check without waiting first, because a repeated request does not need the new ids.
     if await gateway().may_be_stored(reservation, items, 0.0) or await _is_claimed(actor, key):
         return reservation
-    if await gateway().may_be_stored(reservation, items, topology().timings.client_deadline_ms / 1e3):
+    wait_s = topology().timings.client_deadline_ms / 1e3
+    if await gateway().may_be_stored(reservation, items, wait_s):
         return reservation
     reservation.drop()
     detail = "the cluster of a paying account does not answer; nothing was done, send it again"
@@ -231,6 +235,7 @@ async def _claim(reservation: Reservation, actor: str, key: str, digest: str) ->
         reservation.drop()
         if claimed.body_hash != digest:
             raise _key_reused()
+        # A pending ``Claiming`` means that the earlier claim is about to be deleted.
         if isinstance(unstored().under_key(actor, key), Claiming):
             detail = "the first request with this Idempotency-Key did nothing; send it again in a second"
             raise Problem("unavailable", detail)
@@ -257,14 +262,14 @@ def _release_of(claimed: Claimed) -> Claiming:
     return Claiming(claimed.actor, claimed.key, claimed.body_hash, claimed.tx_ids)
 
 
-async def _repeat(claimed: Claimed, legs: Legs, actor: str, source: str) -> Answer:
+async def _answer_repeat(claimed: Claimed, legs: Legs, actor: str, source: str) -> Answer:
     """Answer a repeated request with the same key."""
     if claimed.answer is not None:
         return Answer(200, claimed.answer, _position_header(claimed.position))
     [tx_id] = tx_ids_of(claimed.tx_ids)
     stored = await history.ended(str(tx_id))
     if stored is None:
-        _require_expired(claimed)
+        _require_old_claim(claimed)
     elif stored.outcome == REFUSED:
         await unstored().keep(_release_of(claimed))
         raise Problem("refused", "the first request with this Idempotency-Key was refused; send it again")
@@ -280,7 +285,7 @@ async def _repeat(claimed: Claimed, legs: Legs, actor: str, source: str) -> Answ
     return Answer(200, stored.body, _position_header(stored.position))
 
 
-def _require_expired(claimed: Claimed) -> None:
+def _require_old_claim(claimed: Claimed) -> None:
     """Raise a 409 for a recent claim, because another site process may still be running its request."""
     age_s = (datetime.datetime.now(datetime.UTC) - claimed.created).total_seconds()
     if age_s < topology().timings.client_deadline_ms / 1e3 + STILL_RUNNING_S:
@@ -307,7 +312,7 @@ async def _keyed_batch(actor: str, items: list[Legs], key: str, digest: str) -> 
     reservation = await _reserve(items, actor, key)
     claimed = await _claim(reservation, actor, key, digest)
     if not claimed.is_new:
-        return await _repeat_batch(claimed, items)
+        return await _answer_repeated_batch(claimed, items)
     return await _run_batch(actor, items, reservation, claimed)
 
 
@@ -334,43 +339,47 @@ async def _conclude_batch(
     claimed: Claimed | None = None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
-    parts: list[bytes] = []
-    for start_at in range(0, len(results), YIELD_EVERY):
+    encoded_results: list[bytes] = []
+    for offset in range(0, len(results), YIELD_EVERY):
         # Encoded in pieces, so that other tasks can run in between.
-        parts += [encode(to_body(one)) for one in results[start_at : start_at + YIELD_EVERY]]
+        encoded_results += [encode(to_body(result)) for result in results[offset : offset + YIELD_EVERY]]
         await asyncio.sleep(0)
     unknown = [
         to_stored(result, legs, "batch", actor)
         for result, legs in zip(results, items, strict=True)
         if result.outcome == UNKNOWN
     ]
-    return await _store_batch(parts, [result.id for result in results], unknown, claimed, on_stored)
+    return await _store_batch(encoded_results, [result.id for result in results], unknown, claimed, on_stored)
 
 
 async def _store_batch(
-    parts: Sequence[bytes],
+    encoded_results: Sequence[bytes],
     tx_ids: Sequence[TxId],
-    singles: list[Ended],
+    individual_records: list[Ended],
     claimed: Claimed | None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
-    encoded = b'{"results":[' + b",".join(parts) + b"]}"
-    await unstored().keep(BatchEnded(encoded, placed(tx_ids), claimed, singles), on_stored)
-    unknown_outcomes().add(single for single in singles if not single.is_final)
-    return Answer(200, encoded, {})
+    body = b'{"results":[' + b",".join(encoded_results) + b"]}"
+    await unstored().keep(BatchEnded(body, placed(tx_ids), claimed, individual_records), on_stored)
+    unknown_outcomes().add(ended for ended in individual_records if not ended.is_final)
+    return Answer(200, body, {})
 
 
-async def _repeat_batch(claimed: Claimed, items: list[Legs]) -> Answer:
+async def _answer_repeated_batch(claimed: Claimed, items: list[Legs]) -> Answer:
     """The answer to a repeated batch, with outcomes that were unknown at first and are now final."""
     if claimed.answer is None:
-        _require_expired(claimed)
-        parts = [b""] * len(items)
+        _require_old_claim(claimed)
+        encoded_results = [b""] * len(items)  # no result is known yet
     elif _UNKNOWN_OUTCOME_JSON not in claimed.answer:
         return Answer(200, claimed.answer, {})
     else:
-        parts = [bytes(part) for part in records.results_of(claimed.answer)]
+        encoded_results = [bytes(encoded) for encoded in records.results_of(claimed.answer)]
     tx_ids = tx_ids_of(claimed.tx_ids)
-    unknown_indexes = [index for index, part in enumerate(parts) if not part or _UNKNOWN_OUTCOME_JSON in part]
+    unknown_indexes = [
+        index
+        for index, encoded in enumerate(encoded_results)
+        if not encoded or _UNKNOWN_OUTCOME_JSON in encoded
+    ]
     bodies = await history.final([str(tx_ids[index]) for index in unknown_indexes])
     to_resolve = [index for index in unknown_indexes if str(tx_ids[index]) not in bodies]
     results = await asyncio.gather(*(gateway().resolve(tx_ids[index], items[index]) for index in to_resolve))
@@ -382,8 +391,8 @@ async def _repeat_batch(claimed: Claimed, items: list[Legs]) -> Answer:
     # Other requests may have resolved some of them, and the bank may have deleted those outcomes.
     bodies |= await history.final([ended.tx for ended in resolved if not ended.is_final])
     for index in unknown_indexes:
-        parts[index] = bodies[str(tx_ids[index])]
-    return await _store_batch(parts, tx_ids, resolved, structs.replace(claimed, answer=None))
+        encoded_results[index] = bodies[str(tx_ids[index])]
+    return await _store_batch(encoded_results, tx_ids, resolved, structs.replace(claimed, answer=None))
 
 
 # --- forms ---------------------------------------------------------------------------------------

@@ -9,12 +9,12 @@ from consensus.protocol.types import TxId
 
 
 def spans_of(tx_ids: Sequence[TxId]) -> Spans:
-    """Ids as runs of consecutive numbers of one session."""
+    """Ids as runs of consecutive numbers. A run is [session in hex, first number, last number]."""
     spans: Spans = []
     previous: TxId | None = None
     for tx_id in tx_ids:
         if previous is not None and tx_id.session == previous.session and tx_id.number == previous.number + 1:
-            spans[-1][2] = tx_id.number
+            spans[-1][2] = tx_id.number  # extend the last run
         else:
             spans.append([tx_id.session.hex(), tx_id.number, tx_id.number])
         previous = tx_id

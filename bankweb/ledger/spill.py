@@ -17,6 +17,7 @@ from queue import Empty, SimpleQueue
 _log = logging.getLogger(__name__)
 
 _Change = tuple[str, bytes | None]
+"""A name and its new body; None deletes the item."""
 
 
 class Spill:
@@ -27,7 +28,7 @@ class Spill:
         self._changes: SimpleQueue[_Change] = SimpleQueue()
         self._unwritten: list[_Change] = []
         """Changes taken from the queue, oldest first. If a write fails, they stay here for the next write."""
-        self._thread: ThreadPoolExecutor | None = None
+        self._executor: ThreadPoolExecutor | None = None
 
     def load(self) -> dict[str, bytes]:
         """The stored items in insertion order. This blocks while it reads the file."""
@@ -50,16 +51,16 @@ class Spill:
         Raises:
             sqlite3.Error: the write failed.
         """
-        if self._thread is None:
-            self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="site-spill")
+        if self._executor is None:
+            self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="site-spill")
         self._changes.put((name, body))
-        await asyncio.get_running_loop().run_in_executor(self._thread, self._write)
+        await asyncio.get_running_loop().run_in_executor(self._executor, self._write)
 
     def close(self) -> None:
         """Finish pending writes."""
-        thread, self._thread = self._thread, None
-        if thread is not None:
-            thread.shutdown()
+        executor, self._executor = self._executor, None
+        if executor is not None:
+            executor.shutdown()
 
     def _open(self) -> sqlite3.Connection:
         connection = sqlite3.connect(self._path)
@@ -75,6 +76,7 @@ class Spill:
         except Empty:
             if not changes:
                 return
+        # The second context manager commits the transaction.
         with closing(self._open()) as connection, connection:
             for name, body in changes:
                 connection.execute("DELETE FROM item WHERE name = ?", (name,))

@@ -30,8 +30,8 @@ STEPS_MAX: Final = 500
 """Maximum events per transaction; later ones, from retries and resent messages, are dropped."""
 QUIET_S: Final = 2.5
 """How long to wait for further events. It exceeds a node's report interval when no browser is connected."""
-TRIES_MAX: Final = 4
-_KEPT_HEX: Final = KEPT_PREFIX.hex()
+STORE_ATTEMPTS_MAX: Final = 4
+_TRACED_ID_PREFIX: Final = KEPT_PREFIX.hex()
 
 
 class Collected(NamedTuple):
@@ -62,7 +62,7 @@ class Steps:
     ) -> None:
         for event in reported:
             tx = event.get("tx")
-            if isinstance(tx, str) and tx.startswith(_KEPT_HEX) and not events.problems(event):
+            if isinstance(tx, str) and tx.startswith(_TRACED_ID_PREFIX) and not events.problems(event):
                 self._add_event(tx, event)
 
     def on_connect(self, node: NodeId) -> None:
@@ -78,12 +78,14 @@ class Steps:
         buffer = self._held.get(tx)
         if buffer is None:
             if len(self._held) >= HELD_MAX:
-                del self._held[next(iter(self._held))]
+                oldest = next(iter(self._held))
+                del self._held[oldest]
             buffer = self._held[tx] = _Buffer()
         if len(buffer.events) >= STEPS_MAX:
             return
         buffer.events.append(event)
         buffer.reported_at = time.monotonic()
+        # After the first event, or the first since the buffer was stored, no task is waiting to store it.
         if len(buffer.events) == 1 or buffer.is_stored:
             buffer.is_stored = False
             task = asyncio.get_running_loop().create_task(self._store_when_quiet(tx, buffer))
@@ -92,14 +94,14 @@ class Steps:
 
     async def _store_when_quiet(self, tx: str, buffer: _Buffer) -> None:
         """Store the events of ``tx``. Retry a few times, because the transaction's row may not exist yet."""
-        for _ in range(TRIES_MAX):
+        for _ in range(STORE_ATTEMPTS_MAX):
             while (wait_s := buffer.reported_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
-            count = len(buffer.events)
-            body = zlib.compress(_encode(_sorted_by_time(buffer.events)), 1)
+            written_count = len(buffer.events)
+            body = zlib.compress(_encode(_sorted_by_time(buffer.events)), level=1)
             try:
                 row_exists = await writer().write(records.keep_steps, records.Steps(tx, body))
-                if row_exists and len(buffer.events) == count:
+                if row_exists and len(buffer.events) == written_count:
                     buffer.is_stored = True
                     return
             except StoreError as error:
@@ -107,16 +109,16 @@ class Steps:
             buffer.reported_at = time.monotonic()
 
     async def find(self, tx: str) -> Collected:
-        """The events of a transaction so far. There are none for a transaction that is not stored."""
-        if not tx.startswith(_KEPT_HEX):
-            return Collected([], True)
+        """The events of a transaction so far. There are none unless its id starts with ``KEPT_PREFIX``."""
+        if not tx.startswith(_TRACED_ID_PREFIX):
+            return Collected([], settled=True)
         buffer = self._held.get(tx)
         if buffer is not None:
             return Collected(_sorted_by_time(buffer.events), buffer.is_stored)
         body = await read(records.steps, tx)
         if body is None:
-            return Collected([], False)
-        return Collected(msgspec.json.decode(zlib.decompress(body)), True)
+            return Collected([], settled=False)
+        return Collected(msgspec.json.decode(zlib.decompress(body)), settled=True)
 
     async def close(self) -> None:
         """Stop waiting; events that are not stored are lost."""
@@ -130,21 +132,21 @@ def _sorted_by_time(unsorted: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(unsorted, key=lambda event: (event["ts"], event.get("n", 0), event.get("ns", 0)))
 
 
-_steps: Steps | None = None
+_collector: Steps | None = None
 
 
 def steps() -> Steps:
     """The step collector of this process; it listens to the node connections."""
-    global _steps  # noqa: PLW0603  (one per process)
-    if _steps is None:
-        _steps = Steps()
-        connections().listeners.append(_steps)
-    return _steps
+    global _collector  # noqa: PLW0603  (one per process)
+    if _collector is None:
+        _collector = Steps()
+        connections().listeners.append(_collector)
+    return _collector
 
 
 async def close() -> None:
     """Close the collector, at shutdown or in tests; the next use creates a new one."""
-    global _steps
-    current, _steps = _steps, None
+    global _collector
+    current, _collector = _collector, None
     if current is not None:
         await current.close()

@@ -22,14 +22,14 @@ class TransactionSteps(BankView):
         Transactions from forms, and up to 50 single REST calls a second, are recorded in full. Transactions
         in batches are not. Events arrive up to a second late, so repeat the request until `settled` is true.
         """
-        read_query(request)
+        read_query(request)  # refuses unknown query parameters
         transaction = await look_up(tx_id)
         if transaction is None:
             raise Problem("not_found", "no transaction with this id was sent through this site")
         recorded = await steps().find(transaction["id"])
         clusters = [
-            {"id": number, "nodes": list(topology().cluster_by_id[number].members)}
-            for number in transaction["clusters"]
+            {"id": cluster_id, "nodes": list(topology().cluster_by_id[cluster_id].members)}
+            for cluster_id in transaction["clusters"]
         ]
         body = {
             "id": transaction["id"],

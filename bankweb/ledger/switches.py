@@ -21,11 +21,12 @@ async def write(name: str, *, on: bool, actor: str) -> None:
     Raises:
         bankweb.store.StoreError: the write failed (see :meth:`bankweb.store.Writer.write`).
     """
-    action = action_log.entry(actor, name, {"on": on}, "ok")
-    await store.writer().write_together((_write, Switch(name=name, on=on)), action)
+    log_entry = action_log.entry(actor, name, {"on": on}, "ok")
+    await store.writer().write_together((_save_rows, Switch(name=name, on=on)), log_entry)
 
 
-def _write(rows: list[Any]) -> list[None]:
+def _save_rows(rows: list[Any]) -> list[None]:
+    """A handler for the store's writer, which expects one result per row."""
     for row in rows:
         row.save()
     return [None] * len(rows)

@@ -50,11 +50,11 @@ class Transactions(BankView):
         request may be sent again. Send the response's `Session-Position` header with a `ryw` read to make
         that read see this transaction.
         """
-        read_query(request)
+        read_query(request)  # refuses unknown query parameters
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         legs = requests.transaction(read_json(request))
-        sent = await sending.single(actor_of(request), legs, key)
-        return raw_answer(sent.body, sent.status, sent.headers)
+        reply = await sending.single(actor_of(request), legs, key)
+        return raw_answer(reply.body, reply.status, reply.headers)
 
     @documented(
         "List stored transactions",
@@ -87,8 +87,8 @@ class TransactionBatch(BankView):
         read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         items = requests.batch(read_json(request))
-        sent = await sending.batch(actor_of(request), items, key)
-        return raw_answer(sent.body, sent.status, sent.headers)
+        reply = await sending.batch(actor_of(request), items, key)
+        return raw_answer(reply.body, reply.status, reply.headers)
 
 
 class TransactionDetail(BankView):

@@ -15,6 +15,7 @@ from django.urls import reverse
 from bankweb.ledger.forms import TransferForm
 
 FIELDS = tuple(TransferForm.base_fields)
+_VALUE_LENGTH_MAX = 200
 
 
 def is_transfer(request: HttpRequest) -> bool:
@@ -28,12 +29,13 @@ def resumed(request: HttpRequest) -> str:
     """The URL for resuming a refused request: its own URL, or the transfer form with the same values."""
     if not is_transfer(request):
         return request.get_full_path()
-    values = {name: request.POST.get(name, "")[:200] for name in FIELDS}
-    return f"{reverse('transactions')}?{urlencode({name: value for name, value in values.items() if value})}"
+    values = {name: request.POST.get(name, "")[:_VALUE_LENGTH_MAX] for name in FIELDS}
+    query = urlencode({name: value for name, value in values.items() if value})
+    return f"{reverse('transactions')}?{query}"
 
 
 def form_of(given: QueryDict) -> TransferForm:
     """The form with the values of ``given``, without the invalid ones."""
     form = TransferForm({name: given[name] for name in FIELDS if name in given})
-    form.is_valid()
+    form.is_valid()  # fills cleaned_data with the valid values
     return TransferForm(initial={name: value for name, value in form.cleaned_data.items() if value})

@@ -73,11 +73,11 @@ class Unstored:
         self._held: dict[str, Held] = {}
         self._by_tx: dict[str, TimedEnded] = {}
         self._by_key: dict[tuple[str, str], Held] = {}
-        self._failed: list[Held] = []
+        self._to_retry: list[Held] = []
         self._timer: asyncio.TimerHandle | None = None
         self._spill_deletions: set[asyncio.Task[None]] = set()
-        self._bytes = 0
-        self._wait_s = RETRY_S
+        self._held_bytes = 0
+        self._retry_delay_s = RETRY_S
         for name, body in spill.load().items():
             try:
                 spilled = msgspec.msgpack.decode(body, type=_Spilled)
@@ -97,7 +97,7 @@ class Unstored:
         Returns whether the next process would find the item. That is false if the spill file could not be
         written either.
         """
-        held = Held(_name(item), item, datetime.datetime.now(datetime.UTC))
+        held = Held(_unique_name(item), item, datetime.datetime.now(datetime.UTC))
         if on_stored is not None:
             held.on_stored.append(on_stored)
         previous = self._held.get(held.name)
@@ -139,52 +139,55 @@ class Unstored:
             self._unindex(previous)
             held.on_stored += previous.on_stored
             held.is_spilled = previous.is_spilled
-        self._bytes += held.size
+        self._held_bytes += held.size
         self._held[held.name] = held
-        for single in _singles(held.item):
-            if single.is_final or not self._by_tx.get(single.tx, (single,))[0].is_final:
-                self._by_tx[single.tx] = (single, held.created)
-        if (key := _key(held.item)) is not None:
+        for ended in _individual_records(held.item):
+            indexed, _ = self._by_tx.get(ended.tx, (None, None))
+            if indexed is None or ended.is_final or not indexed.is_final:
+                self._by_tx[ended.tx] = (ended, held.created)
+        if (key := _actor_and_key(held.item)) is not None:
             self._by_key[key] = held
 
     def _unindex(self, held: Held) -> None:
-        self._bytes -= held.size
-        for single in _singles(held.item):
-            if self._by_tx.get(single.tx, (None,))[0] is single:
-                del self._by_tx[single.tx]
-        key = _key(held.item)
+        self._held_bytes -= held.size
+        for ended in _individual_records(held.item):
+            indexed, _ = self._by_tx.get(ended.tx, (None, None))
+            if indexed is ended:
+                del self._by_tx[ended.tx]
+        key = _actor_and_key(held.item)
         if key is not None and self._by_key.get(key) is held:
             del self._by_key[key]
 
     def _stored(self, held: Held) -> None:
-        self._wait_s = RETRY_S
+        """Forget ``held`` now that the database has it, and call its callbacks."""
+        self._retry_delay_s = RETRY_S
         del self._held[held.name]
         self._unindex(held)
-        for call in held.on_stored:
-            call()
+        for callback in held.on_stored:
+            callback()
         if held.is_spilled:
-            task = asyncio.get_running_loop().create_task(self._discard(held.name))
+            task = asyncio.get_running_loop().create_task(self._delete_from_spill(held.name))
             self._spill_deletions.add(task)
             task.add_done_callback(self._spill_deletions.discard)
 
-    async def _discard(self, name: str) -> None:
+    async def _delete_from_spill(self, name: str) -> None:
         try:
             await self._spill.change(name, None)
         except sqlite3.Error as error:
             _log.warning("%s stays in %s, and is stored once more by the next process: %s", name, FILE, error)
 
     def _schedule_retry(self, held: Held) -> None:
-        self._failed.append(held)
+        self._to_retry.append(held)
         if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(self._wait_s, self.retry)
-            self._wait_s = min(2 * self._wait_s, RETRY_MAX_S)
+            self._timer = asyncio.get_running_loop().call_later(self._retry_delay_s, self.retry)
+            self._retry_delay_s = min(2 * self._retry_delay_s, RETRY_MAX_S)
 
     def retry(self) -> None:
         """Try failed writes again."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        failed, self._failed = self._failed, []
+        failed, self._to_retry = self._to_retry, []
         for held in failed:
             if self._is_current(held):
                 written = writer().put(_handler(held.item), held.item)
@@ -216,7 +219,7 @@ class Unstored:
         Raises:
             Problem: there is no room (503); nothing was done.
         """
-        if self._bytes > BYTES_MAX:
+        if self._held_bytes > BYTES_MAX:
             detail = "the site's database has stored nothing for too long; nothing was done, send it again"
             raise Problem("overloaded", detail)
 
@@ -255,12 +258,15 @@ def _handler(item: Item) -> Handler:
             return records.release
 
 
-def _name(item: Item) -> str:
+def _unique_name(item: Item) -> str:
     match item:
         case Ended():
             return item.tx
         case BatchEnded():
-            return "batch {}-{}".format(*item.spans[0]) if item.spans else "batch"
+            if not item.spans:
+                return "batch"
+            session, first_number, _, _ = item.spans[0]
+            return f"batch {session}-{first_number}"
         case Claiming():
             return f"release {item.tx_ids}"
 
@@ -269,7 +275,7 @@ def _is_final(item: Item) -> bool:
     return isinstance(item, Ended) and item.is_final
 
 
-def _singles(item: Item) -> Sequence[Ended]:
+def _individual_records(item: Item) -> Sequence[Ended]:
     """The transactions of ``item`` that are stored as individual rows."""
     match item:
         case Ended():
@@ -280,7 +286,7 @@ def _singles(item: Item) -> Sequence[Ended]:
             return ()
 
 
-def _key(item: Item) -> tuple[str, str] | None:
+def _actor_and_key(item: Item) -> tuple[str, str] | None:
     if isinstance(item, Claiming):
         return item.actor, item.key
     return None if item.claim is None else (item.claim.actor, item.claim.key)

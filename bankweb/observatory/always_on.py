@@ -33,7 +33,7 @@ class AlwaysOn:
         self._queue: queue.Queue[Batch | None] = queue.Queue(QUEUE_BATCHES_MAX)
         self._lost: tuple[int, int] | None = None
         """The first and last sequence number of the events that did not fit in the queue."""
-        self._state: dict[str, Any] | None = None
+        self._first_keyframe: dict[str, Any] | None = None
         self._thread = threading.Thread(target=self._write_loop, name="recording", daemon=True)
 
     @property
@@ -43,7 +43,7 @@ class AlwaysOn:
 
     def begin(self, state: dict[str, Any]) -> None:
         """Start the recording, with ``state`` as its first keyframe."""
-        self._state = state
+        self._first_keyframe = state
         self._thread.start()
 
     def offer(self, events: list[dict[str, Any]], lines: bytes, state: dict[str, Any]) -> None:
@@ -55,18 +55,13 @@ class AlwaysOn:
             return
         batch = (lines, len(events), state)
         if self._lost is not None:
-            gap = {
-                "k": "gap",
-                "ts": state["ts"],
-                "from": self._lost[0],
-                "to": self._lost[1],
-                "q": self._lost[1],
-            }
+            first_lost, last_lost = self._lost
+            gap = {"k": "gap", "ts": state["ts"], "from": first_lost, "to": last_lost, "q": last_lost}
             try:
                 self._queue.put_nowait(gap)
                 self._queue.put_nowait(batch)
             except queue.Full:
-                self._lost = (self._lost[0], events[-1]["q"])
+                self._lost = (first_lost, events[-1]["q"])
             else:
                 self._lost = None
             return
@@ -78,13 +73,13 @@ class AlwaysOn:
     def _write_loop(self) -> None:
         try:
             recorder = Recorder(folder() / self.run, self._header)
-            if self._state is not None:
-                recorder.resync(self._state)
-                self._state = None
+            if self._first_keyframe is not None:
+                recorder.resync(self._first_keyframe)  # writes a keyframe
+                self._first_keyframe = None
             after_gap = False
             with contextlib.closing(recorder):
                 while (batch := self._queue.get()) is not None:
-                    if isinstance(batch, dict):
+                    if isinstance(batch, dict):  # a gap event
                         recorder.write([batch])
                         after_gap = True
                         continue

@@ -16,11 +16,12 @@ from bankweb.identity.action_log import actor_of
 from bankweb.observatory import labels, recordings, schemas
 from bankweb.observatory.live import live_feed
 from bankweb.observatory.recording_pages import with_nodes
-from bankweb.observatory.recordings import PACKED
+from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS, PAGE, saved_page
 from bankweb.rest.bodies import checked, read_body
 from bankweb.rest.fields import INT64_MAX, Param, no_body, read_query
-from bankweb.rest.parsers import MEDIA_TYPE, body_file, decode, read_bytes
+from bankweb.rest.parsers import MEDIA_TYPE as JSON_MEDIA_TYPE
+from bankweb.rest.parsers import body_file, decode, read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer, raw_answer
@@ -30,33 +31,38 @@ from consensus.trace.reader import Recording
 from consensus.trace.transactions import OUTCOMES
 
 EVENTS_MAX: Final = 20_000
-_FROM: Final = Param("from", "int", "Not before this time.", 0)
+_FROM: Final = Param("from", "int", "Not before this time.", default=0)
 _TO: Final = Param("to", "int", "Not after this time.")
 _KINDS: Final = Param(
     "kinds", "list", "Kinds of events, separated by commas; all if left out.", choices=tuple(KINDS)
 )
 _AFTER: Final = Param(
-    "after", "int", "Only events with a higher sequence number: `next` of the previous answer.", 0
+    "after", "int", "Only events with a higher sequence number: `next` of the previous answer.", default=0
 )
-_LIMIT: Final = Param("limit", "int", "Events in one answer.", 5_000, 1, EVENTS_MAX)
-_FORM: Final = Param(
+_EVENTS_LIMIT: Final = Param("limit", "int", "Events in one answer.", default=5_000, least=1, most=EVENTS_MAX)
+_FORMAT: Final = Param(
     "format",
     "str",
     "; ".join(f"`{name}`: {use}" for name, use in EXPORTS.items()),
-    "chrome",
+    default="chrome",
     choices=tuple(EXPORTS),
 )
 _BEFORE: Final = Param(
-    "before", "int", "Only older transactions: pass `next` of the previous answer.", INT64_MAX
+    "before", "int", "Only older transactions: pass `next` of the previous answer.", default=INT64_MAX
 )
-_ROWS: Final = Param("limit", "int", "Transactions in one answer.", 50, 1, 1_000)
+_TRANSACTIONS_LIMIT: Final = Param(
+    "limit", "int", "Transactions in one answer.", default=50, least=1, most=1_000
+)
 _OUTCOME: Final = Param(
     "outcome", "str", "Only transactions with this outcome; all if left out.", choices=OUTCOMES
 )
 _ACCOUNT: Final = Param("account", "int", "Only transactions that touch this account.", least=1)
-_AMBIENT: Final = Param("ambient", "bool", "Include the site's background transfers.", True)
-_FROM_START: Final = Param("from", "int", "Not before this time; by default the start of the recording.")
+_AMBIENT: Final = Param("ambient", "bool", "Include the site's background transfers.", default=True)
+_EXPORT_FROM: Final = Param("from", "int", "Not before this time; by default the start of the recording.")
 _AT: Final = Param("t", "int", "The time; the end of the recording if left out.")
+_EXPORT_MEDIA_TYPES: Final = sorted(
+    {"text/html", *(export_format.media_type.split(";")[0] for export_format in FORMS.values())}
+)
 
 
 async def path_of(name: str) -> Path:
@@ -72,10 +78,10 @@ async def path_of(name: str) -> Path:
 
 
 async def described(path: Path) -> dict[str, Any]:
-    return await _read(recordings.described, path)
+    return await _read_in_thread(recordings.described, path)
 
 
-async def _read(function: Any, *arguments: Any) -> Any:
+async def _read_in_thread(function: Any, *arguments: Any) -> Any:
     """Run a function that reads a recording in a thread. An unreadable recording becomes a 409."""
     try:
         return await asyncio.to_thread(function, *arguments)
@@ -104,21 +110,23 @@ class RecordingList(BankView):
         """A JSON body saves the recording `id`, by default the current one. Any other body is an upload."""
         read_query(request)
         try:
-            if request.content_type == MEDIA_TYPE:
+            if request.content_type == JSON_MEDIA_TYPE:
                 data = read_bytes(request)
                 options = checked(decode(data) if data else {}, schemas.SaveRecording)
                 name = live_feed().run if options.id is None else options.id
-                await path_of(name)
-                path = await _read(recordings.save, name)
-            elif request.content_type in PACKED:
+                await path_of(name)  # raises 404 for an unknown id
+                path = await _read_in_thread(recordings.save, name)
+            elif request.content_type in UPLOAD_MEDIA_TYPES:
                 path = await asyncio.to_thread(recordings.upload, body_file(request))
             else:
-                raise Problem("unsupported_media_type", f"send {', '.join(PACKED)} or JSON", "Content-Type")
+                raise Problem(
+                    "unsupported_media_type", f"send {', '.join(UPLOAD_MEDIA_TYPES)} or JSON", "Content-Type"
+                )
         except TraceError as error:
             raise invalid("body", str(error)) from error
         except recordings.FullError as error:
             raise Problem("conflict", str(error)) from error
-        await _read(labels.contents, path)
+        await _read_in_thread(labels.contents, path)  # gives the recording a name
         body = await described(path)
         await action_log.record(actor_of(request), "recording", {"id": body["id"]}, "ok")
         return answer(body)
@@ -170,7 +178,7 @@ class RecordingEvents(BankView):
     @documented(
         "Events of a recording",
         schemas.RecordedEvents,
-        params=(_FROM, _TO, _KINDS, _AFTER, _LIMIT),
+        params=(_FROM, _TO, _KINDS, _AFTER, _EVENTS_LIMIT),
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
@@ -178,7 +186,7 @@ class RecordingEvents(BankView):
 
         Node clocks differ, so `ts` can go backwards. The time filters therefore use the highest `ts` so far.
         """
-        query = read_query(request, _FROM, _TO, _KINDS, _AFTER, _LIMIT)
+        query = read_query(request, _FROM, _TO, _KINDS, _AFTER, _EVENTS_LIMIT)
         kinds = frozenset(query["kinds"]) if query["kinds"] else None
         path = await path_of(recording)
 
@@ -186,12 +194,13 @@ class RecordingEvents(BankView):
             last = INT64_MAX if query["to"] is None else query["to"]
             events = Recording(path).raw_between(query["from"], last, kinds, query["after"])
             page = list(islice(events, query["limit"] + 1))
-            more = len(page) > query["limit"]
+            has_more = len(page) > query["limit"]
             page = page[: query["limit"]]
-            next_cursor = str(page[-1][0]) if more else "null"
+            # Each entry of the page is a sequence number and the encoded event.
+            next_cursor = str(page[-1][0]) if has_more else "null"
             return b'{"events":[%b],"next":%b}' % (b",".join(line for _, line in page), next_cursor.encode())
 
-        return raw_answer(await _read(read))
+        return raw_answer(await _read_in_thread(read))
 
 
 class RecordingState(BankView):
@@ -203,9 +212,12 @@ class RecordingState(BankView):
 
         def read() -> dict[str, Any]:
             opened = Recording(path)
-            return opened.state_at_time(opened.span()[1] if at is None else at)
+            if at is not None:
+                return opened.state_at_time(at)
+            _, end, _, _ = opened.span()
+            return opened.state_at_time(end)
 
-        state = await _read(read)
+        state = await _read_in_thread(read)
         return answer({"t": state["ts"], "q": state["q"], "state": state})
 
 
@@ -213,7 +225,7 @@ class RecordingTransactions(BankView):
     @documented(
         "Transactions of a recording",
         schemas.RecordedTransactions,
-        params=(_OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _ROWS),
+        params=(_OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _TRANSACTIONS_LIMIT),
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
@@ -221,8 +233,8 @@ class RecordingTransactions(BankView):
 
         The site records transactions from forms and single REST calls, and a sample of the others.
         """
-        query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _ROWS)
-        rows, left_out = await _read(recordings.transaction_rows, await path_of(recording))
+        query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _TRANSACTIONS_LIMIT)
+        rows, left_out = await _read_in_thread(recordings.transaction_rows, await path_of(recording))
         matching = (
             row
             for row in reversed(rows)
@@ -232,9 +244,9 @@ class RecordingTransactions(BankView):
             and (query["ambient"] or not row.about["ambient"])
         )
         page = [row.to_json() for row in islice(matching, query["limit"] + 1)]
-        more = len(page) > query["limit"]
+        has_more = len(page) > query["limit"]
         page = page[: query["limit"]]
-        body = {"transactions": page, "next": page[-1]["q"] if more else None, "left_out": left_out}
+        body = {"transactions": page, "next": page[-1]["q"] if has_more else None, "left_out": left_out}
         return answer(body)
 
 
@@ -243,7 +255,7 @@ class RecordingTransaction(BankView):
     async def get(self, request: HttpRequest, recording: str, tx_id: str) -> HttpResponse:
         """The transaction's recorded events from all nodes: the data for its waterfall chart."""
         read_query(request)
-        steps = await _read(recordings.transaction_steps, await path_of(recording), tx_id)
+        steps = await _read_in_thread(recordings.transaction_steps, await path_of(recording), tx_id)
         if steps is None:
             raise Problem("not_found", "this recording has no event of a transaction with this id")
         return answer(steps)
@@ -256,8 +268,8 @@ class RecordingDownload(BankView):
         read_query(request)
         pieces = recordings.packed(await path_of(recording))
         # An unreadable recording raises an error at the first piece.
-        first = await _read(next, pieces, b"")
-        response = StreamingHttpResponse(_streamed(first, pieces), "application/gzip")
+        first_piece = await _read_in_thread(next, pieces, b"")
+        response = StreamingHttpResponse(_streamed(first_piece, pieces), "application/gzip")
         response["Content-Disposition"] = f'attachment; filename="{recording}.ndjson.gz"'
         return response
 
@@ -266,25 +278,23 @@ class RecordingExport(BankView):
     @documented(
         "Export a recording for another program",
         {
-            (200, media_type): OpenApiTypes.OBJECT if media_type == MEDIA_TYPE else OpenApiTypes.STR
-            for media_type in sorted(
-                {"text/html", *(form.media_type.split(";")[0] for form in FORMS.values())}
-            )
+            (200, media_type): OpenApiTypes.OBJECT if media_type == JSON_MEDIA_TYPE else OpenApiTypes.STR
+            for media_type in _EXPORT_MEDIA_TYPES
         },
-        params=(_FORM, _FROM_START, _TO),
+        params=(_FORMAT, _EXPORT_FROM, _TO),
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
         """A web page, a Chrome trace, a ShiViz log, or the users' actions as a script or a test set."""
-        query = read_query(request, _FORM, _FROM_START, _TO)
+        query = read_query(request, _FORMAT, _EXPORT_FROM, _TO)
         path = await path_of(recording)
         if query["format"] == PAGE:
             return await _saved_page(request, recording, path, query["from"], query["to"])
-        form = FORMS[query["format"]]
+        export_format = FORMS[query["format"]]
         pieces = recordings.exported(path, query["format"], query["from"], query["to"])
-        first = await _read(next, pieces, b"")
-        response = StreamingHttpResponse(_streamed(first, pieces), form.media_type)
-        response["Content-Disposition"] = f'attachment; filename="{recording}.{form.suffix}"'
+        first_piece = await _read_in_thread(next, pieces, b"")
+        response = StreamingHttpResponse(_streamed(first_piece, pieces), export_format.media_type)
+        response["Content-Disposition"] = f'attachment; filename="{recording}.{export_format.suffix}"'
         return response
 
 
@@ -295,14 +305,14 @@ async def _saved_page(
     summary = context["recording"]
     first = summary["start"] if first is None else max(summary["start"], first)
     last = summary["end"] if last is None else min(summary["end"], last)
-    html = await _read(saved_page, request, context, path, first, last)
+    html = await _read_in_thread(saved_page, request, context, path, first, last)
     response = HttpResponse(html, "text/html; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="{recording}.html"'
     return response
 
 
-async def _streamed(first: bytes, pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
+async def _streamed(first_piece: bytes, pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
     """The pieces, each computed in a thread after the previous one was sent."""
-    yield first
+    yield first_piece
     while piece := await asyncio.to_thread(next, pieces, b""):
         yield piece

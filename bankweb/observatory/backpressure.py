@@ -27,6 +27,7 @@ NOTICES: Final = {
     True: "The site is short of CPU time: slots and most transactions are only counted, not shown",
     False: "Individual slots and transactions are shown again",
 }
+"""The notice for pages when throttling is switched on (True) or off (False)."""
 
 
 class Backpressure:
@@ -38,25 +39,27 @@ class Backpressure:
 
     def __init__(self, changed: Callable[[], None], now: Callable[[], float] = time.monotonic) -> None:
         self.on = False
-        self._changed = changed
+        self._on_change = changed
         self._now = now
-        self._since = now() - HOLD_MAX_S
+        self._changed_at = now() - HOLD_MAX_S
         self._late_count = 0
         self._hold_s = HOLD_MIN_S
+        """The minimum duration of the current throttling period."""
 
     def look(self, *, late: bool) -> None:
         """Record whether an answer was late."""
-        since_change_s = self._now() - self._since
+        since_change_s = self._now() - self._changed_at
         self._late_count = self._late_count + 1 if late else 0
         if self._late_count >= LATE_IN_A_ROW and not self.on:
-            self._hold_s = min(HOLD_MAX_S, 2 * self._hold_s) if since_change_s < HOLD_MAX_S else HOLD_MIN_S
+            was_throttled_recently = since_change_s < HOLD_MAX_S
+            self._hold_s = min(HOLD_MAX_S, 2 * self._hold_s) if was_throttled_recently else HOLD_MIN_S
             self._set_throttling(on=True)
         elif self.on and not late and since_change_s >= self._hold_s:
             self._set_throttling(on=False)
 
     def _set_throttling(self, *, on: bool) -> None:
-        self.on, self._since = on, self._now()
-        self._changed()
+        self.on, self._changed_at = on, self._now()
+        self._on_change()
         connections().on_event({"k": "mark", "text": NOTICES[on]})
 
     async def watch(self) -> None:
@@ -75,6 +78,6 @@ async def is_late() -> bool:
     if not connected:
         return False
     view = max(connected, key=lambda view: view.reported_at)
-    before = view.reports
+    reports_before = view.reports
     answer = await connections().ask(view.node, "clock", deadline_s=LATE_S)
-    return answer is None and view.reports > before
+    return answer is None and view.reports > reports_before

@@ -51,23 +51,25 @@ def is_behind(status: dict[str, Any], state: dict[str, Any]) -> bool:
 async def change(past: Past) -> str | None:
     """Describe how the bank's history changed; "" if it did not, None while too few nodes answer."""
     clusters = topology().clusters
-    answers = await asyncio.gather(*(_ask(cluster) for cluster in clusters))
-    newest = max((int(status["incarnation"]) for statuses in answers for status in statuses), default=0)
+    statuses_by_cluster = await asyncio.gather(*(_fresh_statuses(cluster) for cluster in clusters))
+    newest = max(
+        (int(status["incarnation"]) for statuses in statuses_by_cluster for status in statuses), default=0
+    )
     if newest > past.incarnation > 0:
         return RESET
     has_majorities = all(
         len(statuses) >= majority(len(cluster.members))
-        for cluster, statuses in zip(clusters, answers, strict=True)
+        for cluster, statuses in zip(clusters, statuses_by_cluster, strict=True)
     )
     if newest < past.incarnation:
-        return (
-            _change_message(f"it was in incarnation {past.incarnation} and is now in incarnation {newest}")
-            if has_majorities
-            else None
-        )
+        if not has_majorities:
+            return None
+        return _change_message(f"it was in incarnation {past.incarnation} and is now in incarnation {newest}")
     undecided = not has_majorities
-    for cluster, statuses in zip(clusters, answers, strict=True):
-        proposed = _proposed(cluster, [status for status in statuses if status["incarnation"] == newest])
+    for cluster, statuses in zip(clusters, statuses_by_cluster, strict=True):
+        proposed = _last_proposed_slot(
+            cluster, [status for status in statuses if status["incarnation"] == newest]
+        )
         shown_slot = past.slots.get(cluster.id, 0)
         if proposed is None:
             undecided = True
@@ -85,17 +87,17 @@ def _change_message(difference: str) -> str:
     )
 
 
-async def _ask(cluster: Cluster) -> list[dict[str, Any]]:
+async def _fresh_statuses(cluster: Cluster) -> list[dict[str, Any]]:
     statuses = await asyncio.gather(*(connections().ask(node, "status") for node in cluster.members))
-    return [one for one in statuses if isinstance(one, dict) and one.get("incarnation")]
+    return [status for status in statuses if isinstance(status, dict) and status.get("incarnation")]
 
 
-def _proposed(cluster: Cluster, statuses: list[dict[str, Any]]) -> Slot | None:
+def _last_proposed_slot(cluster: Cluster, statuses: list[dict[str, Any]]) -> Slot | None:
     """The last slot proposed by a leader that has a majority; None if there is no such leader."""
-    for leader in statuses:
-        followers = [one for one in statuses if one["ballot"] == leader["ballot"]]
-        if _leads(leader) and len(followers) >= majority(len(cluster.members)):
-            return int(leader["proposed"])
+    for status in statuses:
+        with_same_ballot = [other for other in statuses if other["ballot"] == status["ballot"]]
+        if _leads(status) and len(with_same_ballot) >= majority(len(cluster.members)):
+            return int(status["proposed"])
     return None
 
 

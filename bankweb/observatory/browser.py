@@ -39,18 +39,25 @@ class Browser:
         self._ready.set()
         self._needs_keyframe = True
         self._gap: tuple[int, int] | None = None
+        """The first and last sequence number of the dropped events."""
         self._sent = 0
+        """The number of the last frame that was sent."""
         self._acked: int | None = None
+        """The number of the last acknowledged frame; None until the first acknowledgement."""
 
     def offer(self, number: int, first: int, last: int, frame: bytes) -> None:
-        """Queue a frame, or drop all waiting ones if this browser does not keep up."""
+        """Queue a frame, or drop all waiting ones if this browser does not keep up.
+
+        ``first`` and ``last`` are the sequence numbers of the frame's first and last event.
+        """
         if self._needs_keyframe:
             if self._gap is not None:
                 self._gap = (self._gap[0], max(self._gap[1], last))
             return
         self._frames.append((number, first, last, frame))
         if len(self._frames) > QUEUE_FRAMES_MAX:
-            self._gap = (self._frames[0][1], last)
+            _, first_dropped, _, _ = self._frames[0]
+            self._gap = (first_dropped, last)
             self._frames.clear()
             self._needs_keyframe = True
         self._ready.set()
@@ -77,14 +84,14 @@ class Browser:
             self._ready.clear()
             if self._has_room:
                 if self._needs_keyframe:
-                    return self._key()
+                    return self._gap_and_keyframe()
                 if self._frames:
                     number, _, _, frame = self._frames.popleft()
                     self._sent = number
                     return [frame]
             await self._ready.wait()
 
-    def _key(self) -> list[bytes]:
+    def _gap_and_keyframe(self) -> list[bytes]:
         gap, self._gap = self._gap, None
         self._needs_keyframe = False
         self._sent = self._live.frame_number

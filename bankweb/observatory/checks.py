@@ -43,10 +43,10 @@ async def watch() -> None:
         await asyncio.sleep(EVERY_S)
 
 
-async def watch_disks(watch: disks.Watch) -> None:
+async def watch_disks(disk_watch: disks.Watch) -> None:
     """Send an event whenever a disk fills up or has room again. Runs until cancelled."""
     while True:
-        event = await watch.look()
+        event = await disk_watch.look()
         if event is not None:
             connections().on_event(event)
         await asyncio.sleep(DISKS_EVERY_S)
@@ -59,7 +59,7 @@ class Replicas:
     """
 
     def __init__(self) -> None:
-        self._differed: set[int] = set()
+        self._previous_mismatches: set[int] = set()
 
     async def look(self) -> dict[str, Any] | None:
         """Run the check and return its event; None if no cluster has two hashes for the same slot.
@@ -69,28 +69,35 @@ class Replicas:
         """
         replies = await asyncio.gather(*(connections().ask(node, "hash") for node in topology().nodes))
         current_hashes = dict(zip(topology().nodes, replies, strict=True))
-        compared: set[int] = set()
+        compared_clusters: set[int] = set()
         mismatches: dict[int, str] = {}
         for cluster in topology().clusters:
-            by_slot: dict[tuple[int, int], dict[str, list[int]]] = {}
+            # For each (incarnation, slot): the nodes that have each hash.
+            hashes_by_slot: dict[tuple[int, int], dict[str, list[int]]] = {}
             for node in cluster.members:
                 status = connections().nodes[node].status
                 incarnation = int(status.get("incarnation") or 0)
                 for entry in (status.get("hash") or {}, current_hashes[node] or {}):
                     if entry.get("hash"):
                         key = (incarnation, int(entry["slot"]))
-                        by_slot.setdefault(key, {}).setdefault(entry["hash"], []).append(node)
-            for (_, slot), hashes in by_slot.items():
-                if any(len(nodes) > 1 for nodes in hashes.values()):
-                    compared.add(cluster.id)
-                if len(hashes) > 1:
-                    groups = " and ".join(f"nodes {', '.join(map(str, n))}" for n in hashes.values())
+                        hashes_by_slot.setdefault(key, {}).setdefault(entry["hash"], []).append(node)
+            for (_, slot), nodes_by_hash in hashes_by_slot.items():
+                if any(len(nodes) > 1 for nodes in nodes_by_hash.values()):
+                    compared_clusters.add(cluster.id)
+                if len(nodes_by_hash) > 1:
+                    groups = " and ".join(
+                        f"nodes {', '.join(map(str, nodes))}" for nodes in nodes_by_hash.values()
+                    )
                     mismatches[cluster.id] = f"{groups} differ at slot {slot}"
-        confirmed = [text for cluster_id, text in mismatches.items() if cluster_id in self._differed]
-        self._differed = set(mismatches)
+        confirmed = [
+            text for cluster_id, text in mismatches.items() if cluster_id in self._previous_mismatches
+        ]
+        self._previous_mismatches = set(mismatches)
         if confirmed:
             return verdict("replicas agree", "; ".join(confirmed), ok=False)
-        return verdict("replicas agree", f"compared in {len(compared)} clusters") if compared else None
+        if not compared_clusters:
+            return None
+        return verdict("replicas agree", f"compared in {len(compared_clusters)} clusters")
 
 
 async def balances_constant() -> dict[str, Any] | None:
@@ -101,6 +108,8 @@ async def balances_constant() -> dict[str, Any] | None:
     except Problem:
         return None
     detail = f"cut {cut.number}: all balances add up to {cut.total}"
-    detail += f", {cut.in_flight} of it in flight" if cut.in_flight else ""
-    detail += "" if cut.total == expected else f"; it should be {expected}"
+    if cut.in_flight:
+        detail += f", {cut.in_flight} of it in flight"
+    if cut.total != expected:
+        detail += f"; it should be {expected}"
     return verdict("Σ balances constant", detail, ok=cut.total == expected)

@@ -17,7 +17,7 @@ from bankweb.sockets import BusySocket
 CLOSE_MALFORMED: Final = 4400
 MESSAGE_BYTES_MAX: Final = 8_000
 """The largest message, ``seen``, has an entry per cluster. This limit allows hundreds of clusters."""
-COMPARE_EVERY_S: Final = 1.0
+HISTORY_RETRY_S: Final = 1.0
 
 
 class LiveConsumer(BusySocket):
@@ -27,7 +27,7 @@ class LiveConsumer(BusySocket):
         super().__init__(*args, **kwargs)
         self._browser: Browser | None = None
         self._sender: asyncio.Task[None] | None = None
-        self._comparing: asyncio.Task[None] | None = None
+        self._history_check: asyncio.Task[None] | None = None
         self._session_key = ""
         """The session or personal token that must stay valid for this socket; "" for the bank's token."""
 
@@ -49,16 +49,16 @@ class LiveConsumer(BusySocket):
             for frame in await browser.next():
                 await self.send_encoded(frame)
 
-    async def _compare(self, past: bank_identity.Past) -> None:
+    async def _check_history(self, past: bank_identity.Past) -> None:
         """Once enough nodes answer, notify the browser if the bank has been reset or rolled back."""
         while (change := await bank_identity.change(past)) is None:  # noqa: ASYNC110  (it sends requests)
-            await asyncio.sleep(COMPARE_EVERY_S)
+            await asyncio.sleep(HISTORY_RETRY_S)
         if change:
             message = msgspec.json.encode({"type": "history", "text": change})
             await self.send(text_data=message.decode())
 
     async def disconnect(self, code: int) -> None:
-        for task in (self._sender, self._comparing):
+        for task in (self._sender, self._history_check):
             if task is not None:
                 task.cancel()
         if self._browser is not None:
@@ -72,23 +72,23 @@ class LiveConsumer(BusySocket):
         if self._browser is None:
             return
         match _decode(text_data):
-            case {"type": "ack", "f": int(number)} if number >= 0:
-                self._browser.ack(number)
+            case {"type": "ack", "f": int(frame_number)} if frame_number >= 0:
+                self._browser.ack(frame_number)
             case {"type": "watch", "level": 1 | 2 as level}:
                 self._browser.level = level
-                live_feed().ask_workers()
-            case {"type": "seen", "inc": int(incarnation), "slots": dict(slots)} if _are_slots(slots):
+                live_feed().ask_workers()  # requests the new level from the nodes
+            case {"type": "seen", "inc": int(incarnation), "slots": dict(slots)} if _is_slot_map(slots):
                 past = bank_identity.Past(
                     incarnation, {int(cluster): slot for cluster, slot in slots.items()}
                 )
-                if self._comparing is not None:
-                    self._comparing.cancel()
-                self._comparing = asyncio.get_running_loop().create_task(self._compare(past))
+                if self._history_check is not None:
+                    self._history_check.cancel()
+                self._history_check = asyncio.get_running_loop().create_task(self._check_history(past))
             case _:
                 await self.close(CLOSE_MALFORMED)
 
 
-def _are_slots(slots: dict[str, Any]) -> bool:
+def _is_slot_map(slots: dict[str, Any]) -> bool:
     return all(cluster.isdecimal() and type(slot) is int for cluster, slot in slots.items())
 
 

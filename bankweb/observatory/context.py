@@ -93,6 +93,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "here": next((entry for entry in NAVIGATION if page in entry.pages), None),
         "mode": "live",
         "bank": {
+            # The name of the session cookie ends with the bank's id.
             "id": settings.SESSION_COOKIE_NAME.rpartition("_")[2],
             "clusters": len(bank.clusters),
             "nodes": len(bank.nodes),

@@ -21,7 +21,7 @@ _log = logging.getLogger(__name__)
 
 NAME_MAX: Final = 80
 SUFFIX: Final = ".label"
-_writing: Final = threading.Lock()
+_write_lock: Final = threading.Lock()
 
 
 class Label(msgspec.Struct, frozen=True):
@@ -59,12 +59,13 @@ def rename(path: Path, name: str) -> None:
     Raises:
         OSError: the name could not be written.
     """
-    _change(path, name=cleaned(name))
+    _update_label(path, name=cleaned(name))
 
 
 def cleaned(name: str) -> str:
     """``name`` as one line without control characters, cut to :data:`NAME_MAX`."""
-    return " ".join("".join(char if char.isprintable() else " " for char in name).split())[:NAME_MAX]
+    printable = "".join(char if char.isprintable() else " " for char in name)
+    return " ".join(printable.split())[:NAME_MAX]
 
 
 def contents(path: Path) -> Contents:
@@ -80,7 +81,7 @@ def contents(path: Path) -> Contents:
         return label.contents
     summary = contents_of(recording)
     try:
-        _change(path, contents=summary, stamp=stamp)
+        _update_label(path, contents=summary, stamp=stamp)
     except OSError as error:
         _log.warning("the summary of %s is not stored and will be made again: %s", path.name, error)
     return summary
@@ -88,25 +89,25 @@ def contents(path: Path) -> Contents:
 
 def forget(path: Path) -> None:
     """Delete the label of a recording that is deleted."""
-    with _writing:
+    with _write_lock:
         file_of(path).unlink(missing_ok=True)
 
 
-def _change(path: Path, **fields: Any) -> None:
+def _update_label(path: Path, **fields: Any) -> None:
     """Set some fields of a label; the others keep their values on the disk."""
-    with _writing:
+    with _write_lock:
         path.stat()  # raises if the recording is gone, so that no orphaned label is written
         _write(path, msgspec.structs.replace(read(path), **fields))
 
 
 def _write(path: Path, label: Label) -> None:
     file = file_of(path)
-    part = file.with_suffix(".part")
+    temporary = file.with_suffix(".part")
     try:
-        part.write_bytes(msgspec.json.encode(label))
-        part.replace(file)
+        temporary.write_bytes(msgspec.json.encode(label))
+        temporary.replace(file)
     finally:
-        part.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def name_of(label: Label, header: dict[str, Any]) -> str:

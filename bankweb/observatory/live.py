@@ -93,11 +93,11 @@ class LiveFeed:
         self._causes = Causes()
         self.state = fold.begin(self.header)
         self.recording: AlwaysOn | None = None
-        self._recorded_at = 0.0
-        self._comparing: asyncio.Task[None] | None = None
+        self._recording_attempted_at = 0.0
+        self._history_check: asyncio.Task[None] | None = None
         self._buffer: list[dict[str, Any]] = []
         self._dropped = 0
-        self._statuses: dict[NodeId, dict[str, Any]] = {}
+        self._new_statuses: dict[NodeId, dict[str, Any]] = {}
         self._published_statuses: dict[NodeId, dict[str, Any]] = {}
         self._browsers: set[Browser] = set()
         self._ticker: asyncio.Task[None] | None = None
@@ -111,10 +111,10 @@ class LiveFeed:
         """Start to write all events to disk."""
         await asyncio.to_thread(recordings.trim_runs)
         self._fold()
-        self._record()
+        self._start_recording()
 
-    def _record(self) -> None:
-        self._recorded_at = time.monotonic()
+    def _start_recording(self) -> None:
+        self._recording_attempted_at = time.monotonic()
         self.recording = AlwaysOn(self.header)
         self.recording.begin(self.state)
 
@@ -134,17 +134,17 @@ class LiveFeed:
             browser.start_over()
         if self.recording is not None:
             asyncio.get_running_loop().run_in_executor(None, self.recording.close)
-            self._record()
+            self._start_recording()
 
-    def _record_again(self) -> None:
+    def _restart_stopped_recording(self) -> None:
         """Start a new recording if a full disk stopped the last one and there is free space again."""
         if (
             self.recording is None
             or self.recording.runs
-            or time.monotonic() - self._recorded_at < RECORD_AGAIN_S
+            or time.monotonic() - self._recording_attempted_at < RECORD_AGAIN_S
         ):
             return
-        self._recorded_at = time.monotonic()
+        self._recording_attempted_at = time.monotonic()
         if not disks.troubles():
             self._begin_run(self.state)
 
@@ -153,11 +153,12 @@ class LiveFeed:
         change = await bank_identity.change(bank_identity.past_of(self.state))
         if not change or change == bank_identity.RESET:
             return
-        before, after = self.state, fold.begin(_new_run()[1])
+        _, header = _new_run()
+        before, after = self.state, fold.begin(header)
         after |= {name: before[name] for name in _SITE_STATE_KEYS}
         after |= {"q": before["q"], "ts": before["ts"]}
-        for key, node in after["nodes"].items():
-            node["up"] = before["nodes"][key]["up"]
+        for node_id, node in after["nodes"].items():
+            node["up"] = before["nodes"][node_id]["up"]
         self._buffer.clear()
         self._published_statuses.clear()
         self._begin_run(after)
@@ -175,12 +176,13 @@ class LiveFeed:
                 # the node, so it is enough to attach it to the periodic summaries ("agg").
                 event["err"] = reading.error_us
             self._add(event)
-        self._statuses[node] = status
-        if (self._comparing is None or self._comparing.done()) and bank_identity.is_behind(
-            status, self.state
-        ):
-            self._comparing = asyncio.get_running_loop().create_task(self._check_history(), name="histories")
-        self._record_again()
+        self._new_statuses[node] = status
+        is_checking = self._history_check is not None and not self._history_check.done()
+        if not is_checking and bank_identity.is_behind(status, self.state):
+            self._history_check = asyncio.get_running_loop().create_task(
+                self._check_history(), name="histories"
+            )
+        self._restart_stopped_recording()
         if not self._browsers:
             self._fold()
 
@@ -226,7 +228,7 @@ class LiveFeed:
         return len(numbered), lines
 
     def _fold_one_by_one(self, numbered: list[dict[str, Any]]) -> list[dict[str, Any]]:
-        good = []
+        valid = []
         for event in numbered:
             problems = events.problems(event)
             if problems:
@@ -234,21 +236,21 @@ class LiveFeed:
                 _log.warning("left out: %s", "; ".join(problems)[:200])
                 continue
             self.state = fold.fold(self.state, event)
-            good.append(event)
-        return good
+            valid.append(event)
+        return valid
 
     def _status_events(self) -> list[dict[str, Any]]:
         """One ``agg`` event per incarnation, for the nodes whose status changed."""
         changed: dict[int, dict[str, Any]] = {}
-        for node, status in self._statuses.items():
+        for node, status in self._new_statuses.items():
             published: dict[str, Any] = {name: status[name] for name in events.NODE_STATUS if name in status}
             if published != self._published_statuses.get(node):
                 self._published_statuses[node] = published
                 changed.setdefault(int(status.get("incarnation") or 0), {})[str(node)] = published
-        self._statuses.clear()
-        window = round(TICK_S * 1e3)
+        self._new_statuses.clear()
+        window_ms = round(TICK_S * 1e3)
         return [
-            {"k": "agg", "n": 0, "ts": now_us(), "inc": incarnation, "window": window, "nodes": nodes}
+            {"k": "agg", "n": 0, "ts": now_us(), "inc": incarnation, "window": window_ms, "nodes": nodes}
             for incarnation, nodes in sorted(changed.items())
         ]
 
@@ -287,11 +289,11 @@ class LiveFeed:
     def ask_workers(self) -> None:
         """Request the most detailed level that any browser needs, or less while the site is overloaded."""
         if self._browsers and self._backpressure.on:
-            connections().watch(BUSY_HZ, 0)
+            connections().watch(BUSY_HZ, level=0)
         elif self._browsers:
             connections().watch(LIVE_HZ, max(browser.level for browser in self._browsers))
         else:
-            connections().watch(IDLE_HZ, 0)
+            connections().watch(IDLE_HZ, level=0)
 
     async def _tick_loop(self) -> None:
         loop = asyncio.get_running_loop()
@@ -313,9 +315,9 @@ class LiveFeed:
         self._last_frame_at = now
         self.frame_number += 1
         # Encoded once, for the recording and for every browser; encoded JSON has no newlines.
-        inner = lines.rstrip().replace(b"\n", b",")
+        joined_events = lines.rstrip().replace(b"\n", b",")
         head = b'{"type":"frame","f":%d,"events":[' % self.frame_number
-        frame = b'%b%b],"dropped":%d}' % (head, inner, dropped)
+        frame = b'%b%b],"dropped":%d}' % (head, joined_events, dropped)
         for browser in self._browsers:
             browser.offer(self.frame_number, first, self._numbering.last, frame)
 
@@ -333,8 +335,8 @@ def _has_priority(event: dict[str, Any]) -> bool:
 def _new_run() -> tuple[str, dict[str, Any]]:
     """The name of a new run, and its header."""
     run = f"live-{secrets.token_hex(8)}"
-    plain = events.plain_topology(topology().clusters)
-    return run, events.header(run=run, source="live", t0=now_us(), topology=plain)
+    plain_topology = events.plain_topology(topology().clusters)
+    return run, events.header(run=run, source="live", t0=now_us(), topology=plain_topology)
 
 
 def now_us() -> int:

@@ -29,6 +29,7 @@ def write_page(recording: Path, page: Path) -> None:
         shutil.copyfile(recording, path)
         labels.contents(path)  # gives the recording a name
         summary, topology = described(path), Recording(path).header["topology"]
-        context = {**shown(summary, topology), "clusters": cluster_rows(topology)}
+        context = shown(summary, topology)  # the template context of a recording
+        context["clusters"] = cluster_rows(topology)
         html = saved_page(None, context, path, summary["start"], summary["end"])
     page.write_text(html, encoding="utf-8")

@@ -75,22 +75,22 @@ async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
 
     Context:
         cluster: its number; ``clusters``: the numbers of all clusters.
-        hue: its index among them, which gives its colour.
+        hue: its position among them, from 1, which gives its colour.
         known: the cluster's :func:`bankweb.orchestration.nodes.cluster_row`; absent for a recording.
         for a recording, also the keys of :func:`bankweb.observatory.recording_pages.moment`.
     """
     context: dict[str, Any] = {"cluster": cluster}
     if "recording" in request.GET:
         context |= await recording_pages.moment(request.GET["recording"])
-        clusters = [group["id"] for group in context["topology"]["clusters"]]
+        cluster_ids = [group["id"] for group in context["topology"]["clusters"]]
     else:
         await processes.refresh()
-        clusters = [group.id for group in topology().clusters]
-    if cluster not in clusters:
+        cluster_ids = [group.id for group in topology().clusters]
+    if cluster not in cluster_ids:
         raise Http404(f"there is no cluster {cluster}")
     if "recording" not in request.GET:
         context["known"] = cluster_row(topology().cluster_by_id[cluster])
-    context |= {"clusters": clusters, "hue": clusters.index(cluster) + 1}
+    context |= {"clusters": cluster_ids, "hue": cluster_ids.index(cluster) + 1}
     return render(request, "consensus.html", context)
 
 

@@ -18,7 +18,7 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.observatory import labels, recordings
 from bankweb.observatory.live import live_feed
-from bankweb.observatory.recordings import PACKED
+from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS
 from bankweb.observatory.uploads import uploads
 from bankweb.rest.parsers import body_file
@@ -41,7 +41,7 @@ def _utc(micros: int) -> datetime:
     return datetime.fromtimestamp(micros / 1e6, UTC)
 
 
-def _row(row: dict[str, Any]) -> dict[str, Any]:
+def _list_row(row: dict[str, Any]) -> dict[str, Any]:
     if row["saved"]:
         status = "saved"
     elif row["id"] == live_feed().run:
@@ -76,12 +76,12 @@ async def recording_list(request: HttpRequest) -> HttpResponse:
     await asyncio.wait({_summarizer.renew()}, timeout=SUMMARY_TIMEOUT_S)
     rows = await asyncio.to_thread(recordings.listed)
     context |= {
-        "recordings": [_row(row) for row in rows],
+        "recordings": [_list_row(row) for row in rows],
         "live_run": live_feed().run,
         "bytes_max": settings.UPLOAD_BYTES_MAX,
     }
-    part = "partials/recording_rows.html" if request.headers.get("HX-Request") else "recordings.html"
-    return render(request, part, context)
+    template = "partials/recording_rows.html" if request.headers.get("HX-Request") else "recordings.html"
+    return render(request, template, context)
 
 
 @require_POST
@@ -93,7 +93,7 @@ async def upload(request: HttpRequest) -> HttpResponse:
     response is then ``{"key": str}``, the key of the upload in the list.
     """
     actor = actor_of(request)
-    if request.content_type in PACKED:
+    if request.content_type in UPLOAD_MEDIA_TYPES:
         name = request.GET.get("name", "")
         accepted = await finish(uploads().take(body_file(request), name, actor))
         return JsonResponse({"key": accepted.key})
@@ -132,8 +132,8 @@ async def save(request: HttpRequest, recording: str) -> HttpResponse:
     except (TraceError, recordings.FullError) as error:
         messages.error(request, f"Not saved: {error}.")
         return redirect("recordings")
-    name = path.name.removesuffix(SEGMENT_SUFFIX)
-    await action_log.record(actor_of(request), "recording", {"id": name}, "ok")
+    saved_id = path.name.removesuffix(SEGMENT_SUFFIX)
+    await action_log.record(actor_of(request), "recording", {"id": saved_id}, "ok")
     start(_summarize(path))
     messages.success(request, "The recording is saved; it stays until it is deleted.")
     return redirect("recordings")
@@ -149,13 +149,13 @@ class _Summarizer:
     """Summarizes the recordings that the list shows; one pass at a time."""
 
     def __init__(self) -> None:
-        self._pass: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[None] | None = None
 
     def renew(self) -> asyncio.Task[None]:
         """The task of the running pass; starts a new pass if none is running."""
-        if self._pass is None or self._pass.done():
-            self._pass = start(self._summarize_all())
-        return self._pass
+        if self._task is None or self._task.done():
+            self._task = start(self._summarize_all())
+        return self._task
 
     async def _summarize_all(self) -> None:
         for path in await asyncio.to_thread(recordings.paths):
@@ -233,7 +233,8 @@ async def moment(recording: str) -> dict[str, Any]:
 
 def shown(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
     """Build the context of :func:`moment` from the recording's REST body and its topology."""
-    is_sim, is_judged = about["src"] == "sim", about["src"] == JUDGED
+    is_sim = about["src"] == "sim"
+    is_judged = about["src"] == JUDGED
     return {
         "recording": about,
         "topology": topology,

@@ -38,20 +38,20 @@ RUNS_MAX: Final = 4
 """The number of earlier runs that are kept besides the current one. The ring limits the size of each."""
 SAVED_MAX: Final = 100
 SAVED_BYTES_MAX: Final = 1 << 30
-SPANS_MAX: Final = 256
+SPAN_CACHE_MAX: Final = 256
 """Maximum number of entries in the cache of :func:`_span`."""
 STEPS_MAX: Final = 500
 """Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
 UNRELATED_EVENTS_MAX: Final = 50_000
 """The search for a transaction's events ends after this many unrelated events in a row."""
-LISTS_MAX: Final = 4
+ROWS_CACHE_MAX: Final = 4
 """Maximum number of recordings whose transaction lists are cached."""
 TX_KIND: Final = b'"k":"tx.'
 """Substring of every stored line that holds a transaction event, in uploaded recordings too."""
 PIECE_BYTES: Final = 1 << 18
-PACK_LEVEL: Final = 4
+COMPRESSION_LEVEL: Final = 4
 """The compression level of downloads that are compressed while they are sent."""
-PACKED: Final = ("application/gzip", "application/x-ndjson")
+UPLOAD_MEDIA_TYPES: Final = ("application/gzip", "application/x-ndjson")
 """Media types of an uploaded recording."""
 _ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}", re.ASCII)
 _encode: Final = msgspec.json.Encoder().encode
@@ -68,7 +68,8 @@ def folder() -> Path:
 def trim_runs() -> None:
     """Delete earlier runs of the site beyond ``RUNS_MAX``, the oldest first."""
     runs = [path for path in folder().glob("live-*") if path.is_dir()]
-    for path in sorted(runs, key=_last_write_time)[: max(0, len(runs) - RUNS_MAX)]:
+    excess = max(0, len(runs) - RUNS_MAX)
+    for path in sorted(runs, key=_last_write_time)[:excess]:
         shutil.rmtree(path)
 
 
@@ -116,12 +117,12 @@ _span_cache: dict[Path, tuple[tuple[str, str, int, int], tuple[int, int, int, in
 def _span(path: Path, recording: Recording) -> tuple[int, int, int, int]:
     """The start time, end time, and first and last sequence number of a recording; cached."""
     stamp = recording.stamp()
-    cached = _span_cache.get(path)
-    if cached is not None and cached[0] == stamp:
-        return cached[1]
+    cached_stamp, cached_span = _span_cache.get(path, (None, None))
+    if cached_span is not None and cached_stamp == stamp:
+        return cached_span
     span = recording.span()
     _span_cache[path] = (stamp, span)
-    if len(_span_cache) > SPANS_MAX:
+    if len(_span_cache) > SPAN_CACHE_MAX:
         del _span_cache[next(iter(_span_cache))]
     return span
 
@@ -135,26 +136,26 @@ def described(path: Path) -> dict[str, Any]:
     recording = Recording(path)
     start, end, first, last = _span(path, recording)
     files = list(path.glob(f"*{SEGMENT_SUFFIX}")) if path.is_dir() else [path]
-    head = recording.header
+    header = recording.header
     label = labels.read(path)
     return {
         "id": path.name.removesuffix(SEGMENT_SUFFIX),
-        "name": labels.name_of(label, head),
+        "name": labels.name_of(label, header),
         "opens": start if label.contents is None else max(start, label.contents.opens),
-        "run": head["run"],
-        "src": head["src"],
+        "run": header["run"],
+        "src": header["src"],
         "saved": not path.is_dir(),
-        "seed": head["seed"],
+        "seed": header["seed"],
         "start": start,
         "end": end,
         "first": first,
         "last": last,
-        "truncated": head["truncated"],
+        "truncated": header["truncated"],
         "bytes": sum(file.stat().st_size for file in files),
     }
 
 
-_rows: dict[Path, tuple[tuple[str, str, int, int], transactions.Rows]] = {}
+_rows_cache: dict[Path, tuple[tuple[str, str, int, int], transactions.Rows]] = {}
 """Cached transaction lists. Each has the recording's stamp, which changes when it is written."""
 _rows_lock: Final = threading.Lock()
 
@@ -169,22 +170,23 @@ def transaction_rows(path: Path) -> tuple[list[transactions.Row], int]:
     """
     recording = Recording(path)
     rows = _read_rows(path, recording)
-    first = next(recording.lines(), None)
-    return rows.since(0 if first is None else first["q"]), rows.left_out
+    oldest_line = next(recording.lines(), None)
+    return rows.since(0 if oldest_line is None else oldest_line["q"]), rows.left_out
 
 
 def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
     with _rows_lock:
         stamp = recording.stamp()
-        cached_stamp, rows = _rows.pop(path, (None, None))
+        cached_stamp, rows = _rows_cache.pop(path, (None, None))
+        # A run's folder only gains newer events, so its rows are extended. A changed file is read again.
         if rows is None or (cached_stamp != stamp and not path.is_dir()):
             rows = transactions.Rows(transactions.clusters_of(recording.header))
         if cached_stamp != stamp:
             events = recording.having(TX_KIND, rows.last)
             rows.take(event for event in events if event["k"] in transactions.KINDS)
-        _rows[path] = (stamp, rows)
-        if len(_rows) > LISTS_MAX:
-            del _rows[next(iter(_rows))]
+        _rows_cache[path] = (stamp, rows)
+        if len(_rows_cache) > ROWS_CACHE_MAX:
+            del _rows_cache[next(iter(_rows_cache))]
         return rows
 
 
@@ -208,9 +210,8 @@ def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
     if transaction is None:
         return None
     # Messages between nodes may be reported a little before the first event of the transaction itself.
-    events = recording.having(
-        tx.encode(), max(0, transaction.first_event - UNRELATED_EVENTS_MAX), UNRELATED_EVENTS_MAX
-    )
+    search_start = max(0, transaction.first_event - UNRELATED_EVENTS_MAX)
+    events = recording.having(tx.encode(), search_start, UNRELATED_EVENTS_MAX)
     steps = list(islice((event for event in events if event.get("tx") == tx), STEPS_MAX))
     nodes = {cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]}
     row = transaction.to_json()
@@ -229,14 +230,14 @@ def packed(path: Path) -> Iterator[bytes]:
             while piece := file.read(PIECE_BYTES):
                 yield piece
         return
-    packer = zlib.compressobj(PACK_LEVEL, zlib.DEFLATED, 16 + zlib.MAX_WBITS)
-    plain = bytearray()
+    compressor = zlib.compressobj(COMPRESSION_LEVEL, zlib.DEFLATED, 16 + zlib.MAX_WBITS)  # 16 selects gzip
+    uncompressed = bytearray()
     for line in _lines(path):
-        plain += line
-        if len(plain) >= PIECE_BYTES:
-            yield packer.compress(plain)
-            plain.clear()
-    yield packer.compress(plain) + packer.flush()
+        uncompressed += line
+        if len(uncompressed) >= PIECE_BYTES:
+            yield compressor.compress(uncompressed)
+            uncompressed.clear()
+    yield compressor.compress(uncompressed) + compressor.flush()
 
 
 def exported(path: Path, form: str, first: int | None, last: int | None) -> Iterator[bytes]:
@@ -292,30 +293,30 @@ def upload(file: IO[bytes]) -> Path:
         TraceError: the file does not follow trace schema v1; the message names the line and the field.
     """
     values = checking.checked(file)
-    head = next(values)
-    return _store(head, (_encode(value) + b"\n" for value in chain((head,), values)))
+    header = next(values)
+    return _store(header, (_encode(value) + b"\n" for value in chain((header,), values)))
 
 
-def _store(head: dict[str, Any], lines: Iterable[bytes]) -> Path:
+def _store(header: dict[str, Any], lines: Iterable[bytes]) -> Path:
     """Write a saved recording to a temporary file, and rename it once it is complete."""
     folder().mkdir(parents=True, exist_ok=True)
     saved = list(folder().glob(f"*{SEGMENT_SUFFIX}"))
-    room = SAVED_BYTES_MAX - sum(path.stat().st_size for path in saved)
-    if len(saved) >= SAVED_MAX or room <= 0:
-        raise _full(saved)
-    name = re.sub(r"[^A-Za-z0-9._-]", "-", head["run"]).strip("-._")[:60] or "run"
+    free_bytes = SAVED_BYTES_MAX - sum(path.stat().st_size for path in saved)
+    if len(saved) >= SAVED_MAX or free_bytes <= 0:
+        raise _no_room_error(saved)
+    name = re.sub(r"[^A-Za-z0-9._-]", "-", header["run"]).strip("-._")[:60] or "run"
     path = folder() / f"{name}-{secrets.token_hex(3)}{SEGMENT_SUFFIX}"
-    part = path.with_suffix(".part")
+    temporary = path.with_suffix(".part")
     try:
-        with part.open("xb") as raw:
-            for _ in blocks.members(lines, raw):
-                if raw.tell() > room:
-                    raise _full(saved)
-        if part.stat().st_size > room:
-            raise _full(saved)
-        part.rename(path)
+        with temporary.open("xb") as file:
+            for _ in blocks.members(lines, file):  # writes one line per iteration
+                if file.tell() > free_bytes:
+                    raise _no_room_error(saved)
+        if temporary.stat().st_size > free_bytes:
+            raise _no_room_error(saved)
+        temporary.rename(path)
     finally:
-        part.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
     return path
 
 
@@ -325,11 +326,12 @@ def trim_saved(prefix: str, keep: int) -> None:
     Including the new one, there will be at most ``keep``.
     """
     saved = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
-    for path in sorted(saved, key=lambda path: path.stat().st_mtime)[: max(0, len(saved) - keep + 1)]:
+    excess = max(0, len(saved) + 1 - keep)
+    for path in sorted(saved, key=lambda path: path.stat().st_mtime)[:excess]:
         _unlink(path)
 
 
-def _full(saved: list[Path]) -> FullError:
+def _no_room_error(saved: list[Path]) -> FullError:
     return FullError(
         f"{len(saved)} recordings are saved, and there is no room for this one; delete some first"
     )

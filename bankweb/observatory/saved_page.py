@@ -27,20 +27,20 @@ from consensus.trace.reader import Recording
 
 PAGE: Final = "page"
 """The name of this export format."""
-USE: Final = "a web page: one HTML file that plays in any browser, without a site"
-EXPORTS: Final = {PAGE: USE, **{name: form.use for name, form in FORMS.items()}}
+_DESCRIPTION: Final = "a web page: one HTML file that plays in any browser, without a site"
+EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in FORMS.items()}}
 EVENTS_MAX: Final = 200_000
 ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js")
 """Modules that the page starts with, or imports by name."""
-FILES: Final = ("sentences.json", "glossary.json")
-_SPECIFIER: Final = re.compile(r'\b(?:from|import)\s*\(?\s*"(\.{1,2}/[^"]+\.js)"')
-_STYLE: Final = re.compile(r'<link rel="stylesheet"\s+href="[^"]*/(css/\w+)[^"]*">')
+JSON_FILES: Final = ("sentences.json", "glossary.json")
+_RELATIVE_IMPORT: Final = re.compile(r'\b(?:from|import)\s*\(?\s*"(\.{1,2}/[^"]+\.js)"')
+_STYLESHEET_LINK: Final = re.compile(r'<link rel="stylesheet"\s+href="[^"]*/(css/\w+)[^"]*">')
 _SCRIPT: Final = re.compile(r"<script\b.*?</script>", re.DOTALL)
 _ICON_FILE: Final = re.compile(r'"[^"#]*icons[^"#/]*\.svg(#|")')
 _MENU_ICON: Final = re.compile(r'<symbol id="(?:menu|keys)".*?</symbol>')
 """Icons of the menu, which is left out; their ids would clash with other elements on the page."""
-_TOKEN: Final = re.compile(r'<input type="hidden" name="csrfmiddlewaretoken"[^>]*>')
-_LINK: Final = re.compile(r'\b(?:href|action|hx-[a-z]+)="/[^"]*"')
+_CSRF_INPUT: Final = re.compile(r'<input type="hidden" name="csrfmiddlewaretoken"[^>]*>')
+_SITE_URL_ATTRIBUTE: Final = re.compile(r'\b(?:href|action|hx-[a-z]+)="/[^"]*"')
 _FONT: Final = re.compile(r"@font-face \{.*?\}", re.DOTALL)
 
 
@@ -61,21 +61,23 @@ def saved_page(
         "recording.html", {**context, "saved": True, "actor": "", "page": "recording"}, request
     )
     html = _SCRIPT.sub("", html)
-    html = _STYLE.sub(lambda match: f"<style>{_FONT.sub('', _text(match[1] + '.css'))}</style>", html)
+    # Inline the stylesheets, without their web fonts.
+    html = _STYLESHEET_LINK.sub(
+        lambda match: f"<style>{_FONT.sub('', _static_text(match[1] + '.css'))}</style>", html
+    )
+    # The icons are inlined below, so "icons.svg#name" becomes "#name".
     html = _ICON_FILE.sub(lambda match: '"#' if match[1] == "#" else '""', html)
-    html = _LINK.sub("", _TOKEN.sub("", html))
-    icons = _MENU_ICON.sub("", _text("icons.svg")).replace("<svg", "<svg hidden", 1)
-    scripts = [
-        f"<script>{_text('js/theme.js')}</script>",
-        f'<script type="importmap">{json.dumps({"imports": _modules()})}</script>',
-        '<script type="module">import "bank/saved.js"; import "bank/shell.js";</script>',
-        f'<script type="application/gzip" id="saved">{_packed(context, path, first, last)}</script>',
-    ]
-    html = html.replace("</head>", f"{scripts[0]}{scripts[1]}</head>", 1)
-    return html.replace("</body>", f"{icons}{scripts[3]}{scripts[2]}</body>", 1)
+    html = _SITE_URL_ATTRIBUTE.sub("", _CSRF_INPUT.sub("", html))
+    icons = _MENU_ICON.sub("", _static_text("icons.svg")).replace("<svg", "<svg hidden", 1)
+    theme_script = f"<script>{_static_text('js/theme.js')}</script>"
+    import_map = f'<script type="importmap">{json.dumps({"imports": _modules()})}</script>'
+    main_script = '<script type="module">import "bank/saved.js"; import "bank/shell.js";</script>'
+    data_script = f'<script type="application/gzip" id="saved">{_packed(context, path, first, last)}</script>'
+    html = html.replace("</head>", f"{theme_script}{import_map}</head>", 1)
+    return html.replace("</body>", f"{icons}{data_script}{main_script}</body>", 1)
 
 
-def _text(name: str) -> str:
+def _static_text(name: str) -> str:
     """A static file of the project."""
     return Path(finders.find(name)).read_text(encoding="utf-8")
 
@@ -88,11 +90,12 @@ def _modules() -> dict[str, str]:
         name = to_visit.pop()
         if f"bank/{name}" in imports:
             continue
-        text = _text(f"js/{name}")
-        for specifier in set(_SPECIFIER.findall(text)):
+        text = _static_text(f"js/{name}")
+        for specifier in set(_RELATIVE_IMPORT.findall(text)):
             dependency = normpath(str(PurePosixPath(name).parent / specifier))
             to_visit.append(dependency)
             text = text.replace(f'"{specifier}"', f'"bank/{dependency}"')
+        # A data URL cannot be the base of relative URLs, so give the module a placeholder URL.
         text = text.replace("import.meta.url", json.dumps(f"https://saved.invalid/{name}"))
         imports[f"bank/{name}"] = f"data:text/javascript;base64,{b64encode(text.encode()).decode()}"
     return imports
@@ -113,7 +116,7 @@ def _packed(context: dict[str, Any], path: Path, first: int, last: int) -> str:
                 "conflict", f"This part has more than {EVENTS_MAX:,} events. Choose a shorter one.", "from"
             )
     summary = {**context["recording"], "start": first, "end": last}
-    files = {name: json.loads(_text(f"js/{name}")) for name in FILES}
+    files = {name: json.loads(_static_text(f"js/{name}")) for name in JSON_FILES}
     payload = msgspec.json.encode(
         {"recording": summary, "state": state, "files": files, **in_columns(events)}
     )
@@ -126,16 +129,18 @@ def in_columns(events: list[TraceEvent]) -> dict[str, Any]:
     Events with the same kind and fields share a table, which has a list of values per field. ``order`` names
     the table of each event. ``q`` and ``ts`` are stored as differences from the previous event.
     """
-    numbers: dict[tuple[str, ...], int] = {}
+    table_indexes: dict[tuple[str, ...], int] = {}
     tables: list[dict[str, list[Any]]] = []
     order: list[int] = []
-    q = ts = 0
+    previous_q = previous_ts = 0
     for event in events:
-        number = numbers.setdefault((event["k"], *event), len(tables))
-        if number == len(tables):
+        kind_and_fields = (event["k"], *event)
+        table_index = table_indexes.setdefault(kind_and_fields, len(tables))
+        if table_index == len(tables):
             tables.append({name: [] for name in event})
-        order.append(number)
-        for name, value in {**event, "q": event["q"] - q, "ts": event["ts"] - ts}.items():
-            tables[number][name].append(value)
-        q, ts = event["q"], event["ts"]
+        order.append(table_index)
+        differences = {"q": event["q"] - previous_q, "ts": event["ts"] - previous_ts}
+        for name, value in {**event, **differences}.items():
+            tables[table_index][name].append(value)
+        previous_q, previous_ts = event["q"], event["ts"]
     return {"tables": tables, "order": order}

@@ -23,40 +23,41 @@ _log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 30.0
 
-End = Callable[[], Awaitable[None]]
+CloseSocket = Callable[[], Awaitable[None]]
 
 
 class OpenSockets:
     """Maps session keys to the callbacks that close their sockets. Use it on one event loop only."""
 
     def __init__(self) -> None:
-        self._ends: dict[str, set[End]] = {}
+        self._ends: dict[str, set[CloseSocket]] = {}
+        """The callbacks of each session."""
         self._poller: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Future[None]] = set()
 
-    def add(self, session_key: str, end: End) -> None:
-        """Call ``end`` once when the session has ended."""
-        self._ends.setdefault(session_key, set()).add(end)
+    def add(self, session_key: str, close: CloseSocket) -> None:
+        """Call ``close`` once when the session has ended."""
+        self._ends.setdefault(session_key, set()).add(close)
         if self._poller is None or self._poller.done():
             self._loop = asyncio.get_running_loop()
             self._poller = self._loop.create_task(self._poll_sessions(), name="sessions")
 
-    def remove(self, session_key: str, end: End) -> None:
-        """Unregister ``end`` after its socket has closed."""
-        ends = self._ends.get(session_key, set())
-        ends.discard(end)
-        if not ends:
+    def remove(self, session_key: str, close: CloseSocket) -> None:
+        """Unregister ``close`` after its socket has closed."""
+        callbacks = self._ends.get(session_key, set())
+        callbacks.discard(close)
+        if not callbacks:
             self._ends.pop(session_key, None)
 
     def signed_out(self, sender: Any, request: HttpRequest, **_: Any) -> None:
         """Handle Django's ``user_logged_out`` signal, which may be sent from any thread."""
         if self._loop is not None and not self._loop.is_closed() and request.session.session_key:
-            self._loop.call_soon_threadsafe(self._end, request.session.session_key)
+            self._loop.call_soon_threadsafe(self._close_sockets, request.session.session_key)
 
-    def _end(self, session_key: str) -> None:
-        for end in self._ends.pop(session_key, set()):
-            task = asyncio.ensure_future(end())
+    def _close_sockets(self, session_key: str) -> None:
+        for close in self._ends.pop(session_key, set()):
+            task = asyncio.ensure_future(close())
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
@@ -73,7 +74,7 @@ class OpenSockets:
             _log.warning("sessions of live pages could not be checked; will retry: %s", error)
             return
         for session_key in ended:
-            self._end(session_key)
+            self._close_sockets(session_key)
 
 
 def _ended_sessions(session_keys: list[str]) -> list[str]:

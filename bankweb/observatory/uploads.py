@@ -26,7 +26,7 @@ from consensus.trace.recorder import SEGMENT_SUFFIX
 
 _log = logging.getLogger(__name__)
 
-LISTED_S: Final = 600.0
+LISTED_AFTER_END_S: Final = 600.0
 """An upload stays on the page this long after it has finished."""
 CONCURRENT_CHECKS_MAX: Final = 4
 """Maximum number of concurrent checks. Each occupies a core and keeps a copy of its file on disk."""
@@ -41,6 +41,7 @@ class Upload:
         recording: id of the new recording; "" until the file is checked.
         error: why the file was refused; "" unless it was.
         share: the fraction of the file checked so far, 0 to 1.
+        ended_s: the monotonic time at which the file was accepted or refused; None until then.
     """
 
     def __init__(self, name: str) -> None:
@@ -82,7 +83,7 @@ class Uploads:
         """The uploads that are in progress or finished recently, newest first."""
         now = time.monotonic()
         for upload in list(self._uploads.values()):
-            if upload.ended_s is not None and now - upload.ended_s > LISTED_S:
+            if upload.ended_s is not None and now - upload.ended_s > LISTED_AFTER_END_S:
                 del self._uploads[upload.key]
         return list(reversed(self._uploads.values()))
 
@@ -90,8 +91,9 @@ class Uploads:
         """Copy ``body`` and start its check; the returned upload gets the result."""
         upload = Upload(name)
         self._uploads[upload.key] = upload
-        if sum(not other.is_over for other in self.rows()) > CONCURRENT_CHECKS_MAX:
-            self._end(
+        in_progress = sum(not row.is_over for row in self.rows())  # including the new upload
+        if in_progress > CONCURRENT_CHECKS_MAX:
+            self._finish(
                 upload,
                 f"{CONCURRENT_CHECKS_MAX} files are being checked already; send it again once one is done",
             )
@@ -101,10 +103,10 @@ class Uploads:
         except (UnreadablePostError, ValueError) as error:
             # ValueError: the request was closed while it was read.
             _log.warning("the upload %s did not arrive: %s", upload.name, error)
-            self._end(upload, "the file did not arrive completely; send it again")
+            self._finish(upload, "the file did not arrive completely; send it again")
             return upload
         except OSError as error:
-            self._end(upload, _write_error_text(error))
+            self._finish(upload, _write_error_text(error))
             return upload
         start(self._check(upload, file, actor))
         return upload
@@ -113,17 +115,17 @@ class Uploads:
         try:
             upload.recording = await asyncio.to_thread(_save_recording, file, upload)
         except (TraceError, recordings.FullError) as error:
-            self._end(upload, str(error))
+            self._finish(upload, str(error))
         except OSError as error:
-            self._end(upload, _write_error_text(error))
+            self._finish(upload, _write_error_text(error))
         except Exception:  # nothing awaits this task, so the page would show "checking" forever
             _log.exception("the upload %s could not be checked", upload.name)
-            self._end(upload, "the site failed while it checked the file; see its log")
+            self._finish(upload, "the site failed while it checked the file; see its log")
         else:
-            self._end(upload)
+            self._finish(upload)
             await action_log.record(actor, "recording", {"id": upload.recording}, "ok")
 
-    def _end(self, upload: Upload, error: str = "") -> None:
+    def _finish(self, upload: Upload, error: str = "") -> None:
         upload.error, upload.ended_s = error, time.monotonic()
 
 
@@ -145,10 +147,10 @@ def _copy_to_temporary_file(body: IO[bytes]) -> IO[bytes]:
 
 def _save_recording(file: IO[bytes], upload: Upload) -> str:
     with file:
-        size = file.tell()
+        size = file.tell()  # the file was just written, so its position is at the end
         file.seek(0)
         path = recordings.upload(io.BufferedReader(_ProgressReader(file, size, upload)))
-    labels.contents(path)
+    labels.contents(path)  # gives the recording a name
     return path.name.removesuffix(SEGMENT_SUFFIX)
 
 

@@ -39,13 +39,13 @@ _RESULT_TEXTS: Final = {
 }
 _EVENTS: Final = {"pause": "node.pause", "resume": "node.up"}
 """Trace events that the site emits itself, because a paused process cannot report them."""
-SCENARIO_MAX: Final = 100
+SCENARIO_TITLE_MAX: Final = 100
 """Maximum length of a scenario's title."""
 
 
 def scenario_of(request: HttpRequest) -> str:
     """The title of the scenario that sent this request, or "" (see :mod:`consensus.cli.site_target`)."""
-    return unquote(request.headers.get(SCENARIO_HEADER, ""))[:SCENARIO_MAX]
+    return unquote(request.headers.get(SCENARIO_HEADER, ""))[:SCENARIO_TITLE_MAX]
 
 
 async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "") -> str:
@@ -58,10 +58,11 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
         raise Problem("not_found", f"there is no node {node}")
     if action not in ACTIONS:
         raise Problem("not_found", f"there is no action {action}; known are {', '.join(ACTIONS)}")
-    is_process = action in processes.OPERATIONS
-    operation = (
-        partial(processes.act, action, node) if is_process else partial(connections().call, node, action)
-    )
+    operation: Callable[[], Awaitable[Any]]
+    if action in processes.OPERATIONS:
+        operation = partial(processes.act, action, node)
+    else:
+        operation = partial(connections().call, node, action)
     await _run_logged(actor, action, {"node": node}, operation, scenario)
     if action in ("kill", "restart"):
         faults.forget_links(node)
@@ -81,7 +82,8 @@ async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> 
     """
     links = [{"source": link.source, "target": link.target, **link.fault.arguments()} for link in wanted]
     await _run_logged(actor, "link", {"links": links}, partial(_set_links, wanted), scenario)
-    return f"{'; '.join(link.sentence() for link in wanted)}.".capitalize()
+    description = "; ".join(link.sentence() for link in wanted)
+    return f"{description}.".capitalize()
 
 
 async def _set_links(wanted: list[FaultyLink]) -> None:
@@ -92,12 +94,12 @@ async def _set_links(wanted: list[FaultyLink]) -> None:
 
 
 def _link_event(link: FaultyLink) -> dict[str, Any]:
-    ends = {"a": link.source, "b": link.target}
+    endpoints = {"a": link.source, "b": link.target}
     if link.works:
-        return {"k": "link.heal", **ends}
+        return {"k": "link.heal", **endpoints}
     fault = link.fault
     loss = 1.0 if fault.cut else fault.loss
-    return {"k": "link.cut", **ends, "delay": fault.delay_ms, "loss": loss, "what": str(fault)}
+    return {"k": "link.cut", **endpoints, "delay": fault.delay_ms, "loss": loss, "what": str(fault)}
 
 
 async def heal(actor: str, scenario: str = "") -> str:
@@ -113,13 +115,13 @@ async def heal(actor: str, scenario: str = "") -> str:
 
 async def _heal() -> None:
     work: list[Awaitable[Any]] = []
-    faulty = {link.source for link in faults.links()}
+    with_link_faults = {link.source for link in faults.links()}
     for node in connections().nodes:
         state = state_of(node)
         if state in ("paused", "killed"):
             work.append(_revive(node, "resume" if state == "paused" else "restart"))
         # Skip a node that is down, unless it has link faults that it could bring back when it reconnects.
-        elif state != "down" or node in faulty:
+        elif state != "down" or node in with_link_faults:
             work.append(_heal_node(node, is_failed=state == "failed"))
     results = await asyncio.gather(*work, return_exceptions=True)
     failures = [str(result) for result in results if isinstance(result, BaseException)]
@@ -132,20 +134,20 @@ async def _revive(node: NodeId, operation: str) -> None:
     if operation in _EVENTS:
         connections().on_event({"k": _EVENTS[operation], "n": node})
     if operation == "restart":
-        _forget_links(node)
+        _report_links_healed(node)
     elif any(link.source == node for link in faults.links()):
         await _heal_node(node, is_failed=False)
 
 
 async def _heal_node(node: NodeId, *, is_failed: bool) -> None:
     await connections().call(node, "heal")
-    _forget_links(node)
+    _report_links_healed(node)
     if is_failed:
         await connections().call(node, "recover")
         connections().nodes[node].status |= {"state": "up"}
 
 
-def _forget_links(node: NodeId) -> None:
+def _report_links_healed(node: NodeId) -> None:
     """Record that the links on which ``node`` sends are healed."""
     healed = [link for link in faults.links() if link.source == node]
     faults.forget_links(node)
@@ -164,8 +166,8 @@ async def reset(actor: str, scenario: str = "") -> str:
     """
     experiments().require_reset()
     await processes.refresh()
-    reported = [int(view.status.get("incarnation") or 0) for view in connections().nodes.values()]
-    incarnation = max(reported, default=0) + 1
+    incarnations = [int(view.status.get("incarnation") or 0) for view in connections().nodes.values()]
+    incarnation = max(incarnations, default=0) + 1
     await _run_logged(actor, "reset", {"incarnation": incarnation}, partial(_reset, incarnation), scenario)
     return f"The bank was reset (incarnation {incarnation})."
 
@@ -212,10 +214,10 @@ async def _run_logged(
 ) -> None:
     """Log an action, carry it out, log its result and show it on pages, even if the browser disconnects."""
     logged_arguments = {**arguments, "scenario": scenario} if scenario else arguments
-    await finish(_act(actor, command, logged_arguments, operation))
+    await finish(_log_and_run(actor, command, logged_arguments, operation))
 
 
-async def _act(
+async def _log_and_run(
     actor: str, command: str, arguments: dict[str, Any], operation: Callable[[], Awaitable[Any]]
 ) -> None:
     # The action's effects are reported while it runs. Its event gets the start time, so that it is listed

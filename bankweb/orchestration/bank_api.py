@@ -28,7 +28,7 @@ class Views(BankView):
     @documented("NEW-VIEWs of every cluster (PrintView)", schemas.ViewsPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The leader changes (NEW-VIEWs) since the last reset, at most 1,000, and each node's state."""
-        read_query(request)
+        read_query(request)  # refuses unknown query parameters
         await processes.refresh()
         rows = await asyncio.gather(*(_cluster_views(cluster) for cluster in topology().clusters))
         return answer(listed(request, list(rows)))
@@ -79,8 +79,9 @@ class Performance(BankView):
                 counters[name] = counters.get(name, 0) + value
         clusters = await asyncio.gather(*(_cluster_latency(cluster) for cluster in topology().clusters))
         silent = [node for node, node_counters in zip(queried, answers, strict=True) if node_counters is None]
-        missing = sorted({*topology().nodes} - {*queried} | {*silent})
-        return answer({"clusters": list(clusters), "counters": counters, "unreachable": missing})
+        not_queried = set(topology().nodes) - set(queried)
+        unreachable = sorted(not_queried | set(silent))
+        return answer({"clusters": list(clusters), "counters": counters, "unreachable": unreachable})
 
 
 class PerformanceReset(BankView):
@@ -125,8 +126,8 @@ class Links(BankView):
                 raise invalid(name, f"there is no node {node}")
         if link.source == link.target:
             raise invalid("to", "must differ from `from`")
-        wanted = directions(link.source, link.target, link.fault(), both=link.both)
-        result = await actions.set_link(actor_of(request), wanted, actions.scenario_of(request))
+        links = directions(link.source, link.target, link.fault(), both=link.both)
+        result = await actions.set_link(actor_of(request), links, actions.scenario_of(request))
         return answer({"result": result})
 
 

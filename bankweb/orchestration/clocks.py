@@ -65,8 +65,9 @@ class Clocks:
             if readings:
                 readings.popleft()
             return
-        half_us = (answered_us - sent_us + 1) // 2
-        readings.append(Reading(body["wall_us"] - (sent_us + half_us), half_us))
+        half_round_trip_us = (answered_us - sent_us + 1) // 2
+        midpoint_us = sent_us + half_round_trip_us
+        readings.append(Reading(offset_us=body["wall_us"] - midpoint_us, within_us=half_round_trip_us))
 
     async def begin(self) -> None:
         """Request the time of every node repeatedly until :meth:`close`."""

@@ -23,7 +23,7 @@ from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, W
 _log = logging.getLogger(__name__)
 
 CLOSE_MALFORMED: Final = 4400
-CLOSE_HELLO: Final = 4401
+CLOSE_BAD_HELLO: Final = 4401
 CLOSE_TOO_LARGE: Final = 1009
 HELLO_WITHIN_S: Final = 5.0
 
@@ -35,28 +35,28 @@ class WorkerConsumer(BusySocket):
         super().__init__(*args, **kwargs)
         self._connection: Connection | None = None
         self._hello_timer: asyncio.TimerHandle | None = None
-        self._open = False
+        self._is_open = False
 
     async def connect(self) -> None:
         headers = dict(self.scope["headers"])
-        refusal = _refusal(headers)
+        refusal = _handshake_refusal(headers)
         if refusal:
             _log.warning("a worker's connection from %s is refused: %s", self.scope.get("client"), refusal)
             await self.close()
             return
         await self.accept()
-        self._open = True
+        self._is_open = True
         loop = asyncio.get_running_loop()
         self._hello_timer = loop.call_later(
             HELLO_WITHIN_S, lambda: loop.create_task(self._on_hello_timeout())
         )
 
     async def _on_hello_timeout(self) -> None:
-        if self._connection is None and self._open:
-            await self._refuse(CLOSE_HELLO, "no hello came")
+        if self._connection is None and self._is_open:
+            await self._refuse(CLOSE_BAD_HELLO, "no hello came")
 
     async def disconnect(self, code: int) -> None:
-        self._open = False
+        self._is_open = False
         if self._hello_timer is not None:
             self._hello_timer.cancel()
         if self._connection is not None:
@@ -65,7 +65,7 @@ class WorkerConsumer(BusySocket):
         raise StopConsumer
 
     async def receive(self, text_data: str | None = None, bytes_data: bytes | None = None) -> None:
-        if not self._open:
+        if not self._is_open:
             return
         if bytes_data is None:
             await self._refuse(CLOSE_MALFORMED, "text instead of a binary frame")
@@ -80,7 +80,7 @@ class WorkerConsumer(BusySocket):
             return
         for message in messages:
             if self._connection is None:
-                if not await self._hello(message):
+                if not await self._accept_hello(message):
                     return
                 continue
             self._connection.incarnation = incarnation
@@ -88,9 +88,9 @@ class WorkerConsumer(BusySocket):
                 await self._refuse(CLOSE_MALFORMED, f"{type(message).__name__} is not a worker's message")
                 return
 
-    async def _hello(self, message: Any) -> bool:
+    async def _accept_hello(self, message: Any) -> bool:
         if not isinstance(message, Hello):
-            await self._refuse(CLOSE_HELLO, f"{type(message).__name__} came before a hello")
+            await self._refuse(CLOSE_BAD_HELLO, f"{type(message).__name__} came before a hello")
             return False
         if (
             message.version != PROTOCOL_VERSION
@@ -98,39 +98,39 @@ class WorkerConsumer(BusySocket):
             or message.node not in connections().nodes
         ):
             hello = f"version {message.version}, role {message.role!r}, node {message.node}"
-            await self._refuse(CLOSE_HELLO, f"the hello is not acceptable ({hello})")
+            await self._refuse(CLOSE_BAD_HELLO, f"the hello is not acceptable ({hello})")
             return False
         # ``life`` is the node's generation number, which increases when a lost machine is replaced.
         life = message.place.life if message.place is not None else 0
         view = connections().nodes[message.node]
         if life < view.life:
-            await self._refuse(CLOSE_HELLO, "the node was replaced: another process has its id now")
+            await self._refuse(CLOSE_BAD_HELLO, "the node was replaced: another process has its id now")
             return False
         view.life, view.feature_level = life, message.feature_level
-        welcome = Welcome(PROTOCOL_VERSION, 0, 0, message.incarnation)
-        await self._send(codec.frame(message.incarnation, [codec.encode(welcome)], 1))
-        self._connection = Connection(message.node, message.incarnation, self._send, self._end)
+        welcome = Welcome(PROTOCOL_VERSION, node=0, cluster=0, incarnation=message.incarnation)
+        await self._send(codec.frame(message.incarnation, [codec.encode(welcome)], count=1))
+        self._connection = Connection(message.node, message.incarnation, self._send, self._close_if_open)
         connections().attach(self._connection)
         return True
 
     async def _send(self, frame: bytes) -> None:
-        if self._open:
+        if self._is_open:
             await self.send(bytes_data=frame)
 
-    async def _end(self, code: int) -> None:
-        if self._open:
-            self._open = False
+    async def _close_if_open(self, code: int) -> None:
+        if self._is_open:
+            self._is_open = False
             await self.close(code)
 
     async def _refuse(self, code: int, why: str) -> None:
         connections().bad_frames += 1
         node = self._connection.node if self._connection else "unknown"
         _log.warning("control connection of node %s closed with %d: %s", node, code, why)
-        self._open = False
+        self._is_open = False
         await self.close(code)
 
 
-def _refusal(headers: dict[bytes, bytes]) -> str:
+def _handshake_refusal(headers: dict[bytes, bytes]) -> str:
     """Why a handshake is refused; "" if it is accepted."""
     if b"origin" in headers:
         return "it carries an Origin header, as only browsers do"

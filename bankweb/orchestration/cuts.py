@@ -18,7 +18,7 @@ from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
 CALLERS_MAX: Final = 20
 """Maximum number of waiting callers. Cuts are made one at a time, since a node keeps only its latest cut."""
 
-_callers = 0
+_waiting_callers = 0
 
 
 async def take(*, accounts: bool) -> BankCut:
@@ -27,20 +27,20 @@ async def take(*, accounts: bool) -> BankCut:
     Raises:
         Problem: a cluster cannot make it, or too many callers wait (503).
     """
-    global _callers  # noqa: PLW0603  (one per process)
-    if _callers >= CALLERS_MAX:
+    global _waiting_callers  # noqa: PLW0603  (one per process)
+    if _waiting_callers >= CALLERS_MAX:
         raise Problem("overloaded", f"{CALLERS_MAX} audits wait for their turn")
-    _callers += 1
+    _waiting_callers += 1
     try:
         async with connections().cutting:
-            return await take_cut(topology(), connections().ask, _nodes, accounts=accounts)
+            return await take_cut(topology(), connections().ask, _reachable_nodes, accounts=accounts)
     except CutError as error:
         raise Problem("unavailable", str(error)) from None
     finally:
-        _callers -= 1
+        _waiting_callers -= 1
 
 
-def _nodes(cluster: Cluster) -> list[NodeId]:
+def _reachable_nodes(cluster: Cluster) -> list[NodeId]:
     """The reachable nodes of a cluster, leader first. Failed nodes are left out: they would miss the cut."""
     row = cluster_row(cluster)
     reachable = [node for node in row["nodes"] if node["connected"] and node["state"] == "up"]

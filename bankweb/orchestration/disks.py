@@ -25,7 +25,7 @@ from consensus.protocol.types import NodeId
 
 CHECK: Final = "disks have room"
 """The name of the check on live pages; its detail has one sentence per line."""
-ROOM_BYTES: Final = 1 << 20
+FREE_BYTES_MIN: Final = 1 << 20
 """The minimum free space; with less, the site's database soon cannot write."""
 _SITE: Final = 0
 """The pseudo node id of the site."""
@@ -60,7 +60,7 @@ class Watch:
     async def look(self) -> dict[str, Any] | None:
         """A ``check`` event after a change, else None."""
         await processes.refresh()
-        text = "\n".join(problem.text for problem in troubles())
+        text = "\n".join(trouble.text for trouble in troubles())
         if text == self._reported:
             return None
         self._reported = text
@@ -74,19 +74,20 @@ def _find_troubles() -> Iterator[Trouble]:
     for process, folder in folders.items():
         if process == _SITE or folder.is_dir():
             by_disk.setdefault(folder.stat().st_dev, []).append(process)
-    for on_disk in by_disk.values():
-        folder = folders[on_disk[0]]
+    for processes_on_disk in by_disk.values():
+        folder = folders[processes_on_disk[0]]
         free = _free(folder)
-        exited = [process for process in on_disk if processes.disk_failure(process)]
+        exited = [process for process in processes_on_disk if processes.disk_failure(process)]
         # A running node has preallocated its journal segment. One that has exited needs room for a new one.
-        needed = ROOM_BYTES + topology().limits.segment_bytes
-        if free < (needed if exited else ROOM_BYTES):
-            who = _names(on_disk if free < ROOM_BYTES else exited)
+        needed = FREE_BYTES_MIN + topology().limits.segment_bytes
+        is_full = free < FREE_BYTES_MIN
+        if is_full or (exited and free < needed):
+            who = _process_names(processes_on_disk if is_full else exited)
             text = (
                 f"The disk of {folder} is full: there is no room for {who}. "
                 f"Free {needed / 2**20:.0f} MiB or more there; the bank then continues by itself."
             )
-            stops_site = _SITE in on_disk and free < ROOM_BYTES and connection.vendor == "sqlite"
+            stops_site = _SITE in processes_on_disk and is_full and connection.vendor == "sqlite"
             yield Trouble(who, text, stops_site)
             continue
         for node in exited:
@@ -99,11 +100,15 @@ def _find_troubles() -> Iterator[Trouble]:
 def _free(folder: Path) -> int:
     """The bytes that this user can still write."""
     stats = os.statvfs(folder)
-    return (stats.f_bfree if os.geteuid() == 0 else stats.f_bavail) * stats.f_frsize
+    is_root = os.geteuid() == 0  # root may also use the reserved blocks
+    free_blocks = stats.f_bfree if is_root else stats.f_bavail
+    return free_blocks * stats.f_frsize
 
 
-def _names(process_ids: list[NodeId]) -> str:
+def _process_names(process_ids: list[NodeId]) -> str:
     nodes = [str(node) for node in process_ids if node != _SITE]
     parts = ["the site"] if _SITE in process_ids else []
-    parts += [f"node{'s' if len(nodes) > 1 else ''} {', '.join(nodes)}"] if nodes else []
+    if nodes:
+        noun = "nodes" if len(nodes) > 1 else "node"
+        parts.append(f"{noun} {', '.join(nodes)}")
     return " and ".join(parts)

@@ -88,8 +88,8 @@ class Experiments:
         """
         for holder in self.holders:
             if holder.what != SCENARIO or holder in self._started_scenarios:
-                where = f"cancel it ({holder.path}) or wait until it is over, then reset"
-                raise Problem("conflict", f"{holder.title} uses the live bank; {where}")
+                advice = f"cancel it ({holder.path}) or wait until it is over, then reset"
+                raise Problem("conflict", f"{holder.title} uses the live bank; {advice}")
 
     def goes_on(self, experiment: Experiment) -> None:
         """Mark that the first step of a scenario has begun, so that later resets are refused."""
@@ -101,15 +101,16 @@ class Experiments:
             return
         if not self._waiting and self._try_reserve(wanted) is None:
             return
-        entry: tuple[Experiment, asyncio.Future[None]] = (wanted, asyncio.get_running_loop().create_future())
+        granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        entry = (wanted, granted)
         self._waiting.append(entry)
-        self._start_waiting()
+        self._start_queued()
         try:
-            await entry[1]
+            await granted
         except asyncio.CancelledError:
             if entry in self._waiting:
                 self._waiting.remove(entry)
-                self._start_waiting()
+                self._start_queued()
             else:
                 self.give(wanted)
             raise
@@ -128,20 +129,20 @@ class Experiments:
         if experiment in self.holders:
             self.holders.remove(experiment)
             self._started_scenarios.discard(experiment)
-            if claimed := self._claims.pop(experiment, None):
-                claimed.release()
+            if lock := self._claims.pop(experiment, None):
+                lock.release()
             _emit_event("end", experiment)
-            self._start_waiting()
+            self._start_queued()
 
     def _try_reserve(self, wanted: Experiment) -> Experiment | None:
         """Reserve the bank and return None, or return the experiment that prevents that."""
-        blocker = self.hindrance(wanted) or self._claim(wanted)
+        blocker = self.hindrance(wanted) or self._take_lock(wanted)
         if blocker is None:
             self.holders.append(wanted)
             _emit_event("begin", wanted)
         return blocker
 
-    def _claim(self, wanted: Experiment) -> Experiment | None:
+    def _take_lock(self, wanted: Experiment) -> Experiment | None:
         """Take the lock shared with command-line experiments and return None, or return its holder."""
         try:
             result = claim(Path(settings.BANK_DATA), wanted._asdict())
@@ -153,11 +154,11 @@ class Experiments:
             return None
         return Experiment(result["what"], result["title"], result["path"])
 
-    def _start_waiting(self) -> None:
+    def _start_queued(self) -> None:
         """Start the first waiting experiment, and further ones that can share the bank with it."""
         while self._waiting:
             wanted, granted = self._waiting[0]
-            if granted.done():
+            if granted.done():  # its waiter was cancelled
                 self._waiting.pop(0)
                 continue
             if self._try_reserve(wanted) is not None:
@@ -170,7 +171,7 @@ class Experiments:
         """Poll again later, since commands do not notify the site when they exit."""
         if self._poll is not None:
             self._poll.cancel()
-        self._poll = asyncio.get_running_loop().call_later(POLL_S, self._start_waiting)
+        self._poll = asyncio.get_running_loop().call_later(POLL_S, self._start_queued)
 
     def row(self) -> dict[str, Any]:
         """The running and waiting experiments, for REST and pages."""

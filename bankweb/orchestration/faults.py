@@ -19,6 +19,7 @@ class FaultyLink(NamedTuple):
 
     @property
     def works(self) -> bool:
+        """Whether the link is healthy: an empty ``LinkFault`` means no fault."""
         return self.fault == LinkFault()
 
     def sentence(self) -> str:
@@ -39,8 +40,9 @@ def note_link(link: FaultyLink) -> None:
 
 def forget_links(node: NodeId | None = None) -> None:
     """Delete the faults on the outgoing links of ``node``, or on all links."""
-    for key in [key for key in _links if node is None or key[0] == node]:
-        del _links[key]
+    for source, target in list(_links):
+        if node is None or source == node:
+            del _links[source, target]
 
 
 def links() -> list[FaultyLink]:

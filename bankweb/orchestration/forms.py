@@ -24,6 +24,7 @@ class LinkForm(forms.Form):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         for argument in LINK_ARGUMENTS:
+            # An argument without an upper bound (``most``) is a flag.
             self.fields[argument.name] = (
                 forms.BooleanField(required=False)
                 if argument.most is None
@@ -42,10 +43,12 @@ class LinkForm(forms.Form):
     def links(self) -> list[FaultyLink]:
         """The links of the (valid) form, one for each direction."""
         values = self.cleaned_data
-        values_set = {
+        fault_arguments = {
             argument.name: values[argument.name] for argument in LINK_ARGUMENTS if values[argument.name]
         }
-        return directions(values["source"], values["target"], LinkFault(**values_set), both=values["both"])
+        return directions(
+            values["source"], values["target"], LinkFault(**fault_arguments), both=values["both"]
+        )
 
 
 def directions(source: int, target: int, fault: LinkFault, *, both: bool) -> list[FaultyLink]:

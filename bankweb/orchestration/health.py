@@ -40,7 +40,7 @@ class Live(BankView):
     @documented("Is the site alive?", schemas.Health)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Open to every visitor; checks only the site's process."""
-        read_query(request)
+        read_query(request)  # refuses unknown query parameters
         return answer({"status": "ok"})
 
 
@@ -64,14 +64,14 @@ class Ready(BankView):
         await processes.refresh()
         troubles = disks.troubles()
         disk_texts = [
-            problem.text if actor_of(request) else f"no room for {problem.who}" for problem in troubles
+            trouble.text if actor_of(request) else f"no room for {trouble.who}" for trouble in troubles
         ]
         rows = cluster_rows()
         clusters = [
             {
                 "cluster": row["id"],
                 "leader": row["leader"],
-                "up": sum(n["state"] == "up" for n in row["nodes"]),
+                "up": sum(node["state"] == "up" for node in row["nodes"]),
             }
             for row in rows
         ]
@@ -81,7 +81,8 @@ class Ready(BankView):
             if not row["leader"] or summary["up"] < majority(len(row["nodes"]))
         ]
         details = [f"no leader with a majority in cluster {', '.join(not_ready)}"] if not_ready else []
-        details += ["the disk of the site is full"] if any(problem.stops_site for problem in troubles) else []
+        if any(trouble.stops_site for trouble in troubles):
+            details.append("the disk of the site is full")
         if details:
             extra = {"clusters": clusters, "disks": disk_texts}
             raise Problem("unavailable", "; ".join(details), extra=extra)
@@ -138,8 +139,8 @@ def _counters(rows: dict[int, dict[str, Any]]) -> Iterator[Metric]:
         {name for view in connections().nodes.values() for name in view.status.get("counters") or {}}
     )
     for name in names:
-        label = name.removesuffix("_total")
-        counter = CounterMetricFamily(f"bank_{label}", f"{name} of the node.", labels=("node", "cluster"))
+        base_name = name.removesuffix("_total")
+        counter = CounterMetricFamily(f"bank_{base_name}", f"{name} of the node.", labels=("node", "cluster"))
         for node, view in connections().nodes.items():
             value = (view.status.get("counters") or {}).get(name)
             if isinstance(value, int | float):

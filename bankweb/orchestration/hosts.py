@@ -51,10 +51,13 @@ def older_nodes() -> list[NodeId]:
 
 def topology_conflict() -> str:
     """What to do if the site and a node have different numbers of clusters; "" if all agree."""
-    site_count = len(topology().clusters)
-    counts = {node: view.status.get("clusters", site_count) for node, view in connections().nodes.items()}
-    if max(counts.values()) > site_count:
+    site_clusters = len(topology().clusters)
+    cluster_counts = {
+        node: view.status.get("clusters", site_clusters) for node, view in connections().nodes.items()
+    }
+    if max(cluster_counts.values()) > site_clusters:
         return "a cluster was added that this site lacks; restart the site with the new topology file"
-    if behind := ", ".join(f"n{node}" for node, count in counts.items() if count < site_count):
-        return f"a cluster is missing in the topology of {behind}; copy the new file there and run rollout"
+    outdated = ", ".join(f"n{node}" for node, count in cluster_counts.items() if count < site_clusters)
+    if outdated:
+        return f"a cluster is missing in the topology of {outdated}; copy the new file there and run rollout"
     return ""

@@ -52,7 +52,7 @@ class Pulse:
     """Tracks when one node last reported. All times come from the same :class:`Listening`."""
 
     def __init__(self) -> None:
-        self._last_s = 0.0
+        self._last_report_s = 0.0
         self._slow_at_s = -CALM_S
         """When the node was last slow."""
 
@@ -61,18 +61,19 @@ class Pulse:
 
         If it arrives later than ``silent_s`` but within :data:`SLOW_NODE_TIMEOUT_S`, the node counts as slow.
         """
-        if silent_s < now_s - self._last_s <= SLOW_NODE_TIMEOUT_S:
+        if silent_s < now_s - self._last_report_s <= SLOW_NODE_TIMEOUT_S:
             self._slow_at_s = now_s
-        self._last_s = now_s
+        self._last_report_s = now_s
 
     def rest(self, now_s: float) -> None:
         """Reset the timeout, since the node's process is paused or stopped on purpose."""
-        self._last_s = now_s
+        self._last_report_s = now_s
 
     def is_silent(self, now_s: float, silent_s: float = SILENT_S) -> bool:
         """Whether the node counts as down.
 
         ``silent_s`` is the timeout for a node that was not slow recently.
         """
-        timeout_s = SLOW_NODE_TIMEOUT_S if now_s - self._slow_at_s < CALM_S else silent_s
-        return now_s - self._last_s > timeout_s
+        was_slow_recently = now_s - self._slow_at_s < CALM_S
+        timeout_s = SLOW_NODE_TIMEOUT_S if was_slow_recently else silent_s
+        return now_s - self._last_report_s > timeout_s

@@ -73,25 +73,25 @@ class Command(BaseCommand):
     async def _run(self, options: dict[str, Any]) -> None:
         """Start the bank, print its URL, wait for a signal, and stop the bank."""
         supervisor, site_url = self._make(options)
-        stopped = asyncio.Event()
+        stop_requested = asyncio.Event()
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            loop.add_signal_handler(number, stopped.set)
-        stopping = asyncio.create_task(stopped.wait())
+        for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            loop.add_signal_handler(signal_number, stop_requested.set)
+        waiting_for_stop = asyncio.create_task(stop_requested.wait())
         starting = asyncio.create_task(supervisor.start())
-        await asyncio.wait({starting, stopping}, return_when=asyncio.FIRST_COMPLETED)
-        stopping.cancel()
+        await asyncio.wait({starting, waiting_for_stop}, return_when=asyncio.FIRST_COMPLETED)
+        waiting_for_stop.cancel()
         if not starting.done():
             starting.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await starting
             return
-        starting.result()
+        starting.result()  # raises if the start failed
         folder = supervisor.bank.folder
         try:
             url = f"{site_url}/?token={os.environ.get('PAXOS_BANK_TOKEN') or folder.secret('token')}"
-            self._announce(supervisor.bank.topology, folder, url, open_it=not options["no_open"])
-            await stopped.wait()
+            self._announce(supervisor.bank.topology, folder, url, open_browser=not options["no_open"])
+            await stop_requested.wait()
             self._report("stopping")
         finally:
             folder.url_path.unlink(missing_ok=True)
@@ -102,9 +102,9 @@ class Command(BaseCommand):
         """The supervisor, not started, and the URL of its site."""
         host, port = options["host"], options["port"]
         folder = DataFolder(options["data_dir"])
-        running = folder.running_pid()
-        if running is not None:
-            raise StartError(f"the bank in {folder.path} is running already (process {running})")
+        running_pid = folder.running_pid()
+        if running_pid is not None:
+            raise StartError(f"the bank in {folder.path} is running already (process {running_pid})")
         sizes = choice.Sizes(*(options[name] for name in choice.Sizes._fields))
         topology = choice.choose(folder, options["config"], sizes, self._report)
         for warning in topology_file.warnings(topology):
@@ -117,15 +117,15 @@ class Command(BaseCommand):
         )
         for warning in capacity.warnings(len(bank.local_nodes()), capacity.this_machine()):
             self._report(f"warning: {warning}")
-        return self._supervisor(bank, options, connect_host), f"http://{authority}"
+        return self._create_supervisor(bank, options, connect_host), f"http://{authority}"
 
-    def _supervisor(self, bank: LocalBank, options: dict[str, Any], connect_host: str) -> Supervisor:
+    def _create_supervisor(self, bank: LocalBank, options: dict[str, Any], connect_host: str) -> Supervisor:
         # "fresh" means on, unless a user has switched the background traffic off before.
         ambient = {None: "fresh", True: "on", False: "off"}[options["ambient"]]
         site = _site(bank.folder, options["host"], options["port"], connect_host, ambient)
         return Supervisor(bank, site, report=self._report)
 
-    def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_it: bool) -> None:
+    def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_browser: bool) -> None:
         """Print the site's URL and open it. If a file cannot be written now, the bank keeps running."""
         try:
             write_durably(folder.url_path, f"{url}\n", mode=0o600)
@@ -140,7 +140,7 @@ class Command(BaseCommand):
         has_display = (
             os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY") or sys.platform == "darwin"
         )
-        if open_it and has_display and sys.stdout.isatty():
+        if open_browser and has_display and sys.stdout.isatty():
             try:
                 browser.open_privately(url, folder.path / BROWSER_PAGE)
             except OSError as error:
@@ -176,15 +176,16 @@ def _site(folder: DataFolder, host: str, port: int, connect_host: str, ambient: 
         "PAXOS_BANK_TOPOLOGY": str(folder.topology_path),
         "DJANGO_SETTINGS_MODULE": os.environ.get("DJANGO_SETTINGS_MODULE", "bankweb.settings.local"),
     }
-    if ambient != "fresh":
+    if ambient == "fresh":  # no option was given, so an inherited value takes precedence
+        environment.setdefault("PAXOS_BANK_AMBIENT", ambient)
+    else:
         environment["PAXOS_BANK_AMBIENT"] = ambient
-    environment.setdefault("PAXOS_BANK_AMBIENT", ambient)
     environment["PAXOS_BANK_HOSTS"] = ",".join(
         _allowed_hosts(host, connect_host, os.environ.get("PAXOS_BANK_HOSTS", ""))
     )
 
     async def answers() -> bool:
-        return await _answers(connect_host, port)
+        return await _site_answers(connect_host, port)
 
     return Site(
         command=[sys.executable, "manage.py", "runsite", "--host", host, "--port", str(port)],
@@ -198,18 +199,19 @@ def _allowed_hosts(host: str, connect_host: str, given: str) -> list[str]:
     names = ["localhost", "127.0.0.1", "[::1]"]
     if given:
         names += [name for name in given.split(",") if name not in names]
-        host = connect_host
+        host = connect_host  # so that a wildcard address does not add this machine's names below
     if host in _WILDCARDS:
         hostname = socket.gethostname()
         names.append(hostname)
         with contextlib.suppress(OSError):
-            names += sorted({str(info[4][0]) for info in socket.getaddrinfo(hostname, None, socket.AF_INET)})
+            entries = socket.getaddrinfo(hostname, None, socket.AF_INET)
+            names += sorted({str(socket_address[0]) for *_, socket_address in entries})
     elif host not in names:
         names.append(f"[{host}]" if ":" in host else host)
     return names
 
 
-async def _answers(host: str, port: int) -> bool:
+async def _site_answers(host: str, port: int) -> bool:
     """Whether the site answers requests, even if only to refuse this host name."""
     request = f"GET {HEALTH_PATH} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
     try:

@@ -23,9 +23,12 @@ from bankweb.database_errors import described
 from consensus.net import descriptors
 from consensus.net.tls import CERTIFICATE_FILE, KEY_FILE
 
-_TLS: Final = os.environ.get("PAXOS_BANK_TLS", "")
+_TLS_FOLDER: Final = os.environ.get("PAXOS_BANK_TLS", "")
 
-with lazy_imports.without(*(() if _TLS else ("OpenSSL",))):
+# Without TLS, hide OpenSSL from Daphne, which would import it needlessly.
+_UNNEEDED_PACKAGES: Final = () if _TLS_FOLDER else ("OpenSSL",)
+
+with lazy_imports.without(*_UNNEEDED_PACKAGES):
     from daphne.cli import CommandLineInterface
 
 
@@ -63,14 +66,17 @@ class Command(BaseCommand):
             if not is_migrated():
                 call_command("migrate", interactive=False, verbosity=0)
         except DatabaseError as error:
-            # runbank restarts the site after this exit status, since the database may only be restarting.
+            # The database may only be restarting. CommandError exits with status 1, after which runbank
+            # starts the site again.
             raise CommandError(f"the site's database failed: {described(error)} ({error})") from error
         connections.close_all()
-        address = ["-b", options["host"], "-p", str(options["port"])]
-        if _TLS:
-            address = ["-e", _tls_endpoint(Path(_TLS), options["host"], options["port"])]
-        served = [*address, "-v", "0", "--websocket_timeout", "-1"]
-        CommandLineInterface().run([*served, "bankweb.asgi:application"])
+        if _TLS_FOLDER:
+            address = ["-e", _tls_endpoint(Path(_TLS_FOLDER), options["host"], options["port"])]
+        else:
+            address = ["-b", options["host"], "-p", str(options["port"])]
+        # No access log, and no limit on the lifetime of a websocket.
+        daphne_options = [*address, "-v", "0", "--websocket_timeout", "-1"]
+        CommandLineInterface().run([*daphne_options, "bankweb.asgi:application"])
 
 
 def _check_deployment() -> None:

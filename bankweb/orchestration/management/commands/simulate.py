@@ -46,9 +46,9 @@ class Command(BaseCommand):
     requires_system_checks: ClassVar[list[str]] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
-        which = parser.add_mutually_exclusive_group()
-        which.add_argument("--seed", type=int, help="one seed")
-        which.add_argument("--seeds", type=seed_range, help="seeds A..B (1)")
+        what_to_run = parser.add_mutually_exclusive_group()
+        what_to_run.add_argument("--seed", type=int, help="one seed")
+        what_to_run.add_argument("--seeds", type=seed_range, help="seeds A..B (1)")
         parser.add_argument("--steps", type=int, help=f"minimum number of replica steps in a run ({STEPS})")
         parser.add_argument(
             "--schedule",
@@ -61,7 +61,7 @@ class Command(BaseCommand):
         parser.add_argument(
             "--scenario", choices=SCENARIOS, help="runs with one kind of fault instead of mixed ones"
         )
-        which.add_argument(
+        what_to_run.add_argument(
             "--exhaustive",
             choices=(*exhaustive.SCOPES, TWO_CLUSTERS, "all"),
             help="search every interleaving of a small cluster, without seeds",
@@ -95,7 +95,8 @@ class Command(BaseCommand):
         steps = STEPS if steps is None else steps
         if steps < 1:
             self._exit_with_usage_error("--steps has to be at least 1")
-        seeds = (options["seeds"] or range(1, 2)) if seed is None else range(seed, seed + 1)
+        given_seeds = options["seeds"] if seed is None else range(seed, seed + 1)
+        seeds = given_seeds or range(1, 2)  # by default, only seed 1
         if options["trace"] is not None:
             if len(seeds) != 1:
                 self._exit_with_usage_error("--trace: works with one seed only; give --seed")
@@ -108,17 +109,18 @@ class Command(BaseCommand):
         for run in run_seeds(seeds, steps, schedule, options["jobs"], scenario, partial(switched_off, rule)):
             runs.append(run)
             if options["progress"]:
-                self._report(run, len(runs), len(seeds))
+                self._write_json_progress(run, len(runs), len(seeds))
             else:
-                self._write_progress(run, len(runs), len(seeds))
+                self._write_text_progress(run, len(runs), len(seeds))
         document = report(runs)
-        for run, failure in zip([run for run in runs if run.failure], document["failures"], strict=True):
+        runs_with_failure = [run for run in runs if run.failure]
+        for run, failure in zip(runs_with_failure, document["failures"], strict=True):
             assert run.failure is not None
             failure["page"] = self._store_failure(failed_run(run.failure, rule))
         if options["json"]:
             self.stdout.write(json.dumps(document, indent=1))
         else:
-            self._print(document)
+            self._print_report(document)
         if document["failures"]:
             sys.exit(EXIT_FAILED)
 
@@ -136,22 +138,26 @@ class Command(BaseCommand):
         for scope in names:
             with switched_off(rule):
                 search = search_of(scope, self._print_search_progress)
-                found = search.run()
-            failed = failed or bool(found.violation)
-            step = step_before(search, rule) if found.violation else None
+                result = search.run()
+            failed = failed or bool(result.violation)
+            step = step_before(search, rule) if result.violation else None
             page = ""
             if step is not None:
-                page_query = {"rule": rule} if rule else {"commit": "1"} if step.commit else {}
+                page_query: dict[str, str] = {}
+                if rule:
+                    page_query["rule"] = rule
+                elif step.commit:  # a search of two-phase commit
+                    page_query["commit"] = "1"
                 page = link(page_query | {"search": str(step.searched)}, step.moves, next=step.last)
             if as_json:
-                self.stdout.write(json.dumps(msgspec.to_builtins(found) | ({"page": page} if page else {})))
+                self.stdout.write(json.dumps(msgspec.to_builtins(result) | ({"page": page} if page else {})))
                 continue
             self.stdout.write(
-                f"{scope}: {found.states:,} states, {found.transitions:,} transitions, {found.node_states:,} "
-                f"states of a node, {found.messages:,} messages: "
-                + (f"violated: {found.violation}" if found.violation else "all invariants hold in each")
+                f"{scope}: {result.states:,} states, {result.transitions:,} transitions, "
+                f"{result.node_states:,} states of a node, {result.messages:,} messages: "
+                + (f"violated: {result.violation}" if result.violation else "all invariants hold in each")
             )
-            for line in found.way:
+            for line in result.way:  # the path to the violation
                 self.stdout.write(f"  {line}")
             if step is not None:
                 self.stdout.write(f"a step before it, state {step.hash}: {page}")
@@ -164,22 +170,22 @@ class Command(BaseCommand):
                 f"{so_far.scope}: {so_far.states:,} states, {so_far.transitions:,} transitions so far"
             )
 
-    def _exit_with_usage_error(self, sentence: str) -> None:
-        self.stderr.write(f"simulate: {sentence}")
+    def _exit_with_usage_error(self, message: str) -> None:
+        self.stderr.write(f"simulate: {message}")
         sys.exit(EXIT_USAGE)
 
-    def _write_progress(self, run: Run, done: int, count: int) -> None:
+    def _write_text_progress(self, run: Run, done: int, count: int) -> None:
         if run.failure is not None:
             self.stderr.write(f"seed {run.seed}, step {run.failure.step}: {run.failure.invariant}")
         elif done % 100 == 0 or done == count:
             self.stderr.write(f"{done} of {count} seeds")
 
-    def _report(self, run: Run, done: int, count: int) -> None:
+    def _write_json_progress(self, run: Run, done: int, count: int) -> None:
         progress = {"done": done, "of": count, "seed": run.seed, "failed": run.failure is not None}
         progress["committed"] = run.coverage["committed"]
         self.stderr.write(json.dumps({"progress": progress}))
 
-    def _print(self, document: dict[str, Any]) -> None:
+    def _print_report(self, document: dict[str, Any]) -> None:
         for failure in document["failures"]:
             self.stdout.write(
                 f"seed {failure['seed']} failed in step {failure['step']}: {failure['invariant']}"
@@ -189,16 +195,17 @@ class Command(BaseCommand):
                 self.stdout.write(f"  {fault}")
             if failure["page"]:
                 self.stdout.write(f"  a step before it: {failure['page']}")
-        sums = {"committed": 0, "elections": 0, "crashes": 0}
-        for name in sums:
-            sums[name] = sum(run["coverage"][name] for run in document["runs"])
+        totals = {
+            name: sum(run["coverage"][name] for run in document["runs"])
+            for name in ("committed", "elections", "crashes")
+        }
         faults = sum(sum(run["coverage"]["faults"].values()) for run in document["runs"])
         self.stdout.write(
-            f"{document['passed']} of {document['seeds']} seeds passed: {sums['committed']} transactions "
-            f"committed, {sums['elections']} elections, {sums['crashes']} crashes, {faults} faults, "
+            f"{document['passed']} of {document['seeds']} seeds passed: {totals['committed']} transactions "
+            f"committed, {totals['elections']} elections, {totals['crashes']} crashes, {faults} faults, "
             f"{document['steps_per_second']} steps/s"
         )
         by_nodes = document["steps_per_second_by_nodes"]
         if len(by_nodes) > 1:
-            speeds = ", ".join(f"{nodes}: {pace}" for nodes, pace in by_nodes.items())
+            speeds = ", ".join(f"{nodes}: {speed}" for nodes, speed in by_nodes.items())
             self.stdout.write(f"steps/s by number of nodes: {speeds}")
