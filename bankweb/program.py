@@ -14,14 +14,14 @@ RUN: Final = "run"
 ALIASES: Final = {RUN: "runbank"}
 HIDDEN: Final = frozenset({"runbank", "runsite"})
 """Commands not listed in the help: ``runbank`` appears as ``run``, and ``runsite`` is internal."""
-WITHOUT_APPS: Final = frozenset(
+COMMANDS_WITHOUT_APPS: Final = frozenset(
     (
         *("runbank", "node", "init", "certificates", "site", "units"),
         *("backup", "restore", "replace", "rollout", "grow"),
     )
 )
 """Commands that skip loading Django's apps, which takes longer than the rest of startup."""
-DJANGOS_OPTIONS: Final = frozenset(
+DJANGO_OPTIONS: Final = frozenset(
     ("--version", "--verbosity", "--settings", "--pythonpath", "--traceback", "--no-color", "--force-color")
 )
 """Django's common options, which are hidden from each command's help."""
@@ -41,8 +41,8 @@ def data_folder(arguments: list[str]) -> str:
 def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None) -> None:
     """Run a command. ``arguments`` begin with the name of the program.
 
-    ``run`` is the function that runs the command. The default is Django's command line, or :func:`run_own`
-    for the commands in :data:`WITHOUT_APPS`.
+    ``run`` is the function that runs the command. The default is Django's command line, or
+    :func:`run_bank_command` for the commands in :data:`COMMANDS_WITHOUT_APPS`.
     """
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     folder = data_folder(arguments[1:])
@@ -56,8 +56,8 @@ def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None
 
     keep_exit_statuses()
     if run is None:
-        is_light = WITHOUT_APPS.issuperset(arguments[1:2] or [""])
-        run = run_own if is_light else execute_from_command_line
+        skips_apps = len(arguments) > 1 and arguments[1] in COMMANDS_WITHOUT_APPS
+        run = run_bank_command if skips_apps else execute_from_command_line
     try:
         run(arguments)
     except (ImproperlyConfigured, FolderError) as error:
@@ -75,16 +75,16 @@ def commands() -> dict[str, str]:
     return {name: f"bankweb.{app.name}" for app in apps for name in find_commands(str(app / "management"))}
 
 
-def run_own(arguments: list[str]) -> None:
+def run_bank_command(arguments: list[str]) -> None:
     """Run one of the bank's own commands; its help shows the name that was typed, and its own options."""
     import django
     from django.core.management import load_command_class
 
     name = ALIASES.get(arguments[1], arguments[1])
-    if name not in WITHOUT_APPS:
+    if name not in COMMANDS_WITHOUT_APPS:
         django.setup()
     command = load_command_class(commands()[name], name)
-    command.suppressed_base_arguments = DJANGOS_OPTIONS
+    command.suppressed_base_arguments = DJANGO_OPTIONS
     command.run_from_argv(arguments)
 
 
@@ -92,14 +92,15 @@ def overview() -> str:
     """The commands, a line each."""
     from django.core.management import load_command_class
 
-    rows = {
+    # A command's summary is the first sentence of its help.
+    summaries = {
         name: str(load_command_class(app, name).help).partition(". ")[0].rstrip(".")
         for name, app in sorted(commands().items())
         if name not in HIDDEN
     }
-    rows = {RUN: "Start a bank and its site, and open the browser (the default)", **rows}
-    width = max(map(len, rows))
-    lines = [f"  {name:{width}}  {text}" for name, text in rows.items()]
+    summaries = {RUN: "Start a bank and its site, and open the browser (the default)", **summaries}
+    width = max(map(len, summaries))
+    lines = [f"  {name:{width}}  {text}" for name, text in summaries.items()]
     return "\n".join(
         [
             "usage: paxos-bank [COMMAND] [OPTIONS]",
@@ -130,4 +131,4 @@ def main() -> None:
     if ALIASES.get(arguments[0], arguments[0]) not in commands():
         sys.stderr.write(f"paxos-bank: there is no command {arguments[0]}; paxos-bank --help lists them\n")
         raise SystemExit(2)
-    execute(["paxos-bank", *arguments], run_own)
+    execute(["paxos-bank", *arguments], run_bank_command)

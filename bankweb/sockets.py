@@ -13,16 +13,17 @@ from channels.generic.websocket import AsyncWebsocketConsumer
 
 from consensus.net.framing import binary_header
 
-WRITE: Final = "bank.write"
+WRITE_KEY: Final = "bank.write"
 """The key of :meth:`Outflow.write` in the scope of a websocket under Daphne."""
-_TEXT: Final = b"\x81"
+_TEXT_FRAME_BYTE: Final = b"\x81"
 """First byte of a whole text frame (RFC 6455, 5.2)."""
 
 
 @lru_cache(maxsize=4)
 def text_frame(text: bytes) -> bytes:
     """The websocket frame of ``text``. It is cached, so that a broadcast builds it only once."""
-    return _TEXT + binary_header(len(text))[1:] + text
+    # The header of a text frame differs from that of a binary frame only in its first byte.
+    return _TEXT_FRAME_BYTE + binary_header(len(text))[1:] + text
 
 
 class BusySocket(AsyncWebsocketConsumer):
@@ -40,7 +41,7 @@ class BusySocket(AsyncWebsocketConsumer):
 
     async def send_encoded(self, text: bytes) -> None:
         """Send text in UTF-8. Its frame is made once for all consumers that send the same object."""
-        write = self.scope.get(WRITE)
+        write = self.scope.get(WRITE_KEY)
         if write is None:
             await self.send(text_data=text.decode())
         else:
@@ -70,34 +71,38 @@ class Paced:
         outflow = Outflow(transport)
         # The HTTP channel of the handshake is still registered; the transport takes one producer only.
         transport.unregisterProducer()
-        transport.registerProducer(outflow, True)
+        transport.registerProducer(outflow, streaming=True)
 
-        async def paced(message: dict[str, Any]) -> None:
+        async def paced_send(message: dict[str, Any]) -> None:
             if message["type"] == "websocket.send":
-                await outflow.free.wait()
+                await outflow.writable.wait()
             # Disconnected means that the peer has begun to close. The consumer gets the disconnect next.
             with suppress(Disconnected):
                 await send(message)
 
-        await self._application({**scope, WRITE: outflow.write}, receive, paced)
+        await self._application({**scope, WRITE_KEY: outflow.write}, receive, paced_send)
 
 
 class Outflow:
     """A Twisted push producer (``IPushProducer``), which the transport pauses and resumes."""
 
     def __init__(self, transport: Any) -> None:
-        self.free = asyncio.Event()
-        self.free.set()
+        self.writable = asyncio.Event()
+        self.writable.set()
         self._transport = transport
         # Ask the class: a TLS transport forwards unknown attributes to the TCP transport below it.
-        self._is_plain = hasattr(type(transport), "writeSomeData")
+        self._is_plain_tcp = hasattr(type(transport), "writeSomeData")
 
     async def write(self, frame: bytes) -> None:
         """Send a whole frame once there is room. It is discarded if the connection has closed."""
-        await self.free.wait()
+        await self.writable.wait()
         transport = self._transport
-        if self._is_plain and transport.connected and not (transport.dataBuffer or transport._tempDataBuffer):
-            # Send directly. Twisted would first wait for the socket to be writable, which is slower.
+        if (
+            self._is_plain_tcp
+            and transport.connected
+            and not (transport.dataBuffer or transport._tempDataBuffer)
+        ):
+            # Nothing is buffered, so send directly. Twisted would first poll the socket, which is slower.
             sent = transport.writeSomeData(frame)  # returns an exception if the connection is lost
             if isinstance(sent, int):
                 frame = frame[sent:]
@@ -105,14 +110,14 @@ class Outflow:
             transport.write(frame)
 
     def pauseProducing(self) -> None:
-        self.free.clear()
+        self.writable.clear()
 
     def resumeProducing(self) -> None:
-        self.free.set()
+        self.writable.set()
 
     def stopProducing(self) -> None:
         """The connection has ended: further messages are dropped and must not wait."""
-        self.free.set()
+        self.writable.set()
 
 
 def _transport_of(send: SendMessage) -> Any:

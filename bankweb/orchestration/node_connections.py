@@ -36,7 +36,8 @@ LIVE_HZ: Final = 10.0
 """Reports per second from each node while a live page is open."""
 CLOSE_REPLACED: Final = 4409
 CLOSE_SILENT: Final = 4410
-_ENDED: Final = "its control connection ended"
+"""Websocket close codes: the node has opened a newer connection, or it has stopped reporting."""
+_DEFAULT_DETACH_REASON: Final = "its control connection ended"
 
 Send = Callable[[bytes], Awaitable[None]]
 Close = Callable[[int], Awaitable[None]]
@@ -89,6 +90,7 @@ class NodeView:
         """Monotonic time of the last report, 0 for never."""
         self.reports = 0
         self.dropped = 0
+        """The total number of trace events that the node has left out of its reports."""
         self.pulse = Pulse()
         self.lost = ""
         """Why there is no connection, in words; "" if there never was one."""
@@ -107,8 +109,9 @@ class NodeConnections:
         self.listeners: list[Listener] = []
         self.bad_frames = 0
         self.cutting = asyncio.Lock()
-        """Held while an audit cut is made."""
+        """Held while an audit takes a consistent cut (snapshot) of all clusters."""
         self.listening = Listening()
+        """The clock for silence timeouts. It stops while the event loop is blocked."""
         self._liveness_task: asyncio.Task[None] | None = None
         self._hz = IDLE_HZ
         self._level = 0
@@ -124,16 +127,16 @@ class NodeConnections:
         view.pulse.beat(self.listening.seconds())
         if old is not None:
             old.commands.fail(_not_connected(old.node))
-            self._start(old.close(CLOSE_REPLACED))
+            self._run_in_background(old.close(CLOSE_REPLACED))
         if self._liveness_task is None or self._liveness_task.done():
             self._liveness_task = asyncio.get_running_loop().create_task(
                 self._close_silent_connections(), name="liveness"
             )
         for listener in self.listeners:
             listener.on_connect(connection.node)
-        self._start(self._send_watch(connection.node))
+        self._run_in_background(self._send_watch(connection.node))
 
-    def detach(self, connection: Connection, why: str = _ENDED) -> None:
+    def detach(self, connection: Connection, why: str = _DEFAULT_DETACH_REASON) -> None:
         """Remove a connection that has ended; its pending commands fail."""
         view = self.nodes[connection.node]
         connection.commands.fail(_not_connected(connection.node))
@@ -158,7 +161,7 @@ class NodeConnections:
         """Close silent connections, until no node is connected."""
         while self.connected():
             await asyncio.sleep(LOOK_S)
-            self.listening.look()
+            self.listening.look()  # advances the clock
             silent = [node for node in self.connected() if not self.is_up(node)]
             if silent:
                 await processes.refresh()
@@ -168,13 +171,13 @@ class NodeConnections:
     def _close_if_silent(self, node: NodeId) -> None:
         view = self.nodes[node]
         if processes.state(node) == "paused":
-            view.pulse.rest(self.listening.seconds())
+            view.pulse.rest(self.listening.seconds())  # silent on purpose: restart its timeout
         elif view.connection is not None and not self.is_up(node):
             connection = view.connection
             age = "" if view.age_s is None else f" for {view.age_s:.0f} s"
             _log.warning("node %d is silent%s; its connection is closed", node, age)
             self.detach(connection, f"nothing has come from it{age}")
-            self._start(connection.close(CLOSE_SILENT))
+            self._run_in_background(connection.close(CLOSE_SILENT))
 
     def received(self, connection: Connection, message: Any) -> bool:
         """Handle a message of a node; False if nodes do not send messages of this type."""
@@ -214,7 +217,7 @@ class NodeConnections:
             raise Problem("overloaded", f"{OUTSTANDING_MAX} commands to node {node} wait for an answer")
 
         async def send(command: bytes) -> None:
-            await connection.send(codec.frame(0, [command], 1))
+            await connection.send(codec.frame(incarnation=0, encoded=[command], count=1))
 
         try:
             async with asyncio.timeout(deadline_s):
@@ -240,7 +243,7 @@ class NodeConnections:
             return
         self._hz, self._level = hz, level
         for node in self.connected():
-            self._start(self._send_watch(node))
+            self._run_in_background(self._send_watch(node))
 
     async def _send_watch(self, node: NodeId) -> None:
         try:
@@ -254,7 +257,7 @@ class NodeConnections:
         for listener in self.listeners:
             listener.on_event(event)
 
-    def _start(self, work: Any) -> None:
+    def _run_in_background(self, work: Any) -> None:
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

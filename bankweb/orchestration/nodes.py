@@ -42,7 +42,7 @@ from consensus.protocol.faults import BY_HAND, FAULTS, NODE, PROCESS
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId
 
-_NUMBERS: Final = (
+_INTEGER_FIELDS: Final = (
     "leader",
     "watermark",
     "applied",
@@ -62,7 +62,8 @@ ACTIONS: Final = tuple(
     if BY_HAND in fault.where and fault.hits in (PROCESS, NODE)
     for action in (fault.name, fault.ended_by)
 )
-_ACTIONS_IN: Final[dict[str, tuple[str, ...]]] = {
+"""The faults that a user can inject into a node or its process, each followed by the action that ends it."""
+_ACTIONS_BY_STATE: Final[dict[str, tuple[str, ...]]] = {
     "up": ("fail", "kill", "restart", "pause"),
     "failed": ("recover", "kill", "restart"),
     "paused": ("kill", "restart", "resume"),
@@ -99,10 +100,10 @@ def node_row(node: NodeId) -> dict[str, Any]:
         "state": state,
         "role": "" if state in ("down", "killed") else str(view.status.get("role", "")),
         "ballot": list(ballot) if ballot else None,
-        **{name: int(view.status.get(name) or 0) for name in _NUMBERS},
+        **{name: int(view.status.get(name) or 0) for name in _INTEGER_FIELDS},
         "uptime_s": float(view.status.get("uptime_s") or 0.0),
         "clock": None if reading is None else reading.document(),
-        "actions": list(_ACTIONS_IN[state]),
+        "actions": list(_ACTIONS_BY_STATE[state]),
         "reason": _why_down(node) if state == "down" else "",
     }
 
@@ -110,8 +111,8 @@ def node_row(node: NodeId) -> dict[str, Any]:
 def _why_down(node: NodeId) -> str:
     """Why a node is down: the supervisor's reason if there is one, else the state of its connection."""
     view = connections().nodes[node]
-    silence = "it sends no reports" if view.connection is not None else view.lost
-    return processes.reason(node) or silence or "it has not connected to the site yet"
+    connection_reason = "it sends no reports" if view.connection is not None else view.lost
+    return processes.reason(node) or connection_reason or "it has not connected to the site yet"
 
 
 def node_rows() -> list[dict[str, Any]]:

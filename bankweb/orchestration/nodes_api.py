@@ -17,7 +17,7 @@ from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
-from consensus.protocol.faults import BY_NAME
+from consensus.protocol.faults import BY_NAME as FAULTS_BY_NAME
 
 SLOT: Final = Param(
     "slot",
@@ -27,7 +27,7 @@ SLOT: Final = Param(
 NONZERO: Final = Param("nonzero", "bool", "Leave out accounts with a balance of 0.", default=False)
 LOG_LIMIT: Final = LIMIT._replace(most=500)
 AFTER: Final = Param("after", "int", "Begin after this slot.", 0)
-EXPORT_PIECE: Final = 1_000
+EXPORT_PAGE_SIZE: Final = 1_000
 
 
 def _require_node(node: int) -> None:
@@ -152,19 +152,19 @@ class NodeExport(BankView):
         applied: int | None = None
         after: int | None = 0
         while after is not None:
-            body = await connections().call(node, "accounts", after=after, limit=EXPORT_PIECE)
+            body = await connections().call(node, "accounts", after=after, limit=EXPORT_PAGE_SIZE)
             rows += [stored(row) for row in body["accounts"]]
             applied = body["applied"] if applied is None else applied
             after = body["next"]
         row = node_row(node)
-        head = {
+        metadata = {
             "node": node,
             "cluster": row["cluster"],
             "incarnation": row["incarnation"],
             "applied": applied,
         }
         headers = {"Content-Disposition": f'attachment; filename="node-{node}.json"'}
-        return answer({**head, "accounts": rows}, headers=headers)
+        return answer({**metadata, "accounts": rows}, headers=headers)
 
 
 def stored(row: list[int]) -> dict[str, int]:
@@ -186,22 +186,24 @@ class _NodeAction(BankView):
         return answer({"result": result})
 
 
-def _node_action(action: str, summary: str, text: str) -> Any:
+def _node_action(action: str, summary: str, description: str) -> Any:
+    """Create the view class for one action. ``summary`` and ``description`` go into the OpenAPI document."""
+
     async def post(self: _NodeAction, request: HttpRequest, node: int) -> HttpResponse:
         return await self._act(request, node)
 
-    post.__doc__ = text
-    described = documented(summary, schemas.Done, errors=(404, 409, 413, 503))(post)
-    return type(f"Node{action.title()}", (_NodeAction,), {"action": action, "post": described})
+    post.__doc__ = description
+    documented_post = documented(summary, schemas.Done, errors=(404, 409, 413, 503))(post)
+    return type(f"Node{action.title()}", (_NodeAction,), {"action": action, "post": documented_post})
 
 
 NODE_ACTIONS: Final = {
-    "fail": _node_action("fail", "Fail a node (F)", BY_NAME["fail"].about),
+    "fail": _node_action("fail", "Fail a node (F)", FAULTS_BY_NAME["fail"].about),
     "recover": _node_action("recover", "Recover a failed node (R)", "The node communicates again."),
-    "kill": _node_action("kill", "Kill a node's process", BY_NAME["kill"].about),
+    "kill": _node_action("kill", "Kill a node's process", FAULTS_BY_NAME["kill"].about),
     "restart": _node_action(
         "restart", "Start a node's process", "If the process is still running, it is stopped first."
     ),
-    "pause": _node_action("pause", "Stop a node's process for a while", BY_NAME["pause"].about),
+    "pause": _node_action("pause", "Stop a node's process for a while", FAULTS_BY_NAME["pause"].about),
     "resume": _node_action("resume", "Resume a paused process", "Sends SIGCONT to the process."),
 }

@@ -26,8 +26,8 @@ async def node_action(request: HttpRequest, node: int, action: str) -> HttpRespo
     try:
         text = await actions.act_on_node(actor_of(request), node, action)
     except (Problem, StoreError) as error:
-        return _done(request, messages.ERROR, str(error))
-    return _done(request, messages.SUCCESS, text)
+        return _respond_with_message(request, messages.ERROR, str(error))
+    return _respond_with_message(request, messages.SUCCESS, text)
 
 
 @require_POST
@@ -36,12 +36,12 @@ async def link_fault(request: HttpRequest) -> HttpResponse:
     form = LinkForm(request.POST)
     if not form.is_valid():
         text = "; ".join(f"{field}: {' '.join(errors)}" for field, errors in form.errors.items())
-        return _done(request, messages.ERROR, text)
+        return _respond_with_message(request, messages.ERROR, text)
     try:
         text = await actions.set_link(actor_of(request), form.links())
     except (Problem, StoreError) as error:
-        return _done(request, messages.ERROR, str(error))
-    return _done(request, messages.SUCCESS, text)
+        return _respond_with_message(request, messages.ERROR, str(error))
+    return _respond_with_message(request, messages.SUCCESS, text)
 
 
 @require_POST
@@ -50,8 +50,8 @@ async def heal(request: HttpRequest) -> HttpResponse:
     try:
         text = await actions.heal(actor_of(request))
     except (Problem, StoreError) as error:
-        return _done(request, messages.ERROR, str(error))
-    return _done(request, messages.SUCCESS, text)
+        return _respond_with_message(request, messages.ERROR, str(error))
+    return _respond_with_message(request, messages.SUCCESS, text)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -62,11 +62,11 @@ async def reset(request: HttpRequest) -> HttpResponse:
     try:
         text = await actions.reset(actor_of(request))
     except (Problem, StoreError) as error:
-        return _done(request, messages.ERROR, str(error))
-    return _done(request, messages.SUCCESS, text)
+        return _respond_with_message(request, messages.ERROR, str(error))
+    return _respond_with_message(request, messages.SUCCESS, text)
 
 
-def _done(request: HttpRequest, level: int, text: str) -> HttpResponse:
+def _respond_with_message(request: HttpRequest, level: int, text: str) -> HttpResponse:
     messages.add_message(request, level, text)
     if not request.headers.get("HX-Request"):
         return redirect("cluster")

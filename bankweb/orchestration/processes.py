@@ -51,11 +51,13 @@ def reason(node: NodeId) -> str:
 def disk_failure(node: NodeId) -> str:
     """Like :func:`reason`, but returns "" unless the process exited because of a disk failure."""
     status, text = _last_exits.get(node, (None, ""))
-    return text or "its disk failed" if status == DISK_FAILURE else ""
+    if status != DISK_FAILURE:
+        return ""
+    return text or "its disk failed"
 
 
 async def refresh() -> None:
-    """Request the state of the processes from the supervisor, unless that was done a moment ago.
+    """Request the state of the processes from the supervisor, unless the cached answer is fresh.
 
     Without a supervisor here (nodes on other machines) the state is unknown, which is not an error.
     """
@@ -84,7 +86,8 @@ async def act(operation: str, node: NodeId) -> None:
     """
     if not _socket().exists():
         text = f"no supervisor runs in {settings.BANK_DATA}, so the site cannot {operation} node {node}"
-        if topology().init and operation == "restart":
+        is_multi_host = topology().init  # such a bank is formed by the command `init`
+        if is_multi_host and operation == "restart":
             text += f"; on {topology().nodes[node].host}: {start_command([node])}"
         raise Problem("unavailable", text)
     try:
@@ -99,7 +102,8 @@ async def act(operation: str, node: NodeId) -> None:
 def start_command(nodes: list[NodeId]) -> str:
     """The shell command that starts nodes on their host, if set up as in docs/howto/hosts.md."""
     numbers = ",".join(map(str, nodes))
-    return f"systemctl restart paxos-bank-node@{numbers if len(nodes) == 1 else f'{{{numbers}}}'}"
+    instances = numbers if len(nodes) == 1 else "{" + numbers + "}"  # the shell expands {1,2,3}
+    return f"systemctl restart paxos-bank-node@{instances}"
 
 
 def _update(node: NodeId, status: dict[str, Any]) -> None:

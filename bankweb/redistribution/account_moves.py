@@ -12,14 +12,14 @@ from django.urls import reverse
 from bankweb import store
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.reasons import crossed, staying
+from bankweb.redistribution.reasons import cross_cluster_counts, staying
 from bankweb.redistribution.resets import reset_at, reset_in_words
 from bankweb.redistribution.traffic import gatherer
 from consensus.protocol.types import AccountId
 
 PLANS_MAX: Final = 50
 """How many of the newest plans are searched for an account."""
-PHASES: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
+PHASE_LABELS: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
 """Maps the stored phase of a batch of moves to its label. "flipped" means that the owner has changed."""
 
 
@@ -48,14 +48,14 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     return moves
 
 
-async def last_moved(most: int = 5) -> list[tuple[AccountId, str]]:
+async def last_moved(limit: int = 5) -> list[tuple[AccountId, str]]:
     """A few accounts moved by the newest plan since the last reset, each with the URL of its explanation."""
     plans = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=reset_at()).order_by("-id")
     row = await store.read(lambda: plans.defer("plan", "events", "series").first())
     if row is None:
         return []
     moved = [account for part in await records.parts_of(row) for account in part.moved]
-    return [(account, _why_url(row, account)) for account in moved[:most]]
+    return [(account, _why_url(row, account)) for account in moved[:limit]]
 
 
 def _why_url(row: Redistribution, account: AccountId) -> str:
@@ -70,25 +70,28 @@ def _move_in(row: Redistribution, account: AccountId) -> list[int] | None:
 
 
 async def _move_row(row: Redistribution, move: list[int]) -> dict[str, Any]:
-    account, source, target, saved, in_old, in_new, _load = move
+    account, source, target, saved, tx_with_source, tx_with_target, _load = move  # see schemas.Move
     part = await records.part_with(row, account)
     began_s = part.began_s if part is not None else 0.0
     return {
         "source": source,
         "target": target,
         "at": datetime.datetime.fromtimestamp(began_s, datetime.UTC) if began_s else None,
-        "text": _reason_text(row, source, target, saved, in_old, in_new),
-        "phase": "" if part is None else PHASES.get(part.phase, "aborted"),
+        "text": _reason_text(row, source, target, saved, tx_with_source, tx_with_target),
+        "phase": "" if part is None else PHASE_LABELS.get(part.phase, "aborted"),
         "url": _why_url(row, account),
     }
 
 
-def _reason_text(row: Redistribution, source: int, target: int, saved: int, in_old: int, in_new: int) -> str:
+def _reason_text(
+    row: Redistribution, source: int, target: int, saved: int, tx_with_source: int, tx_with_target: int
+) -> str:
     if row.undoes:
         return f"An earlier move was undone, returning it to cluster {target}."
     return (
-        f"{in_new:,} of its transactions were with accounts of cluster {target}, {in_old:,} with those of"
-        f" cluster {source}, where it was. After the move, {saved:,} fewer transactions cross clusters."
+        f"{tx_with_target:,} of its transactions were with accounts of cluster {target},"
+        f" {tx_with_source:,} with those of cluster {source}, where it was."
+        f" After the move, {saved:,} fewer transactions cross clusters."
     )
 
 
@@ -98,27 +101,27 @@ async def home_in_words(account: AccountId) -> str:
     Raises:
         Problem: the bank has no such account (404).
     """
-    traffic = await staying(Redistribution(), account)
+    traffic = await staying(Redistribution(), account)  # an empty plan, so that the current placement is used
     where = f"It lives in cluster {traffic['cluster']}"
-    moves = gatherer().placement.epoch(account)
-    first = f"Account {account} has not moved."
-    saved = ""
-    if moves:
-        times = "once" if moves == 1 else f"{moves:,} times"
-        home, before, now = await crossed(account)
-        first = (
-            f"Account {account} has moved {times}, by a scenario or a command; those plans are not stored."
-            f" It began in cluster {home}."
+    times_moved = gatherer().placement.epoch(account)
+    opening = f"Account {account} has not moved."
+    savings = ""
+    if times_moved:
+        how_often = "once" if times_moved == 1 else f"{times_moved:,} times"
+        home, before, now = await cross_cluster_counts(account)
+        opening = (
+            f"Account {account} has moved {how_often}, by a scenario or a command;"
+            f" those plans are not stored. It began in cluster {home}."
         )
-        saved = _savings_text(before, now)
-    sentences = [first]
+        savings = _savings_text(before, now)
+    sentences = [opening]
     if traffic["transactions"]:
         partners = ", ".join(
             f"{row['transactions']:,} with cluster {row['cluster']}" for row in traffic["clusters"]
         )
         sentences += [
             f"{where}. Its recent transactions by the cluster of the other account: {partners}.",
-            saved,
+            savings,
         ]
     else:
         sentences.append(f"{where}, and has no recent transactions.")

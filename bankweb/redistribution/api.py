@@ -90,9 +90,9 @@ class RedistributionMoves(BankView):
         """Moves in the order in which they are made."""
         query = read_query(request, CURSOR, LIMIT)
         rows = documents.moves(await records.find(redistribution))
-        first = query["cursor"] or 0
-        last = first + query["limit"]
-        return answer(listed(request, rows[first:last], last if last < len(rows) else None))
+        start = query["cursor"] or 0
+        end = start + query["limit"]
+        return answer(listed(request, rows[start:end], end if end < len(rows) else None))
 
 
 class RedistributionMove(BankView):

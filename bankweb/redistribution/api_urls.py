@@ -7,25 +7,31 @@ from django.urls import path
 from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.redistribution import api, partition_api
 
-ONE = "redistributions/<str:redistribution>/"
+DETAIL_PATH = "redistributions/<str:redistribution>/"
 COMMANDS = ("apply", "pause", "resume", "abort", "rollback")
 
 urlpatterns = [
     path("redistributions/", open_to_viewers(api.Redistributions.as_view()), name="api-redistributions"),
     path("redistributions/automatic/", open_to_viewers(api.Automatic.as_view()), name="api-automatic"),
-    path(ONE, open_to_viewers(api.RedistributionDetail.as_view()), name="api-redistribution"),
-    path(f"{ONE}moves/", open_to_viewers(api.RedistributionMoves.as_view()), name="api-redistribution-moves"),
+    path(DETAIL_PATH, open_to_viewers(api.RedistributionDetail.as_view()), name="api-redistribution"),
     path(
-        f"{ONE}moves/<int:account>/",
+        f"{DETAIL_PATH}moves/",
+        open_to_viewers(api.RedistributionMoves.as_view()),
+        name="api-redistribution-moves",
+    ),
+    path(
+        f"{DETAIL_PATH}moves/<int:account>/",
         open_to_viewers(api.RedistributionMove.as_view()),
         name="api-redistribution-move",
     ),
     path(
-        f"{ONE}levels/", open_to_viewers(api.RedistributionLevels.as_view()), name="api-redistribution-levels"
+        f"{DETAIL_PATH}levels/",
+        open_to_viewers(api.RedistributionLevels.as_view()),
+        name="api-redistribution-levels",
     ),
     *(
         path(
-            f"{ONE}{command}/",
+            f"{DETAIL_PATH}{command}/",
             open_to_operators(api.RedistributionCommand.as_view()),
             {"command": command},
             name=f"api-redistribution-{command}",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-ACROSS_COST: Final = 3.7
+CROSS_CLUSTER_COST: Final = 3.7
 """The cost of a cross-cluster transaction on a saturated bank, relative to one within a cluster.
 
 The value comes from a measurement: reducing the cross-cluster share from 66.8 % to 6.6 % gave 2.3 to 2.4
@@ -17,15 +17,15 @@ def expected_tps(now_tps: float, before_pct: float, after_pct: float) -> float:
 
     This holds for a closed-loop load. The throughput of a fixed-rate load does not change.
     """
-    return round(now_tps * _cost(before_pct) / _cost(after_pct), 1)
+    return round(now_tps * _mean_cost(before_pct) / _mean_cost(after_pct), 1)
 
 
-def _cost(share_pct: float) -> float:
-    return 1 + (ACROSS_COST - 1) * share_pct / 100
+def _mean_cost(share_pct: float) -> float:
+    return 1 + (CROSS_CLUSTER_COST - 1) * share_pct / 100
 
 
 def with_throughput(before: dict[str, Any], predicted: dict[str, Any], now_tps: float) -> None:
     """Set ``throughput_tps`` in a plan's ``before`` and ``predicted`` figures; it is None without traffic."""
     before["throughput_tps"] = now_tps or None
-    share = before["cross_shard_pct"], predicted["cross_shard_pct"]
-    predicted["throughput_tps"] = expected_tps(now_tps, *share) if now_tps else None
+    before_pct, after_pct = before["cross_shard_pct"], predicted["cross_shard_pct"]
+    predicted["throughput_tps"] = expected_tps(now_tps, before_pct, after_pct) if now_tps else None

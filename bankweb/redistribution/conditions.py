@@ -30,42 +30,42 @@ def why_not_as_predicted(
     before: dict[str, Any] | None,
     predicted: dict[str, Any] | None,
     observed: dict[str, Any] | None,
-    left: int,
+    not_moved: int,
 ) -> list[str]:
     """Sentences that explain why the observed throughput is far from the predicted one; none if it is not.
 
     Args:
         before, predicted, observed: figures of a redistribution.
-        left: the number of accounts of the plan that did not move.
+        not_moved: the number of accounts of the plan that did not move.
     """
     if not before or not predicted or not observed:
         return []
-    forecast, measured = predicted.get("throughput_tps"), observed.get("throughput_tps")
+    predicted_tps, measured_tps = predicted.get("throughput_tps"), observed.get("throughput_tps")
     if (
-        not forecast
-        or measured is None
-        or forecast / DEVIATION_FACTOR <= measured <= forecast * DEVIATION_FACTOR
+        not predicted_tps
+        or measured_tps is None
+        or predicted_tps / DEVIATION_FACTOR <= measured_tps <= predicted_tps * DEVIATION_FACTOR
     ):
         return []
-    first = (
-        f"{measured:,.0f} transactions a second were measured and {forecast:,.0f} predicted. The prediction"
-        " assumes the same load and CPU time as before the plan."
+    opening = (
+        f"{measured_tps:,.0f} transactions a second were measured and {predicted_tps:,.0f} predicted."
+        " The prediction assumes the same load and CPU time as before the plan."
     )
-    sentences = [first]
+    sentences = [opening]
     sentences += _explain_load(before.get("load"), observed.get("load"))
     sentences += _explain_cpu_usage(before.get("processes_per_cpu"), observed.get("processes_per_cpu"))
-    share, expected = observed["cross_shard_pct"], predicted["cross_shard_pct"]
-    if left:
-        sentences.append(f"{left:,} accounts of the plan did not move.")
-    if abs(share - expected) < SHARE_TOLERANCE_PCT:
+    observed_pct, predicted_pct = observed["cross_shard_pct"], predicted["cross_shard_pct"]
+    if not_moved:
+        sentences.append(f"{not_moved:,} accounts of the plan did not move.")
+    if abs(observed_pct - predicted_pct) < SHARE_TOLERANCE_PCT:
         sentences.append(
-            f"The placement is not the cause: {share:.1f} % of the transactions cross clusters,"
-            f" {expected:.1f} % were predicted."
+            f"The placement is not the cause: {observed_pct:.1f} % of the transactions cross clusters,"
+            f" {predicted_pct:.1f} % were predicted."
         )
     else:
         sentences.append(
-            f"{share:.1f} % of the transactions cross clusters, not {expected:.1f} % as predicted: accounts"
-            " have changed their trading partners since the plan was made."
+            f"{observed_pct:.1f} % of the transactions cross clusters, not {predicted_pct:.1f} % as"
+            " predicted: accounts have changed their trading partners since the plan was made."
         )
     return sentences
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any, Final
 
 from bankweb.redistribution import records
@@ -24,8 +25,7 @@ METHODS: Final = {
 def summary(row: Redistribution) -> dict[str, Any]:
     """A redistribution as a list item, without moves and levels."""
     execution = redistributions().carrying
-    is_running = execution is not None and execution.row.key == row.key
-    mover = execution.mover if execution is not None and is_running else None
+    mover = execution.mover if execution is not None and execution.row.key == row.key else None
     planning, observing = redistributions().planning, redistributions().observing
     traffic_wait = observing if planning is not None and planning.key == row.key else None
     return {
@@ -81,7 +81,9 @@ def search(row: Redistribution) -> list[dict[str, Any]]:
     plan = records.unpacked(row.plan)
     if not plan or "scale" not in plan:
         return []
+    # Keyed by (trial, method, level).
     vertices: dict[tuple[bool, str, int], int] = {}
+    # Maps (trial, method), and then the level, to [number of moves, sum of their gains].
     counts_by_method: dict[tuple[bool, str], dict[int, list[int]]] = {}
     for event in records.unpacked(row.events) or []:
         trial, method, level = event.get("trial", False), event.get("method", ""), event.get("level", 0)
@@ -90,7 +92,7 @@ def search(row: Redistribution) -> list[dict[str, Any]]:
         elif event["k"] == "hg.moves":
             counts = counts_by_method.setdefault((trial, method), {}).setdefault(level, [0, 0])
             counts[0] += len(event["moves"])
-            counts[1] += sum(move[3] for move in event["moves"])
+            counts[1] += sum(move[3] for move in event["moves"])  # move[3] is the move's gain
     accounts = gatherer().placement.accounts
     return [
         {
@@ -99,11 +101,11 @@ def search(row: Redistribution) -> list[dict[str, Any]]:
             "means": METHODS.get(method, ""),
             "level": level,
             "vertices": vertices.get((trial, method, level), accounts),
-            "moves": counts[0],
-            "saved": counts[1] // plan["scale"],
+            "moves": move_count,
+            "saved": gain // plan["scale"],
         }
         for (trial, method), levels in counts_by_method.items()
-        for level, counts in sorted(levels.items(), reverse=True)
+        for level, (move_count, gain) in sorted(levels.items(), reverse=True)
     ]
 
 
@@ -114,10 +116,10 @@ async def shard_map(cells: int) -> dict[str, Any]:
     traffic = gatherer()
     recent = await traffic.recent()
     placement = traffic.placement
-    blocks = placement.blocks
-    per_cell = max(1, -(-placement.accounts // cells))
-    edges = np.arange(0, placement.accounts, per_cell)
-    heat = np.add.reduceat(recent, edges)
+    blocks = placement.blocks  # for each account, the index of its cluster
+    per_cell = max(1, math.ceil(placement.accounts / cells))
+    cell_starts = np.arange(0, placement.accounts, per_cell)
+    heat = np.add.reduceat(recent, cell_starts)
     moving = redistributions().moving()
     sizes = np.bincount(blocks, minlength=len(placement.clusters))
     return {
@@ -129,10 +131,10 @@ async def shard_map(cells: int) -> dict[str, Any]:
         ],
         "ranges": _ranges(blocks, placement.clusters),
         "per_cell": per_cell,
-        "cells": [placement.clusters[block] for block in blocks[edges].tolist()],
+        "cells": [placement.clusters[block] for block in blocks[cell_starts].tolist()],
         "heat": heat.tolist(),
         "recent_s": RECENT_S,
-        "moving": [{"account": a, "from": source, "to": target} for a, source, target in moving],
+        "moving": [{"account": account, "from": source, "to": target} for account, source, target in moving],
     }
 
 
@@ -140,9 +142,8 @@ def _ranges(blocks: Any, clusters: list[int]) -> list[list[int]]:
     """Rows of first account, last account, cluster."""
     import numpy as np
 
-    ends = np.flatnonzero(np.diff(blocks)) + 1
-    starts = [0, *ends.tolist()]
-    lasts = [*ends.tolist(), len(blocks)]
-    return [
-        [start + 1, last, clusters[int(blocks[start])]] for start, last in zip(starts, lasts, strict=True)
-    ]
+    owner_changes = np.flatnonzero(np.diff(blocks)) + 1
+    starts = [0, *owner_changes.tolist()]
+    ends = [*owner_changes.tolist(), len(blocks)]
+    # Indexes count from 0 and accounts from 1, so the slice start:end holds the accounts start + 1 to end.
+    return [[start + 1, end, clusters[int(blocks[start])]] for start, end in zip(starts, ends, strict=True)]

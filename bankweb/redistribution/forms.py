@@ -36,26 +36,30 @@ class TriggerForm(forms.ModelForm):
         return data
 
 
-def _number(label: str, name: str) -> forms.IntegerField:
-    default, least, most = NUMBERS[name]
-    return forms.IntegerField(min_value=least, max_value=most, required=False, label=label, initial=default)
+def _integer_field(label: str, name: str) -> forms.IntegerField:
+    default, minimum, maximum = NUMBERS[name]
+    return forms.IntegerField(
+        min_value=minimum, max_value=maximum, required=False, label=label, initial=default
+    )
 
 
 class PartitionForm(forms.Form):
     """An uploaded hypergraph and how to divide it; an empty number means its default in :data:`NUMBERS`."""
 
     file = forms.FileField(label="hMETIS file (.hgr or .hgr.gz)", widget=LimitedFileInput)
-    parts = _number("Parts", "parts")
-    imbalance_pct = _number("Allowed weight above the mean, in %", "imbalance_pct")
-    seed = _number("Seed", "seed")
+    parts = _integer_field("Parts", "parts")
+    imbalance_pct = _integer_field("Allowed weight above the mean, in %", "imbalance_pct")
+    seed = _integer_field("Seed", "seed")
 
     def numbers(self) -> dict[str, int]:
         """A value for each name in :data:`NUMBERS`."""
         given = self.cleaned_data
-        return {name: given[name] if given[name] is not None else NUMBERS[name][0] for name in NUMBERS}
+        return {
+            name: default if given[name] is None else given[name] for name, (default, _, _) in NUMBERS.items()
+        }
 
 
-class AgainForm(PartitionForm):
+class RepartitionForm(PartitionForm):
     """Partitions a stored file again with different parameters."""
 
     file = None

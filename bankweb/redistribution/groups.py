@@ -28,6 +28,7 @@ IMBALANCE_MIN_PCT: Final = 5.0
 """If the busiest cluster is this far above the mean, the planner makes a plan just to balance the load."""
 ANYBODY: Final = "accounts trade with all others alike, not in groups that a plan could bring together"
 SETTLED: Final = "accounts that trade with each other share a cluster already"
+"""The two reasons that :func:`doubt` can return."""
 
 
 def doubt(sample: Sample, blocks: Ids, k: int) -> str:
@@ -41,7 +42,8 @@ def doubt(sample: Sample, blocks: Ids, k: int) -> str:
     load = sample.load(blocks, k)
     # The imbalance that sampling noise alone can cause: two standard deviations, in percent.
     chance_pct = 200 * (k / max(int(load.sum()), 1)) ** 0.5
-    if 100 * (load.max() / max(float(load.mean()), 1.0) - 1) > IMBALANCE_MIN_PCT + chance_pct:
+    imbalance_pct = 100 * (load.max() / max(float(load.mean()), 1.0) - 1)
+    if imbalance_pct > IMBALANCE_MIN_PCT + chance_pct:
         return ""
     if not has_groups(sample, blocks, k):
         return ANYBODY
@@ -56,8 +58,9 @@ def has_groups(sample: Sample, blocks: Ids, k: int) -> bool:
     """
     import numpy as np
 
-    start = sample.start[-PER_ACCOUNT_MAX * sample.vertices - 1 :]
-    payers, payees = sample.accounts[start[:-1]], sample.accounts[start[1:] - 1]
+    # Where the accounts of each of the newest transactions begin, followed by the end of the last one.
+    offsets = sample.start[-PER_ACCOUNT_MAX * sample.vertices - 1 :]
+    payers, payees = sample.accounts[offsets[:-1]], sample.accounts[offsets[1:] - 1]
     # Edges in both directions, as parallel arrays: account `one[i]` traded with `other[i]`.
     one = np.concatenate((payers, payees)).astype(np.int64)
     other = np.concatenate((payees, payers)).astype(np.int64)
@@ -65,31 +68,32 @@ def has_groups(sample: Sample, blocks: Ids, k: int) -> bool:
         return False
     order = np.argsort(one, kind="stable")
     one, other = one[order], other[order]
-    first, last = _partners_of(one, sample.vertices)
+    first_edge, end_edge = _edge_ranges(one, sample.vertices)
     rng = np.random.default_rng(0)
     # Sample paths left - middle - right, and test whether left and right have traded with each other.
     sampled = rng.integers(0, len(one), SAMPLE_PAIRS)
     middle = one[sampled]
-    left, right = other[sampled], other[rng.integers(first[middle], last[middle])]
+    left, right = other[sampled], other[rng.integers(first_edge[middle], end_edge[middle])]
     distinct = left != right
     left, right = left[distinct], right[distinct]
     if not len(left):
         return False
+    # Encode each pair of accounts as one integer, so that a binary search can look it up.
     pairs = np.unique(one * sample.vertices + other)
     candidates = left * sample.vertices + right
     have_traded = pairs[np.minimum(np.searchsorted(pairs, candidates), len(pairs) - 1)] == candidates
     # The probability of such a trade if partners were random.
-    with_cluster = np.bincount(one * k + blocks[other], minlength=sample.vertices * k)
-    between = np.bincount(blocks[one] * k + blocks[other], minlength=k * k)
-    here, there = blocks[left], blocks[right]
-    ends = with_cluster[left * k + there] * with_cluster[right * k + here]
-    expected = ends / np.maximum(between[here * k + there], 1)
-    by_chance = float((1 - np.exp(-expected)).mean())
+    trades_with_cluster = np.bincount(one * k + blocks[other], minlength=sample.vertices * k)
+    trades_between_clusters = np.bincount(blocks[one] * k + blocks[other], minlength=k * k)
+    left_cluster, right_cluster = blocks[left], blocks[right]
+    product = trades_with_cluster[left * k + right_cluster] * trades_with_cluster[right * k + left_cluster]
+    expected_trades = product / np.maximum(trades_between_clusters[left_cluster * k + right_cluster], 1)
+    by_chance = float((1 - np.exp(-expected_trades)).mean())  # Poisson: at least one trade
     return float(have_traded.mean()) > max(EXCESS_FACTOR * by_chance, by_chance + EXCESS_MARGIN)
 
 
-def _partners_of(sorted_accounts: Any, vertices: int) -> tuple[Any, Any]:
-    """The first row of each account, and the row after its last."""
+def _edge_ranges(sorted_accounts: Any, vertices: int) -> tuple[Any, Any]:
+    """For each account, the index of its first edge and the index after its last edge."""
     import numpy as np
 
     ends = np.cumsum(np.bincount(sorted_accounts, minlength=vertices))

@@ -22,7 +22,7 @@ def picture(placement: Placement) -> dict[str, Any]:
     """
     import numpy as np
 
-    per_cell = max(1, -(-placement.accounts // CELLS_MAX))
+    per_cell = max(1, math.ceil(placement.accounts / CELLS_MAX))
     cells = placement.blocks[::per_cell].tolist()
     columns = max(1, math.ceil(math.sqrt(len(cells) * ASPECT_RATIO)))
     sizes = np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist()
@@ -39,11 +39,13 @@ def picture(placement: Placement) -> dict[str, Any]:
 def _paths(cells: list[int], columns: int, clusters: int) -> list[str]:
     """One path for each cluster: a rectangle for each run of its cells in a row."""
     by_cluster: list[list[str]] = [[] for _ in range(clusters)]
-    first = 0
+    run_start = 0
     for index in range(1, len(cells) + 1):
-        if index < len(cells) and cells[index] == cells[first] and index % columns:
+        starts_row = index % columns == 0
+        if index < len(cells) and cells[index] == cells[run_start] and not starts_row:
             continue
-        width = index - first
-        by_cluster[cells[first]].append(f"M{first % columns} {first // columns}h{width}v1h-{width}z")
-        first = index
+        width = index - run_start
+        y, x = divmod(run_start, columns)
+        by_cluster[cells[run_start]].append(f"M{x} {y}h{width}v1h-{width}z")
+        run_start = index
     return ["".join(rectangles) for rectangles in by_cluster]

@@ -32,7 +32,9 @@ class Redistribution(models.Model):
     before = models.JSONField(null=True)
     predicted = models.JSONField(null=True)
     observed = models.JSONField(null=True)
+    """``before``, ``predicted`` and ``observed`` each hold metrics (see :class:`.schemas.Figures`)."""
     total = models.IntegerField(default=0)
+    """The number of moves in the plan."""
     moved = models.IntegerField(default=0)
     plan = models.BinaryField(null=True)
     """JSON of :func:`consensus.redistribution.partitioner.planning.answer`, compressed with zlib.
@@ -42,7 +44,7 @@ class Redistribution(models.Model):
     events = models.BinaryField(null=True)
     """The partitioner's trace events ``hg.*``, a JSON list compressed with zlib."""
     series = models.JSONField(default=list)
-    """Measurements as rows of: seconds since the start, cross-cluster share in percent, accounts moved."""
+    """Measurements over time, a row per second (see :class:`.schemas.RedistributionDetail`)."""
 
     def __str__(self) -> str:
         return f"{self.key} {self.status}"
@@ -61,6 +63,7 @@ class Part(models.Model):
     taken = models.JSONField(default=list)
     """The accounts that the source cluster accepted for the migration."""
     began_s = models.FloatField(default=0.0)
+    """When the batch began, as a Unix time."""
     took_ms = models.FloatField(default=0.0)
 
     class Meta:

@@ -11,16 +11,18 @@ import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from bankweb.benchmarks.models import Benchmark
-from bankweb.benchmarks.service import SHOWN, benchmarks
+from bankweb.benchmarks.service import SHOWN as LIVE_BANK
+from bankweb.benchmarks.service import benchmarks
 from bankweb.redistribution.traffic import HALF_LIVES_S, covered, gatherer, loads, now_ms
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
 
 WAIT_MAX_S: Final = 80.0
-RATE_S: Final = 3.0
+RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
 LOOK_S: Final = 0.5
+"""The polling interval while waiting for traffic."""
 MINUTES_FROM_S: Final = 100.0
 """Durations from this length on are shown in minutes."""
 _MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
@@ -74,10 +76,10 @@ def outlook(sample: Sample, rate: float) -> Outlook:
     size_limit = rate * _MEAN_LIFETIME_S
     if size_limit <= coverage.needed or not coverage.active:
         return Outlook(coverage.transactions, coverage.needed, None, False, rate)
-    left_s = _MEAN_LIFETIME_S * math.log(
+    remaining_s = _MEAN_LIFETIME_S * math.log(
         (size_limit - coverage.transactions) / (size_limit - coverage.needed)
     )
-    return Outlook(coverage.transactions, coverage.needed, round(max(left_s, LOOK_S), 1), False, rate)
+    return Outlook(coverage.transactions, coverage.needed, round(max(remaining_s, LOOK_S), 1), False, rate)
 
 
 async def outlook_now() -> tuple[Outlook, Sample]:
@@ -88,8 +90,9 @@ async def outlook_now() -> tuple[Outlook, Sample]:
     # Measure the rate up to the last time that a node answered, so that it does not drop while all nodes are
     # too busy to answer. Ignore the time before the load began.
     until_ms = traffic.answered_ms or now_ms()
-    span_s = min(RATE_S, max(LOOK_S, (until_ms - loads().began_ms) / 1_000))
-    return outlook(sample, traffic.share(span_s, (now_ms() - until_ms) / 1_000)[1] / span_s), sample
+    span_s = min(RATE_SPAN_S, max(LOOK_S, (until_ms - loads().began_ms) / 1_000))
+    _share, transactions = traffic.share(span_s, until_s=(now_ms() - until_ms) / 1_000)
+    return outlook(sample, rate=transactions / span_s), sample
 
 
 async def look() -> tuple[Outlook, Sample]:
@@ -98,7 +101,9 @@ async def look() -> tuple[Outlook, Sample]:
     Until the load's first transaction completes, the window and the rate reflect earlier traffic.
     """
     estimate, sample = await outlook_now()
-    return (estimate._replace(eta_s=None, enough=False) if starts() else estimate), sample
+    if starts():
+        estimate = estimate._replace(eta_s=None, enough=False)
+    return estimate, sample
 
 
 class Observing:
@@ -123,12 +128,12 @@ class Observing:
         The wait also ends after ``wait_s`` seconds, or when :meth:`stop` is called.
         """
         now = asyncio.get_running_loop().time
-        until = now() + self._wait_s
+        deadline = now() + self._wait_s
         while True:
             self.outlook, sample = await look()
             eta_s = self.outlook.eta_s
-            expected = load() is not None or (eta_s is not None and eta_s <= until - now())
-            if self.stopped or self.outlook.enough or not expected or now() >= until:
+            more_expected = load() is not None or (eta_s is not None and eta_s <= deadline - now())
+            if self.stopped or self.outlook.enough or not more_expected or now() >= deadline:
                 return sample
             try:
                 await asyncio.wait_for(self._stopped.wait(), LOOK_S)
@@ -151,10 +156,10 @@ def load() -> Benchmark | None:
     """The benchmark that is running or queued on the bank that this site shows, or None."""
     running = benchmarks().running
     candidates = [*([running] if running is not None else []), *benchmarks().waiting]
-    return next((row for row in candidates if row.bank == SHOWN), None)
+    return next((row for row in candidates if row.bank == LIVE_BANK), None)
 
 
 def starts() -> bool:
     """Whether a load is starting: it exists, but has not completed a transaction yet."""
     row = load()
-    return row is not None and not (row.progress or {}).get("ended")
+    return row is not None and not (row.progress or {}).get("ended")  # "ended" counts completed transactions

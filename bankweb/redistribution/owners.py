@@ -41,19 +41,19 @@ class OwnersWatch:
     """Triggers the update after moves. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
 
     def __init__(self) -> None:
-        self._seen: dict[NodeId, tuple[int, int]] = {}
-        """Incarnation and number of moves in each node's last report."""
+        self._last_reported: dict[NodeId, tuple[int, int]] = {}
+        """The incarnation and the epoch (number of moves) in each node's last report."""
         self._changed_at = 0.0
         self._task: asyncio.Task[None] | None = None
 
     def on_report(
-        self, node: NodeId, status: dict[str, Any], reported: list[dict[str, Any]], dropped: int
+        self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
     ) -> None:
-        position = (status.get("incarnation") or 0, status.get("epoch") or 0)
-        if position == self._seen.get(node):
+        incarnation, epoch = status.get("incarnation") or 0, status.get("epoch") or 0
+        if (incarnation, epoch) == self._last_reported.get(node):
             return
-        self._seen[node] = position
-        if position[1] == 0:
+        self._last_reported[node] = (incarnation, epoch)
+        if epoch == 0:  # no account has moved
             return
         self._changed_at = time.monotonic()
         if self._task is None or self._task.done():
@@ -93,17 +93,18 @@ class OwnersWatch:
 def add_missing_moves() -> None:
     """Add the moves that the live state lacks to the trace."""
     traffic, state = gatherer(), live_feed().state
-    if traffic.incarnation < state["inc"]:
+    if traffic.incarnation < state["inc"]:  # the placement was read before the last reset of the bank
         return
-    known = state["owners"] if traffic.incarnation == state["inc"] else {}
+    known = state["owners"] if traffic.incarnation == state["inc"] else {}  # account -> (cluster, epoch)
+    default = _NOT_MOVED if len(known) < OWNERS_MAX else _UP_TO_DATE
     missing = [
         (account, traffic.placement.owner(account), epoch)
         for account, epoch in sorted(traffic.placement.epochs.items())
-        if epoch > known.get(str(account), _NOT_MOVED if len(known) < OWNERS_MAX else _UP_TO_DATE)[1]
+        if epoch > known.get(str(account), default)[1]
     ]
     for start in range(0, len(missing), ROWS_MAX):
-        rows = [value for row in missing[start : start + ROWS_MAX] for value in row]
-        connections().on_event({"k": "map.moved", "n": 0, "inc": traffic.incarnation, "rows": rows})
+        flat_rows = [value for row in missing[start : start + ROWS_MAX] for value in row]
+        connections().on_event({"k": "map.moved", "n": 0, "inc": traffic.incarnation, "rows": flat_rows})
 
 
 @cache

@@ -11,7 +11,8 @@ from django.shortcuts import redirect, render
 from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from bankweb.benchmarks.service import SHOWN, benchmarks
+from bankweb.benchmarks.service import SHOWN as LIVE_BANK
+from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import documents, records
 from bankweb.redistribution.account_moves import home_in_words, last_moved, moves_of
@@ -41,10 +42,10 @@ from bankweb.rest.problems import Problem
 from bankweb.tasks import start
 from consensus.redistribution.plans import TIMEOUT_S
 
-LISTED: Final = 50
+LISTED_MAX: Final = 50
 TRAFFIC_TIMEOUT_S: Final = 0.3
 """How long the shard map page waits for the nodes' traffic statistics."""
-MOVES_SHOWN: Final = 300
+MOVES_SHOWN_MAX: Final = 300
 LOAD: Final[dict[str, Any]] = {
     "preset": "communities",
     "duration": 600.0,
@@ -63,7 +64,9 @@ OBSERVE_S: Final = 900.0
 STEPS: Final[tuple[str, ...]] = (
     "watch the traffic", "find groups", "divide them", "improve", "plan", "move accounts", "measure",
 )  # fmt: skip
-COMMANDS: Final = {
+_WATCH, _FIND_GROUPS, _DIVIDE, _IMPROVE, _PLAN, _MOVE, _MEASURE = range(len(STEPS))
+"""Indexes into :data:`STEPS`."""
+COMMANDS_BY_STATUS: Final = {
     PLANNED: ("apply",),
     RUNNING: ("pause", "abort"),
     PAUSED: ("resume", "abort"),
@@ -93,15 +96,15 @@ async def shards(request: HttpRequest) -> HttpResponse:
         map: :func:`bankweb.redistribution.map_picture.picture`.
     """
     traffic = gatherer()
-    fragment = bool(request.headers.get("HX-Request"))
+    is_fragment = bool(request.headers.get("HX-Request"))
     gathering = start(traffic.gather())
-    await asyncio.wait((gathering,), timeout=None if fragment else TRAFFIC_TIMEOUT_S)
+    await asyncio.wait((gathering,), timeout=None if is_fragment else TRAFFIC_TIMEOUT_S)
     context = {
         "stats": await traffic.stats(),
         "is_new": gathering.done(),
         "moved": len(traffic.placement.epochs),
     }
-    if fragment:
+    if is_fragment:
         return render(request, "partials/shard_tables.html", context)
     return render(request, "shards.html", {**context, "map": picture(traffic.placement)})
 
@@ -170,7 +173,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
         "trigger_form": trigger_form or TriggerForm(instance=settings),
         "trigger": settings,
         "trigger_said": trigger().decision,
-        "rows": list(map(documents.summary, await records.newest(LISTED))),
+        "rows": list(map(documents.summary, await records.newest(LISTED_MAX))),
         "moved": len(gatherer().placement.epochs),
         "busy": busy.key if busy else "",
         "why": why,
@@ -199,7 +202,7 @@ async def _why_moved(account_text: str) -> dict[str, str]:
 async def _start_load(actor: str) -> None:
     if load() is not None:
         raise Problem("conflict", "the load is already running")
-    await benchmarks().begin(dict(LOAD), LOAD_NAME, SHOWN, actor)
+    await benchmarks().begin(dict(LOAD), LOAD_NAME, LIVE_BANK, actor)
 
 
 @require_safe
@@ -249,7 +252,8 @@ async def _why(row: Redistribution, account_text: str) -> dict[str, Any]:
         if plan and account not in {move[0] for move in plan["moves"]}:
             return {**context, "stays": await staying(row, account)}
         why = await reason(row, account)
-        halfway_us = round((why["began_us"] or 0) + 500 * (why["took_ms"] or 0))
+        took_us = 1_000 * (why["took_ms"] or 0)
+        halfway_us = round((why["began_us"] or 0) + took_us / 2)
         return {**context, "why": {**why, "halfway_us": halfway_us}}
     except Problem as problem:
         return {**context, "why_error": problem.detail}
@@ -299,15 +303,16 @@ def _context(row: Redistribution) -> dict[str, Any]:
     moves = documents.moves(row)
     summary = {**documents.summary(row), "reason": reason_in_words(row)}
     progress = summary["progress"]
-    commands = COMMANDS.get(row.status, ())
+    commands = COMMANDS_BY_STATUS.get(row.status, ())
     if _planning(row) or summary["observing"]:
         commands = ("abort",)
     if row.status in (DONE, ABORTED, FAILED) and (row.ended is None or not row.moved):
         commands = ()
+    eta_s = (summary["observing"] or {}).get("eta_s")
     return {
         "row": summary,
         "compiling": service().compiling and row.status == PLANNING,
-        "waits": in_words(eta_s) if (eta_s := (summary["observing"] or {}).get("eta_s")) else "",
+        "waits": in_words(eta_s) if eta_s else "",
         "planning": _planning(row),
         "advice": advice(row),
         "steps": _steps(row),
@@ -317,8 +322,8 @@ def _context(row: Redistribution) -> dict[str, Any]:
         ],
         "over": row.ended is not None or row.status == PLANNED,
         "percent": round(100 * progress["moved"] / progress["total"]) if progress["total"] else 0,
-        "moves": moves[:MOVES_SHOWN],
-        "moves_more": max(0, len(moves) - MOVES_SHOWN),
+        "moves": moves[:MOVES_SHOWN_MAX],
+        "moves_more": max(0, len(moves) - MOVES_SHOWN_MAX),
         "table": plan["table"] if plan else [],
         "differs": why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved),
         "search": documents.search(row),
@@ -342,7 +347,7 @@ def _planning(row: Redistribution) -> dict[str, int] | None:
     seconds = (records.now() - service().search_began).total_seconds()
     return {
         "done": _planning_step(),
-        "of": STEPS.index("plan"),
+        "of": _PLAN,
         "seconds": round(seconds),
         "most": round(TIMEOUT_S / 60),
     }
@@ -351,30 +356,42 @@ def _planning(row: Redistribution) -> dict[str, int] | None:
 def _steps(row: Redistribution) -> list[tuple[str, str]]:
     """Each step and its state."""
     execution = service().carrying
-    # The numbers are indexes into STEPS.
-    step = {PLANNING: _planning_step(), REFUSED: 4, PLANNED: 5, RUNNING: 5, PAUSED: 5}.get(
-        row.status, len(STEPS)
-    )
-    if row.status == RUNNING and execution is not None and execution.phase == "verify":
-        step = 6
-    if row.status in (FAILED, ABORTED):
-        step = 5 if row.started else 4 if row.plan else int(row.reason == SEARCH_STOPPED)
-    if row.origin == "rollback":
-        names = STEPS[5:]
-        step = max(0, step - 5)
+    if row.status == PLANNING:
+        current = _planning_step()
+    elif row.status == RUNNING and execution is not None and execution.phase == "verify":
+        current = _MEASURE
+    elif row.status in (FAILED, ABORTED):
+        current = _step_when_stopped(row)
     else:
-        names = STEPS
-    word = {REFUSED: "failed", FAILED: "failed", ABORTED: "failed", PLANNED: "next"}.get(row.status, "now")
-    return [(name, "done" if i < step else word if i == step else "later") for i, name in enumerate(names)]
+        current = {REFUSED: _PLAN, PLANNED: _MOVE, RUNNING: _MOVE, PAUSED: _MOVE}.get(row.status, len(STEPS))
+    first = _MOVE if row.origin == "rollback" else _WATCH  # a rollback needs no planning
+    current = max(current, first)
+    state_by_status = {REFUSED: "failed", FAILED: "failed", ABORTED: "failed", PLANNED: "next"}
+
+    def state_of(step: int) -> str:
+        if step == current:
+            return state_by_status.get(row.status, "now")
+        return "done" if step < current else "later"
+
+    return [(STEPS[step], state_of(step)) for step in range(first, len(STEPS))]
+
+
+def _step_when_stopped(row: Redistribution) -> int:
+    """The index in :data:`STEPS` at which ``row`` failed or was aborted."""
+    if row.started:
+        return _MOVE
+    if row.plan:
+        return _PLAN
+    return _FIND_GROUPS if row.reason == SEARCH_STOPPED else _WATCH
 
 
 def _planning_step() -> int:
     """The index in :data:`STEPS` that the partitioner has reached, in the plan or in its trial run."""
-    events = service().planned_events
-    trial = all(event.get("trial", False) for event in events)
-    kinds = {event["k"] for event in events if event.get("trial", False) == trial}
+    events = service().search_events
+    in_trial = all(event.get("trial", False) for event in events)
+    kinds = {event["k"] for event in events if event.get("trial", False) == in_trial}
     if not kinds:
-        return 0 if service().observing is not None else 1
+        return _WATCH if service().observing is not None else _FIND_GROUPS
     if "hg.quality" in kinds:
-        return 3
-    return 2 if "hg.moves" in kinds else 1
+        return _IMPROVE
+    return _DIVIDE if "hg.moves" in kinds else _FIND_GROUPS

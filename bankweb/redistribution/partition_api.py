@@ -30,7 +30,7 @@ _PARAMS: Final = (
     Param("seed", "int", "The same seed gives the same parts.", *NUMBERS["seed"]),
 )
 NAME: Final = Param("name", "str", "Name of the file.", "graph.hgr")
-_FILE: Final = {"text/plain": OpenApiTypes.BINARY, "application/gzip": OpenApiTypes.BINARY}
+_FILE_BODY: Final = {"text/plain": OpenApiTypes.BINARY, "application/gzip": OpenApiTypes.BINARY}
 
 
 def document(row: Partition) -> dict[str, Any]:
@@ -49,7 +49,7 @@ class PartitionList(BankView):
     @documented(
         "Partition a hypergraph",
         schemas.Partition,
-        body=_FILE,
+        body=_FILE_BODY,
         params=(*_PARAMS, NAME),
         errors=(503,),
     )
@@ -73,9 +73,9 @@ class PartitionDetail(BankView):
         """Stops a running job or removes a waiting one from the queue. A finished job does not change."""
         read_query(request)
         no_body(request, read_bytes(request))
-        return answer(
-            document(await partitions.partitions().cancel(await records.find(partition), actor_of(request)))
-        )
+        row = await records.find(partition)
+        row = await partitions.partitions().cancel(row, actor_of(request))
+        return answer(document(row))
 
 
 class PartitionDownload(BankView):
@@ -85,5 +85,7 @@ class PartitionDownload(BankView):
         read_query(request)
         row = await records.find(partition)
         response = HttpResponse(await partitions.parts(row), "text/plain; charset=ascii")
-        response["Content-Disposition"] = content_disposition_header(True, partitions.parts_name(row))
+        response["Content-Disposition"] = content_disposition_header(
+            as_attachment=True, filename=partitions.parts_name(row)
+        )
         return response

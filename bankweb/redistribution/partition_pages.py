@@ -11,7 +11,7 @@ from django.views.decorators.http import require_http_methods, require_POST
 
 from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import partitions
-from bankweb.redistribution.forms import AgainForm, PartitionForm
+from bankweb.redistribution.forms import PartitionForm, RepartitionForm
 from bankweb.redistribution.models import Partition
 from bankweb.redistribution.partition_picture import is_small, picture
 from bankweb.redistribution.partitions import SMALL_PINS, TEXT_BYTES_MAX, VERTICES_MAX, records
@@ -19,7 +19,7 @@ from bankweb.rest.problems import Problem
 from bankweb.runs.records import DONE, OVER, RUNNING
 from consensus.redistribution.plans import is_warm
 
-LISTED: Final = 20
+LISTED_MAX: Final = 20
 EXAMPLE: Final = b"""% two groups of four, and one net that joins them
 9 8
 1 2
@@ -51,7 +51,7 @@ async def start(request: HttpRequest) -> HttpResponse:
         is_example = request.POST.get("do") == "example"
         form = PartitionForm(request.POST, request.FILES)
         if is_example:
-            form = AgainForm({"parts": 2})
+            form = RepartitionForm({"parts": 2})  # the form without a file field
         if form.is_valid():
             name, data = "example.hgr", EXAMPLE
             if not is_example:
@@ -73,9 +73,9 @@ async def result(request: HttpRequest, partition: int) -> HttpResponse:
     :func:`start` and :func:`_result`.
     """
     row = await _get_or_404(partition)
-    form = AgainForm(initial=row.parameters)
+    form = RepartitionForm(initial=row.parameters)
     if request.method == "POST":
-        form = AgainForm(request.POST)
+        form = RepartitionForm(request.POST)
         if form.is_valid():
             try:
                 new_row = await partitions.partitions().again(row, form.numbers(), actor_of(request))
@@ -104,7 +104,7 @@ async def _get_or_404(key: int) -> Partition:
 async def _page(request: HttpRequest, form: PartitionForm, row: Partition | None) -> HttpResponse:
     context = {
         "form": form,
-        "rows": await records.newest(LISTED),
+        "rows": await records.newest(LISTED_MAX),
         "example": EXAMPLE.decode(),
         "text_max": TEXT_BYTES_MAX,
         "vertices_max": VERTICES_MAX,
@@ -126,20 +126,20 @@ async def _result(row: Partition) -> dict[str, Any]:
         shell: the equivalent shell command.
     """
     document = row.result or {}
-    sizes = document.get("sizes", [])
-    mean = sum(sizes) / max(len(sizes), 1) or 1.0
+    weights = document.get("sizes", [])
+    vertex_counts = document.get("vertices", weights)
+    mean_weight = (sum(weights) / max(len(weights), 1)) or 1.0
+    imbalance_pct = 100 * document.get("imbalance", 0.0)
     return {
         "row": row,
         "over": row.status in OVER,
         "compiling": row.status == RUNNING and row.parameters["pins"] > SMALL_PINS and not await is_warm(),
         "blocks": [
-            (number, vertices, weight, 100 * weight / mean)
-            for number, (vertices, weight) in enumerate(
-                zip(document.get("vertices", sizes), sizes, strict=True)
-            )
+            (number, vertices, weight, 100 * weight / mean_weight)
+            for number, (vertices, weight) in enumerate(zip(vertex_counts, weights, strict=True))
         ],
-        "uneven": 100 * document.get("imbalance", 0.0),
-        "too_uneven": 100 * document.get("imbalance", 0.0) > row.parameters["imbalance_pct"] + 1e-4,
+        "uneven": imbalance_pct,
+        "too_uneven": imbalance_pct > row.parameters["imbalance_pct"] + 1e-4,  # allows for rounding
         "picture": await asyncio.to_thread(_picture, row) if row.status == DONE else None,
         "shell": partitions.shell_line(row),
     }
@@ -151,8 +151,8 @@ def _picture(row: Partition) -> dict[str, Any] | None:
     if not is_small(row.parameters["vertices"], row.parameters["pins"]):
         return None
     try:
-        text = parse(partitions.path(row.parameters["file"]).read_bytes(), row.name)
+        graph = parse(partitions.path(row.parameters["file"]).read_bytes(), row.name)
         parts = list(map(int, partitions.parts_path(row).read_bytes().split()))
     except FileNotFoundError:
         return None
-    return picture(text, parts)
+    return picture(graph, parts)

@@ -28,7 +28,7 @@ FOLDER: Final = "partitions"
 TEXT_BYTES_MAX: Final = 32 << 20
 """Maximum file size after decompression."""
 VERTICES_MAX: Final = 1_000_000
-UNUSED_S: Final = 3_600.0
+ORPHAN_AGE_S: Final = 3_600.0
 """A file without a database row is deleted at this age. A newer file's row may not be stored yet."""
 NICE: Final = "10"
 """The nice value of the partitioner's process, so that the bank gets the CPU first."""
@@ -54,6 +54,7 @@ class Partitions(Processes[Partition]):
         Raises:
             Problem: it is not a hypergraph, or too large (400), or the queue is full (503).
         """
+        # Keep only harmless characters, and at most the last 80.
         name = re.sub(r"[^\w.+-]+", "-", Path(name).name)[-80:] or "graph.hgr"
         counts = await asyncio.to_thread(_validate_file, data, name)
         file = f"{secrets.token_hex(8)}.hgr"
@@ -87,8 +88,8 @@ class Partitions(Processes[Partition]):
         ]
 
     def command(self, row: Partition) -> list[str]:
-        prefix = ["env", "NUMBA_DISABLE_JIT=1"] if row.parameters["pins"] <= SMALL_PINS else []
-        return [*prefix, "nice", "-n", NICE, *super().command(row)]
+        without_jit = ["env", "NUMBA_DISABLE_JIT=1"] if row.parameters["pins"] <= SMALL_PINS else []
+        return [*without_jit, "nice", "-n", NICE, *super().command(row)]
 
     def on_progress(self, row: Partition, line: dict[str, Any]) -> None:
         row.progress = line["progress"]
@@ -137,16 +138,16 @@ def _validate_file(data: bytes, name: str) -> dict[str, int]:
     from consensus.redistribution.partitioner.hgr import HmetisError, parse  # imported here: it needs NumPy
 
     try:
-        text = parse(data, name, bytes_max=TEXT_BYTES_MAX)
+        graph = parse(data, name, bytes_max=TEXT_BYTES_MAX)
     except HmetisError as error:
         where = f"line {error.line}: " if error.line else ""
         raise Problem(
             "invalid", f"{where}{error.cause}", "file", extra={"line": error.line} if error.line else None
         ) from error
-    if not 2 <= text.vertices <= VERTICES_MAX:
-        detail = f"{text.vertices:,} vertices; a file has 2 to {VERTICES_MAX:,}"
+    if not 2 <= graph.vertices <= VERTICES_MAX:
+        detail = f"{graph.vertices:,} vertices; a file has 2 to {VERTICES_MAX:,}"
         raise Problem("invalid", detail, "file")
-    return {"vertices": text.vertices, "nets": len(text.net_start) - 1, "pins": len(text.pins)}
+    return {"vertices": graph.vertices, "nets": len(graph.net_start) - 1, "pins": len(graph.pins)}
 
 
 def _write(file: str, data: bytes) -> None:
@@ -164,7 +165,7 @@ async def _prune() -> None:
 def _remove_all_but(in_use: set[str]) -> None:
     for file in path("").iterdir():
         with contextlib.suppress(FileNotFoundError):  # another upload may remove it at the same time
-            if file.name not in in_use and time.time() - file.stat().st_mtime > UNUSED_S:
+            if file.name not in in_use and time.time() - file.stat().st_mtime > ORPHAN_AGE_S:
                 file.unlink()
 
 

@@ -29,18 +29,18 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-BEFORE_S: Final = 5.0
+THROUGHPUT_SPAN_S: Final = 5.0
 """The time over which the throughput before a plan is averaged."""
-TRACED_MAX: Final = 600
+EVENTS_TRACED_MAX: Final = 600
 MOVES_TRACED_MAX: Final = 40
 """Limits on traced partitioner events, and on moves per event. They do not apply to the stored plan."""
-OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed")
-STOPPED: Final = "stopped while observing the traffic; there is no plan, and nothing moved"
+PARTITIONER_OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed")
+OBSERVING_STOPPED: Final = "stopped while observing the traffic; there is no plan, and nothing moved"
 SEARCH_STOPPED: Final = "stopped while searching for a placement; there is no plan, and nothing moved"
 
 
 def trace(kind: str, row: Redistribution, **fields: Any) -> None:
-    """Add an event about ``row`` to the trace."""
+    """Add an event about ``row`` to the trace. Its node (``n``) is 0, which stands for the site."""
     connections().on_event({"k": kind, "n": 0, "plan": row.key, **fields})
 
 
@@ -55,7 +55,7 @@ class Planning(ABC):
         """When the current plan began, or stopped waiting for traffic."""
         self.compiling = False
         """Whether the current plan is waiting for the partitioner to compile (once per installation)."""
-        self.planned_events: list[dict[str, Any]] = []
+        self.search_events: list[dict[str, Any]] = []
         """The partitioner's events for the current plan, so far."""
         self._search: asyncio.Future[tuple[dict[str, Any], list[dict[str, Any]]]] | None = None
         """The running partitioner."""
@@ -79,7 +79,7 @@ class Planning(ABC):
         """
         row = await self.begin_plan(options, actor, origin)
         # The plan is completed even if the client disconnects or the request times out.
-        await asyncio.shield(self._start(self._make(row, locked or set())))
+        await asyncio.shield(self._start(self._plan_and_log(row, locked or set())))
         return row
 
     async def begin_plan(self, options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
@@ -94,7 +94,7 @@ class Planning(ABC):
             options=options,
         )
         self.planning = row
-        self.planned_events = []
+        self.search_events = []
         self.search_began = records.now()
         try:
             await records.add(row)
@@ -119,7 +119,7 @@ class Planning(ABC):
 
     async def _plan_in_background(self, row: Redistribution, apply_as: str | None) -> None:
         try:
-            await self._make(row, set())
+            await self._plan_and_log(row, set())
             if apply_as is not None and row.status == PLANNED:
                 await self.apply(row, apply_as)
         except Problem as problem:
@@ -127,7 +127,7 @@ class Planning(ABC):
         except Exception:
             _log.exception("plan %s failed", row.key)
 
-    async def _make(self, row: Redistribution, locked: set[int]) -> None:
+    async def _plan_and_log(self, row: Redistribution, locked: set[int]) -> None:
         """Make the plan of ``row``, and record its result in the action log."""
         try:
             await self._plan(row, locked)
@@ -141,15 +141,15 @@ class Planning(ABC):
         try:
             sample = await self._collect_traffic(row)
             if sample is None:
-                await _finish(row, ABORTED, STOPPED)
+                await _finish(row, ABORTED, OBSERVING_STOPPED)
                 return
-            now_tps, current_conditions = watch().tps(BEFORE_S), conditions()
+            now_tps, current_conditions = watch().tps(THROUGHPUT_SPAN_S), conditions()
             refusal = refusal_of(sample)
-            result = (
-                (_refused_plan(refusal, traffic.figures_of(sample)), [])
-                if refusal
-                else await self._run_search(row, sample, locked)
-            )
+            result: tuple[dict[str, Any], list[dict[str, Any]]] | None  # the plan and the search's events
+            if refusal:
+                result = _refused_plan(refusal, traffic.figures_of(sample)), []
+            else:
+                result = await self._run_search(row, sample, locked)
             if result is None:
                 await _finish(row, ABORTED, SEARCH_STOPPED)
                 return
@@ -191,8 +191,8 @@ class Planning(ABC):
         self, row: Redistribution, sample: Sample, locked: set[int]
     ) -> tuple[dict[str, Any], list[dict[str, Any]]] | None:
         """Run the partitioner; returns its plan document and its events, or None if it was stopped."""
-        options = {name: row.options[name] for name in OPTIONS if name in row.options}
-        options["locked"] = sorted(account - 1 for account in locked)
+        options = {name: row.options[name] for name in PARTITIONER_OPTIONS if name in row.options}
+        options["locked"] = sorted(account - 1 for account in locked)  # the partitioner counts from 0
         trace("hg.snapshot", row, vertices=covered(sample).active, nets=sample.count)
         self.compiling = not await is_warm()
         placement = gatherer().placement
@@ -237,8 +237,8 @@ class Planning(ABC):
 
     def _on_event(self, event: dict[str, Any]) -> None:
         """Keep an event of the partitioner, and add it to the trace in a short form."""
-        self.planned_events.append(event)
-        if self.planning is None or len(self.planned_events) > TRACED_MAX:
+        self.search_events.append(event)
+        if self.planning is None or len(self.search_events) > EVENTS_TRACED_MAX:
             return
         fields = {name: value for name, value in event.items() if name != "k"}
         if event["k"] == "hg.moves":

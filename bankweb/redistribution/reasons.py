@@ -17,7 +17,7 @@ from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId, ClusterId
 
-PARTNERS: Final = 6
+PARTNERS_MAX: Final = 6
 FRESH_S: Final = 2.0
 """Collected traffic is reused for this long, because busy nodes take seconds to report it."""
 
@@ -41,7 +41,7 @@ async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
         "window": (row.before or {}).get("window"),
         "partners": await _partners(plan, moves, index),
         "from_plan": index < len(plan.get("partners", ())),
-        "load_pct": _loads(plan, moves, index),
+        "load_pct": _load_shares(plan, moves, index),
         "undoes": row.undoes or None,
         **await _move_result(row, account),
     }
@@ -65,21 +65,22 @@ async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
     sample = await traffic.lately()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
     targets = {move["account"]: move["to"] for move in documents.moves(row)}
-    shared: Counter[int] = Counter()
+    count_by_cluster: Counter[int] = Counter()
     for other, count in partners:
-        shared[targets.get(other + 1, traffic.placement.owner(other + 1))] += count
+        count_by_cluster[targets.get(other + 1, traffic.placement.owner(other + 1))] += count
     own_cluster = traffic.placement.owner(account)
-    ordered = sorted(shared.items(), key=lambda item: (-item[1], item[0] != own_cluster, item[0]))
+    # Highest count first; in a tie, the account's own cluster comes first.
+    ordered = sorted(count_by_cluster.items(), key=lambda item: (-item[1], item[0] != own_cluster, item[0]))
     return {
         "account": account,
         "cluster": own_cluster,
         "clusters": [{"cluster": cluster, "transactions": count} for cluster, count in ordered],
-        "transactions": sum(shared.values()),
+        "transactions": sum(count_by_cluster.values()),
         "best": not ordered or ordered[0][0] == own_cluster,
     }
 
 
-async def crossed(account: AccountId) -> tuple[ClusterId, int, int]:
+async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]:
     """The initial cluster of ``account``, and how many of its recent transactions cross clusters.
 
     Returns:
@@ -101,14 +102,14 @@ async def _partners(plan: dict[str, Any], moves: list[dict[str, Any]], index: in
     The plan stores the partners only for its first moves. For later moves they come from the current traffic.
     """
     account = moves[index]["account"]
-    planned = {move["account"]: (i, move["to"]) for i, move in enumerate(moves)}
-    partners: list[tuple[int, int, int]]
+    position_of = {move["account"]: position for position, move in enumerate(moves)}
+    partners: list[tuple[int, int, int]]  # account, number of shared transactions, cluster
 
-    def cluster_then(other: AccountId) -> int:
-        if other not in planned:
+    def cluster_at_move_time(other: AccountId) -> int:
+        if other not in position_of:
             return gatherer().placement.owner(other)
-        position, target = planned[other]
-        return target if position < index else int(moves[position]["from"])
+        position = position_of[other]
+        return int(moves[position]["to" if position < index else "from"])
 
     if index < len(plan.get("partners", ())):
         partners = [(row[0], row[1], row[2]) for row in plan["partners"][index]]
@@ -116,35 +117,38 @@ async def _partners(plan: dict[str, Any], moves: list[dict[str, Any]], index: in
         traffic = gatherer()
         await traffic.gather(fresh_s=FRESH_S)
         sample = await traffic.lately()
-        counts = await asyncio.to_thread(sample.partners, account - 1, PARTNERS)
-        partners = [(other + 1, count, cluster_then(other + 1)) for other, count in counts]
+        counts = await asyncio.to_thread(sample.partners, account - 1, PARTNERS_MAX)
+        partners = [(other + 1, count, cluster_at_move_time(other + 1)) for other, count in counts]
     return [
         {
             "account": other,
             "transactions": count,
             "cluster": cluster,
             # Whether the partner moves to the same cluster later.
-            "follows": other in planned
-            and planned[other][0] > index
-            and planned[other][1] == moves[index]["to"],
-            "preceded": other in planned and planned[other][0] < index,
+            "follows": other in position_of
+            and position_of[other] > index
+            and moves[position_of[other]]["to"] == moves[index]["to"],
+            "preceded": other in position_of and position_of[other] < index,
         }
         for other, count, cluster in partners
     ]
 
 
-def _loads(plan: dict[str, Any], moves: list[dict[str, Any]], index: int) -> list[dict[str, Any]] | None:
+def _load_shares(
+    plan: dict[str, Any], moves: list[dict[str, Any]], index: int
+) -> list[dict[str, Any]] | None:
     """The load share of both clusters before and after the move; None if the plan has no weights."""
     if "weights" not in plan:
         return None
     clusters = gatherer().placement.clusters
-    load = dict(zip(clusters, plan["weights"][0], strict=True))
+    initial_loads, _account_counts = plan["weights"]
+    load = dict(zip(clusters, initial_loads, strict=True))
     total = max(1.0, float(sum(load.values())))
+    move = moves[index]
 
     def shares() -> dict[int, float]:
         return {cluster: round(100 * load[cluster] / total, 2) for cluster in (move["from"], move["to"])}
 
-    move = moves[index]
     for earlier in moves[:index]:
         load[earlier["from"]] -= earlier["load"]
         load[earlier["to"]] += earlier["load"]

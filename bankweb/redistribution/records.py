@@ -35,7 +35,7 @@ def now() -> datetime.datetime:
 
 
 def packed(document: Any) -> bytes:
-    return zlib.compress(_encode(document), 3)
+    return zlib.compress(_encode(document), level=3)
 
 
 def unpacked(data: bytes | memoryview | None) -> Any:
@@ -47,7 +47,7 @@ def inflated(data: bytes | memoryview) -> bytes:
     return zlib.decompress(bytes(data))
 
 
-Logged = tuple[store.Handler, Any]
+ActionLogEntry = tuple[store.Handler, Any]
 """An entry of the action log (:func:`bankweb.identity.action_log.entry`), stored with its change."""
 
 
@@ -59,7 +59,7 @@ async def decide(write: Awaitable[None], row: Redistribution, status: str) -> No
     await stored(write, Redistribution.objects.filter(key=row.key, status=status).exists)
 
 
-async def add(row: Redistribution, *logged: Logged) -> None:
+async def add(row: Redistribution, *logged: ActionLogEntry) -> None:
     """Insert a row and set its id."""
     await store.writer().write_together((_insert, row), *logged)
 
@@ -67,8 +67,8 @@ async def add(row: Redistribution, *logged: Logged) -> None:
 def _insert(rows: list[Redistribution]) -> list[None]:
     for row in rows:
         row.save(force_insert=True)
-    surplus = Redistribution.objects.filter(ended__isnull=False).order_by("-id").values_list("id", flat=True)
-    Redistribution.objects.filter(id__in=list(surplus[KEPT_MAX:])).delete()
+    finished = Redistribution.objects.filter(ended__isnull=False).order_by("-id").values_list("id", flat=True)
+    Redistribution.objects.filter(id__in=list(finished[KEPT_MAX:])).delete()
     return [None] * len(rows)
 
 
@@ -79,7 +79,7 @@ async def change(row: Redistribution, **values: Any) -> None:
     await store.writer().write(_update, (row.pk, values))
 
 
-async def begin(row: Redistribution, *logged: Logged) -> None:
+async def begin(row: Redistribution, *logged: ActionLogEntry) -> None:
     """Mark ``row`` as running.
 
     Raises:
@@ -91,26 +91,28 @@ async def begin(row: Redistribution, *logged: Logged) -> None:
     row.status, row.started = RUNNING, started
 
 
-async def steer(row: Redistribution, status: str, *logged: Logged) -> None:
+async def steer(row: Redistribution, status: str, *logged: ActionLogEntry) -> None:
     """Store that a user paused, resumed or aborted ``row``, unless it has already ended.
 
     Raises:
         StoreError: that could not be stored.
     """
-    await decide(store.writer().write_together((_steer, (row.pk, status)), *logged), row, status)
+    await decide(
+        store.writer().write_together((_set_status_unless_ended, (row.pk, status)), *logged), row, status
+    )
     if row.ended is None:
         row.status = status
 
 
-def _steer(changes: list[tuple[int, str]]) -> list[None]:
-    for key, status in changes:
-        Redistribution.objects.filter(pk=key, ended=None).update(status=status)
+def _set_status_unless_ended(changes: list[tuple[int, str]]) -> list[None]:
+    for pk, status in changes:
+        Redistribution.objects.filter(pk=pk, ended=None).update(status=status)
     return [None] * len(changes)
 
 
 def _update(changes: list[tuple[int, dict[str, Any]]]) -> list[None]:
-    for key, values in changes:
-        Redistribution.objects.filter(pk=key).update(**values)
+    for pk, values in changes:
+        Redistribution.objects.filter(pk=pk).update(**values)
     return [None] * len(changes)
 
 
@@ -149,7 +151,7 @@ async def unfinished() -> list[Redistribution]:
 
 async def recently_moved(since: datetime.datetime) -> set[int]:
     """The accounts that have moved since then."""
-    parts = Part.objects.filter(began_s__gte=since.timestamp(), phase="flipped")
+    parts = Part.objects.filter(began_s__gte=since.timestamp(), phase="flipped")  # flipped: moved
     taken = await store.read(lambda: list(parts.values_list("taken", flat=True)))
     return {account for accounts in taken for account in accounts}
 
@@ -177,7 +179,7 @@ async def save_part(row: Redistribution, part: mover.MoveBatch) -> None:
 
 
 def _save_parts(saved: list[tuple[int, mover.MoveBatch]]) -> list[None]:
-    for key, part in saved:
+    for pk, part in saved:
         values = {
             "source": part.source,
             "target": part.target,
@@ -187,7 +189,7 @@ def _save_parts(saved: list[tuple[int, mover.MoveBatch]]) -> list[None]:
             "began_s": part.began_s,
             "took_ms": part.took_ms,
         }
-        Part.objects.update_or_create(redistribution_id=key, number=part.number, defaults=values)
+        Part.objects.update_or_create(redistribution_id=pk, number=part.number, defaults=values)
     return [None] * len(saved)
 
 
@@ -199,7 +201,8 @@ async def last_reset() -> Reset | None:
 def save_reset(reset: Reset) -> None:
     """Store the last reset in the background. The writer logs a failure."""
     written = store.writer().put(_save_resets, reset)
-    written.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+    # Retrieve the exception, so that asyncio does not log it a second time.
+    written.add_done_callback(lambda future: future.cancelled() or future.exception())
 
 
 def _save_resets(rows: list[Reset]) -> list[None]:
@@ -213,7 +216,7 @@ async def trigger() -> Trigger:
     return await store.read(lambda: Trigger.objects.filter(pk=1).first()) or Trigger(pk=1)
 
 
-async def save_trigger(settings: Trigger, *logged: Logged) -> None:
+async def save_trigger(settings: Trigger, *logged: ActionLogEntry) -> None:
     """Store the trigger's settings."""
     await store.writer().write_together((_save_trigger, settings), *logged)
 

@@ -9,7 +9,7 @@ from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import load
 from bankweb.redistribution.records import REFUSED
 
-EXAMPLE: Final = "learn-and-move"
+EXAMPLE_SCENARIO: Final = "learn-and-move"
 """A scenario that makes a plan and carries it out."""
 
 
@@ -24,7 +24,8 @@ def reason_in_words(row: Redistribution) -> str:
     if not row.reason.startswith(NO_STRUCTURE) or not row.before or not row.predicted:
         return row.reason
     before, after = row.before["cross_shard_pct"], row.predicted["cross_shard_pct"]
-    cause = (records.unpacked(row.plan) or {}).get("cause") or row.reason.rpartition(": ")[2]
+    plan = records.unpacked(row.plan) or {}
+    cause = plan.get("cause") or row.reason.rpartition(": ")[2]  # the planner's message ends with a cause
     return (
         f"Moving accounts would not pay: {before:.1f} % of the transactions cross clusters now, and with the"
         f" best plan found {after:.1f} % would. The likely cause: {cause}"
@@ -55,5 +56,5 @@ def advice(row: Redistribution) -> dict[str, str] | None:
         "text": text,
         "button": "Plan again" if has_load else "Start the load and plan again",
         "do": "plan" if has_load else "load-plan",
-        "example": "" if too_little_traffic else EXAMPLE,
+        "example": "" if too_little_traffic else EXAMPLE_SCENARIO,
     }

@@ -8,7 +8,7 @@ from bankweb import store
 from bankweb.identity.models import Action
 from bankweb.redistribution.traffic import loads
 
-NOT_A_NAME = ("", "local")
+UNNAMED_ACTORS = ("", "local")
 """Actors in the action log that are not user names."""
 
 
@@ -23,12 +23,12 @@ async def reset_in_words() -> str:
         return ""
     last = await store.read(Action.objects.filter(command="reset").first)
     scenario = last.arguments.get("scenario") if last is not None else None
-    by = ""
+    by_whom = ""
     if scenario:
-        by = f" by the scenario “{scenario}”"
-    elif last is not None and last.actor not in NOT_A_NAME:
-        by = f" by {last.actor}"
+        by_whom = f" by the scenario “{scenario}”"
+    elif last is not None and last.actor not in UNNAMED_ACTORS:
+        by_whom = f" by {last.actor}"
     return (
-        f"The bank was reset on {reset_at():%b %-d, %H:%M:%S} UTC{by}: every account went back to its first"
-        " cluster, and earlier moves are not listed."
+        f"The bank was reset on {reset_at():%b %-d, %H:%M:%S} UTC{by_whom}: every account went back to its"
+        " first cluster, and earlier moves are not listed."
     )

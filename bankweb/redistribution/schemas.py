@@ -152,7 +152,7 @@ class AccessStats(Body):
 class MoveReason(Body):
     account: int
     place: Annotated[int, about("Place in the order of moves, from 1.")]
-    of: int
+    of: int  # the number of moves in the plan
     saved: Annotated[int, about("Transactions of the window that no longer cross clusters.")]
     partners_here: Annotated[int, about("Transactions shared with accounts of its old cluster.")]
     partners_there: Annotated[int, about("The same for its new cluster, at the time of its move.")]

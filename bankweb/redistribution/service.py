@@ -48,7 +48,7 @@ SERIES_MAX: Final = 600
 VERIFY_S: Final = 5.0
 """The time after the last move over which the observed figures are measured."""
 LOOKBACK_S: Final = 10
-ALLOWED_STATES: Final = {
+ALLOWED_MOVER_STATES: Final = {
     "pause": (RUNNING, PAUSED),
     "resume": (RUNNING, PAUSED),
     "abort": (RUNNING, PAUSED, ABORTED),
@@ -74,6 +74,7 @@ class Execution:
         self.mover = mover
         self.phase = "migrate"
         self.moving: dict[int, MoveBatch] = {}
+        """The batches that are in progress, by number."""
 
 
 class Redistributions(Planning):
@@ -82,6 +83,7 @@ class Redistributions(Planning):
     def __init__(self) -> None:
         super().__init__()
         self.carrying: Execution | None = None
+        """The redistribution that is being carried out, if any."""
 
     # --- carrying out ------------------------------------------------------------------
 
@@ -100,7 +102,7 @@ class Redistributions(Planning):
         await decided(self._begin(row, lambda: records.begin(row, entry)))
 
     async def _begin(self, row: Redistribution, store: Callable[[], Awaitable[None]]) -> None:
-        """Carry ``row`` out once ``store`` has marked it as running."""
+        """Reserve the bank, and carry ``row`` out once ``store`` has marked it as running."""
         experiments().take(experiment(row))
         try:
             await store()
@@ -160,16 +162,16 @@ class Redistributions(Planning):
         if command == "abort" and self._is_planning(row) and self.stop_planning():
             await action_log.record(actor, "redistribution-abort", {"id": row.key}, "ok")
             return
-        carrying = self._running(row)
-        mover = carrying.mover
-        if mover.state not in ALLOWED_STATES[command]:
+        execution = self._execution_of(row)
+        mover = execution.mover
+        if mover.state not in ALLOWED_MOVER_STATES[command]:
             raise Problem("conflict", f"cannot {command}: moving is {mover.state}")
-        await decided(self._steer(carrying, command, actor))
-        row.status = carrying.row.status
+        await decided(self._steer(execution, command, actor))
+        row.status = execution.row.status
 
-    async def _steer(self, carrying: Execution, command: str, actor: str) -> None:
+    async def _steer(self, execution: Execution, command: str, actor: str) -> None:
         """Store the command with its entry in the action log, then carry it out."""
-        row, mover = carrying.row, carrying.mover
+        row, mover = execution.row, execution.mover
         reserves_bank = command == "resume" and mover.state == PAUSED
         if reserves_bank:
             experiments().take(experiment(row))
@@ -182,7 +184,8 @@ class Redistributions(Planning):
             raise
         if command == "pause":
             experiments().give(experiment(row))
-        {"pause": mover.pause, "resume": mover.resume, "abort": mover.abort}[command]()
+        action = {"pause": mover.pause, "resume": mover.resume, "abort": mover.abort}[command]
+        action()
 
     async def resume_unfinished(self) -> None:
         """Continue the redistributions of an earlier process."""
@@ -198,7 +201,7 @@ class Redistributions(Planning):
     def _is_planning(self, row: Redistribution) -> bool:
         return self.planning is not None and self.planning.key == row.key
 
-    def _running(self, row: Redistribution) -> Execution:
+    def _execution_of(self, row: Redistribution) -> Execution:
         if self.carrying is None or self.carrying.row.key != row.key:
             raise Problem("conflict", f"this redistribution is {row.status}, not running")
         return self.carrying
@@ -212,8 +215,8 @@ class Redistributions(Planning):
 
     def _start_moving(self, row: Redistribution, parts: list[MoveBatch]) -> None:
         moves = records.unpacked(row.plan)["moves"]
-        steps = [AccountMove(move[0], move[1], move[2]) for move in moves]
-        mover = self._mover(row, steps, parts)
+        account_moves = [AccountMove(move[0], move[1], move[2]) for move in moves]
+        mover = self._make_mover(row, account_moves, parts)
         if row.status == PAUSED:
             mover.pause()
         elif row.status == ABORTED:
@@ -221,35 +224,38 @@ class Redistributions(Planning):
         self.carrying = Execution(row, mover)
         self._start(self._run(self.carrying))
 
-    def _mover(self, row: Redistribution, steps: list[AccountMove], parts: list[MoveBatch]) -> Mover:
+    def _make_mover(
+        self, row: Redistribution, account_moves: list[AccountMove], parts: list[MoveBatch]
+    ) -> Mover:
         async def save(part: MoveBatch) -> None:
             await insist(lambda: records.save_part(row, part))
             if self.carrying is not None:
-                if part.phase:
+                if part.phase:  # a batch gets a phase when it ends
                     self.carrying.moving.pop(part.number, None)
                 else:
                     self.carrying.moving[part.number] = part
 
-        return Mover(topology(), row.key, steps, ask, save, parts, watch().p99_ms)
+        return Mover(topology(), row.key, account_moves, ask, save, parts, watch().p99_ms)
 
-    async def _run(self, carrying: Execution) -> None:
-        row, mover = carrying.row, carrying.mover
+    async def _run(self, execution: Execution) -> None:
+        row, mover = execution.row, execution.mover
         try:
             if mover.state != PAUSED:
-                await experiments().have(experiment(row))
+                await experiments().have(experiment(row))  # waits for the bank and reserves it
             async with asyncio.TaskGroup() as group:
-                watching = group.create_task(self._record_measurements(carrying))
+                recording = group.create_task(self._record_measurements(execution))
                 state = await mover.run()
                 finished_ms = now_ms()
-                carrying.phase = "verify"
+                execution.phase = "verify"
                 if state != ABORTED and mover.moved:
                     await asyncio.sleep(VERIFY_S)
-                watching.cancel()
+                recording.cancel()
             await gatherer().gather(fresh_s=0.0)
             reason = ""
             if mover.given_up:
-                first = ", ".join(f"{a} ({why})" for a, why in list(mover.given_up.items())[:5])
-                reason = f"left where they are: {len(mover.given_up)}, among them {first}"
+                first_five = list(mover.given_up.items())[:5]
+                examples = ", ".join(f"{account} ({why})" for account, why in first_five)
+                reason = f"left where they are: {len(mover.given_up)}, among them {examples}"
             values = {
                 "status": ABORTED if state == ABORTED else DONE,
                 "reason": reason,
@@ -280,21 +286,21 @@ class Redistributions(Planning):
             self.carrying = None
             experiments().give(experiment(row))
 
-    async def _record_measurements(self, carrying: Execution) -> None:
+    async def _record_measurements(self, execution: Execution) -> None:
         """Add a row of measurements every second while accounts move."""
-        row, traffic = carrying.row, gatherer()
+        row, traffic = execution.row, gatherer()
         if not row.series:
             await traffic.gather(fresh_s=0.0)
             row.series = lookback()
         while True:
             await traffic.gather(fresh_s=0.0)
-            share, _count = traffic.share(2.0)
+            share, _count = traffic.share(span_s=2.0)
             at_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)
             row.series = [
                 *row.series[-SERIES_MAX:],
-                [at_s, share, len(carrying.mover.moved), watch().tps(), watch().p99_ms()],
+                [at_s, share, len(execution.mover.moved), watch().tps(), watch().p99_ms()],
             ]
-            progress = {"moved": len(carrying.mover.moved), "series": row.series}
+            progress = {"moved": len(execution.mover.moved), "series": row.series}
             await insist(partial(records.change, row, **progress))
             await asyncio.sleep(SAMPLE_S)
 
@@ -311,7 +317,7 @@ class Redistributions(Planning):
         """Continue unfinished redistributions once the bank is connected."""
         at_first_worker(self.resume_unfinished)
         at_first_worker(warm)
-        watch()
+        watch()  # starts collecting latency and throughput
         at_first_worker(loads().recall)
 
     async def close(self) -> None:
@@ -322,7 +328,11 @@ class Redistributions(Planning):
 
 
 def lookback() -> list[list[Any]]:
-    """Measurements for the last seconds before now, from the collected traffic."""
+    """Measurements for the last seconds before now, from the collected traffic.
+
+    A row has: seconds from now (negative), cross-cluster percentage, accounts moved (0), commits per second,
+    and the 99th percentile of the latency (None).
+    """
     traffic = gatherer()
     return [
         [-float(ago), traffic.share(1.0, ago)[0], 0, watch().tps(1.0, ago), None]

@@ -32,13 +32,15 @@ HALF_LIVES_S: Final = (60.0, 600.0, 6_000.0)
 HALF_LIFE_S: Final = HALF_LIVES_S[0]
 FRESH_S: Final = 0.5
 ASK_DEADLINE_S: Final = 2.0
-HOT: Final = 20
+HOT_ACCOUNTS_MAX: Final = 20
 """The number of most accessed accounts that the statistics list."""
 HISTORY_BUCKETS: Final = 30
 HISTORY_BUCKET_S: Final = 2.0
 HISTORY_BINS: Final = 90
 RECENT_S: Final = 10.0
+"""The period of the access counts per account (:meth:`Gatherer.recent`)."""
 LATELY_S: Final = 600.0
+"""The period from which an account's trading partners are counted (:meth:`Gatherer.lately`)."""
 
 
 class Gatherer:
@@ -53,7 +55,7 @@ class Gatherer:
         """Nodes that did not answer the last request for their traffic."""
         self.answered_ms = 0.0
         """When a node last answered such a request."""
-        self._gathered_at = -1e9
+        self._gathered_at = -1e9  # never
         self._incarnation = -1
         self._epochs_read: list[Any] | None = None
         """The incarnation and epoch of each node when the whole shard map was last read."""
@@ -76,13 +78,13 @@ class Gatherer:
             self.silent = [node for node, answered in zip(nodes, answers, strict=True) if not answered]
             if any(answers):
                 self.answered_ms = now_ms()
-            await self._place(always=fresh_s == 0.0)
+            await self._read_placement(always=fresh_s == 0.0)
             self._gathered_at = time.monotonic()
 
     async def place(self) -> bool:
         """Read the shard map again if accounts have moved. Returns False if a cluster did not answer."""
         async with self._lock:
-            await self._place(always=False)
+            await self._read_placement(always=False)
             return self._epochs_read is not None
 
     @property
@@ -90,13 +92,13 @@ class Gatherer:
         """The incarnation of the bank that the placement belongs to."""
         return self._incarnation
 
-    async def _place(self, *, always: bool) -> None:
+    async def _read_placement(self, *, always: bool) -> None:
         """Read the moved accounts from a node of every cluster.
 
         Each cluster's map has every move, so the other clusters suffice if one does not answer.
         """
         incarnation = max(
-            (connections().nodes[n].status.get("incarnation", 0) for n in connections().nodes), default=0
+            (view.status.get("incarnation", 0) for view in connections().nodes.values()), default=0
         )
         if incarnation != self._incarnation:
             self._incarnation = incarnation
@@ -132,25 +134,25 @@ class Gatherer:
         sample = self.traffic.since(now_ms(), span_s)
         return self.figures_of(sample) if sample.count else None
 
-    def figures_of(self, seen: Sample) -> dict[str, Any]:
-        """The cross-cluster share and the imbalance of the current placement under the traffic ``seen``."""
+    def figures_of(self, sample: Sample) -> dict[str, Any]:
+        """The cross-cluster share and the imbalance of ``sample`` under the current placement."""
         import numpy as np
 
-        k = len(self.placement.clusters)
-        load = seen.load(self.placement.blocks, k)
-        sizes = np.bincount(self.placement.blocks, minlength=k)
+        cluster_count = len(self.placement.clusters)
+        load = sample.load(self.placement.blocks, cluster_count)
+        sizes = np.bincount(self.placement.blocks, minlength=cluster_count)
         return {
-            "cross_shard_pct": round(seen.cross_shard_pct(self.placement.blocks), 3),
+            "cross_shard_pct": round(sample.cross_shard_pct(self.placement.blocks), 3),
             "load_imbalance_pct": _imbalance(load),
             "account_imbalance_pct": _imbalance(sizes),
-            "window": seen.count,
+            "window": sample.count,
         }
 
     async def window(self, seed: int = 0) -> Sample:
         """The traffic for a plan; it is large, so it is computed off the event loop."""
-        return await asyncio.to_thread(self._window, now_ms(), seed)
+        return await asyncio.to_thread(self._compute_window, now_ms(), seed)
 
-    def _window(self, at_ms: float, seed: int) -> Sample:
+    def _compute_window(self, at_ms: float, seed: int) -> Sample:
         for half_life_s in HALF_LIVES_S:
             sample = self.traffic.window(at_ms, half_life_s, seed, since_ms=loads().began_ms)
             if covered(sample).is_enough:
@@ -174,22 +176,22 @@ class Gatherer:
         """The document of ``access-stats/``, for the window ``seen`` if it is given."""
         import numpy as np
 
-        seen = await self.window() if seen is None else seen
+        sample = await self.window() if seen is None else seen
         recent = await self.recent()
         placement = self.placement
-        k = len(placement.clusters)
-        load = seen.load(placement.blocks, k)
+        cluster_count = len(placement.clusters)
+        load = sample.load(placement.blocks, cluster_count)
         total = max(1, int(load.sum()))
-        hottest = np.argsort(-recent, kind="stable")[:HOT]
-        sizes = np.bincount(placement.blocks, minlength=k)
+        hottest = np.argsort(-recent, kind="stable")[:HOT_ACCOUNTS_MAX]
+        sizes = np.bincount(placement.blocks, minlength=cluster_count)
         return {
-            "half_life_s": seen.half_life_s,
-            "transactions": seen.count,
-            "active": len(np.unique(seen.accounts)),
-            "reads": int(seen.reads.sum()),
+            "half_life_s": sample.half_life_s,
+            "transactions": sample.count,
+            "active": len(np.unique(sample.accounts)),
+            "reads": int(sample.reads.sum()),
             "missed": self.traffic.missed,
             "silent": self.silent,
-            "cross_shard_pct": round(seen.cross_shard_pct(placement.blocks), 2) if seen.count else None,
+            "cross_shard_pct": round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
             "clusters": [
                 {
                     "id": cluster,
@@ -244,7 +246,7 @@ class Loads:
     ) -> None:
         incarnation = int(status.get("incarnation") or 0)
         if incarnation > self._incarnation:
-            if self._incarnation:
+            if self._incarnation:  # the first report after the site has started is not a reset
                 at = records.now()
                 self.reset_ms = at.timestamp() * 1_000
                 records.save_reset(Reset(incarnation=incarnation, at=at))

@@ -24,9 +24,9 @@ async def traffic_now() -> dict[str, Any]:
         doubt: why a plan would probably be refused, or "".
     """
     outlook, window = await look()
-    if starts():
-        outlook = outlook._replace(needed=0)  # still unknown
-    share, count = gatherer().share(10.0)
+    if starts():  # a load is starting, so the number of transactions needed is still unknown
+        outlook = outlook._replace(needed=0)
+    share, count = gatherer().share(span_s=10.0)
     stats = await gatherer().stats(window)
     placement = gatherer().placement
     objection = ""
@@ -52,7 +52,7 @@ def _load_end_time() -> datetime.datetime | None:
     if row is None or row.started is None:
         return None
     options = chosen(row.parameters)
+    if options.transactions:  # it ends after a number of transactions
+        return None
     steps = (row.progress or {}).get("steps", 1)
-    return (
-        None if options.transactions else row.started + datetime.timedelta(seconds=steps * options.duration_s)
-    )
+    return row.started + datetime.timedelta(seconds=steps * options.duration_s)

@@ -25,7 +25,8 @@ from bankweb.rest.problems import Problem
 
 _log = logging.getLogger(__name__)
 
-WINDOWS: Final = 2
+HIGH_WINDOWS_MIN: Final = 2
+"""How many successive windows must be above a threshold before the trigger fires."""
 IDLE_S: Final = 5.0
 """The interval at which the settings are read while the trigger is off."""
 TRANSACTIONS_MIN: Final = 1_000
@@ -39,7 +40,7 @@ class AutomaticTrigger:
         self.armed = True
         self.high_windows = 0
         self.decision = "off"
-        self._not_before = 0.0
+        self._cooldown_ends_at = 0.0
         self._task: asyncio.Task[None] | None = None
 
     async def begin(self) -> None:
@@ -50,12 +51,15 @@ class AutomaticTrigger:
         last = await records.newest_automatic()
         if last is not None:
             age_s = (records.now() - last.created).total_seconds()
-            self._not_before = time.monotonic() + settings.cooldown_s - age_s
-            self.armed = last.started is None
+            self._cooldown_ends_at = time.monotonic() + settings.cooldown_s - age_s
+            self.armed = last.started is None  # only a plan that was carried out disarms the trigger
         self.start()
 
     async def switch(self, settings: Trigger, actor: str, asked: dict[str, Any]) -> None:
-        """Store new settings with their entry in the action log, and act on them."""
+        """Store new settings with their entry in the action log, and act on them.
+
+        ``asked`` holds the requested changes, for the action log.
+        """
         entry = action_log.entry(actor, "redistribution-automatic", asked, "ok")
         try:
             await records.save_trigger(settings, entry)
@@ -100,15 +104,19 @@ class AutomaticTrigger:
             self.high_windows = 0
             self.decision = "too little traffic"
             return
-        share, load = figures["cross_shard_pct"], figures["load_imbalance_pct"]
-        if share < settings.low_pct and load <= settings.load_high_pct:
+        share, imbalance = figures["cross_shard_pct"], figures["load_imbalance_pct"]
+        if share < settings.low_pct and imbalance <= settings.load_high_pct:
             self.armed = True
-        too_high = share > settings.high_pct or load > settings.load_high_pct
+        too_high = share > settings.high_pct or imbalance > settings.load_high_pct
         self.high_windows = self.high_windows + 1 if too_high else 0
-        self.decision = f"{share:.1f} % across, load {load:.1f} % uneven" + (
-            "" if self.armed else ", not armed"
-        )
-        if not self.armed or self.high_windows < WINDOWS or time.monotonic() < self._not_before:
+        self.decision = f"{share:.1f} % across, load {imbalance:.1f} % uneven"
+        if not self.armed:
+            self.decision += ", not armed"
+        if (
+            not self.armed
+            or self.high_windows < HIGH_WINDOWS_MIN
+            or time.monotonic() < self._cooldown_ends_at
+        ):
             return
         service = redistributions()
         if service.carrying is not None or service.planning is not None:
@@ -118,9 +126,10 @@ class AutomaticTrigger:
             self.decision = f"waits: {blocker.title} is using the bank"
             return
         self.high_windows = 0
-        self._not_before = time.monotonic() + settings.cooldown_s
+        self._cooldown_ends_at = time.monotonic() + settings.cooldown_s
         since = records.now() - datetime.timedelta(seconds=settings.cooldown_s)
-        row = await service.plan({}, "automatic", "automatic", await records.recently_moved(since))
+        recently_moved = await records.recently_moved(since)
+        row = await service.plan({}, actor="automatic", origin="automatic", locked=recently_moved)
         if row.status == PLANNED:
             self.armed = False
             await service.apply(row, "automatic")

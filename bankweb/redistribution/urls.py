@@ -8,7 +8,7 @@ from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.redistribution import pages, partition_pages
 from bankweb.redistribution.api_urls import COMMANDS
 
-PREFIX = "redistributions/<str:redistribution>/"
+DETAIL_PATH = "redistributions/<str:redistribution>/"
 
 urlpatterns = [
     path("shards/", open_to_viewers(pages.shards), name="shards"),
@@ -20,10 +20,10 @@ urlpatterns = [
         open_to_operators(partition_pages.cancel),
         name="partition-cancel",
     ),
-    path(PREFIX, open_to_viewers(pages.redistribution), name="redistribution"),
+    path(DETAIL_PATH, open_to_viewers(pages.redistribution), name="redistribution"),
     *(
         path(
-            f"{PREFIX}{command}/",
+            f"{DETAIL_PATH}{command}/",
             open_to_operators(pages.command),
             {"command": command},
             name=f"redistribution-{command}",

@@ -58,12 +58,12 @@ class OneOf:
     def __init__(self, name: str, *kinds: type[RequestBody]) -> None:
         self.name = name
         self.kinds = kinds
-        self._kinds = [(kind.__struct_encode_fields__[0], kind) for kind in reversed(kinds)]
+        self._by_first_field = [(kind.__struct_encode_fields__[0], kind) for kind in reversed(kinds)]
 
     def checked(self, value: Any, where: str = "") -> Any:
         """Check ``value`` as one of the kinds; see the function :func:`checked`."""
         if type(value) is dict:
-            for name, kind in self._kinds:
+            for name, kind in self._by_first_field:
                 if name in value:
                     return checked(value, kind, where)
         return checked(value, self.kinds[0], where)
@@ -132,11 +132,11 @@ def _problem(message: str, value: Any, kind: Any, where: str) -> Problem:
     if not isinstance(expected, inspect.StructType) or type(value) is not dict:
         return invalid(field or "body", f"must be {_describe_type(expected)}, not {brief(value)}")
     prefix = f"{field}." if field else ""
-    members = {member.encode_name: member for member in expected.fields}
-    if unknown := value.keys() - members.keys():
-        name = brief(min(unknown))[1:-1]
-        return invalid(f"{prefix}{name}", f"is unknown; known are {', '.join(sorted(members))}")
-    name = next(name for name, member in members.items() if member.required and name not in value)
+    known = {member.encode_name: member for member in expected.fields}
+    if unknown := value.keys() - known.keys():
+        name = brief(min(unknown))[1:-1]  # without the quotes
+        return invalid(f"{prefix}{name}", f"is unknown; known are {', '.join(sorted(known))}")
+    name = next(name for name, member in known.items() if member.required and name not in value)
     return invalid(f"{prefix}{name}", "is missing")
 
 

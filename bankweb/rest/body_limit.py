@@ -56,18 +56,18 @@ class BodyLimit:
         limit = bytes_max(scope["path"])
         headers = dict(scope["headers"])
         if CUT_HEADER in headers:
-            await self._refuse(_number(headers[CUT_HEADER]), scope, receive, send)
+            await self._refuse(_int_or_zero(headers[CUT_HEADER]), scope, receive, send)
             return
-        if _number(headers.get(b"content-length", b"")) > limit:
+        if _int_or_zero(headers.get(b"content-length", b"")) > limit:
             await self._refuse(limit, scope, receive, send)
             return
-        seen = 0
+        bytes_received = 0
 
         async def counted() -> dict[str, Any]:
-            nonlocal seen
+            nonlocal bytes_received
             message = await receive()
-            seen += len(message.get("body", b""))
-            if seen > limit:
+            bytes_received += len(message.get("body", b""))
+            if bytes_received > limit:
                 raise _TooLargeError
             return message
 
@@ -80,7 +80,7 @@ class BodyLimit:
         await self._app({**scope, "body_max": limit}, _without_body(receive), send)
 
 
-def _number(text: bytes) -> int:
+def _int_or_zero(text: bytes) -> int:
     return int(text[:20]) if text.isdigit() else 0
 
 

@@ -31,16 +31,16 @@ def listed(request: HttpRequest, results: list[Any], cursor: int | None = None) 
 async def newest_page(
     request: HttpRequest,
     newest: Callable[[int, int | None], Awaitable[Sequence[Row]]],
-    shown: Callable[[Row], dict[str, Any]],
+    to_document: Callable[[Row], dict[str, Any]],
 ) -> dict[str, Any]:
     """The page of rows that ``cursor`` and ``limit`` in the query string select, newest first.
 
     Args:
         newest: called with a count and the cursor; returns up to that many rows with keys below the cursor.
-        shown: converts a row to its REST body.
+        to_document: converts a row to its REST body.
     """
     query = read_query(request, CURSOR, LIMIT)
     limit = query["limit"]
-    rows = await newest(limit + 1, query["cursor"])
-    last = rows[limit - 1].pk if len(rows) > limit else None
-    return listed(request, [shown(row) for row in rows[:limit]], last)
+    rows = await newest(limit + 1, query["cursor"])  # one more row shows whether there is a next page
+    next_cursor = rows[limit - 1].pk if len(rows) > limit else None
+    return listed(request, [to_document(row) for row in rows[:limit]], next_cursor)

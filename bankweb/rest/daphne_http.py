@@ -45,7 +45,7 @@ LINGER_BYTES: Final = 128 << 20
 LINGER_ANONYMOUS_BYTES: Final = 1 << 20
 """Replaces :data:`LINGER_BYTES` for a client that has not signed in."""
 
-_send: Final = server.Server.handle_reply
+_original_handle_reply: Final = server.Server.handle_reply
 
 
 def install() -> None:
@@ -56,9 +56,9 @@ def install() -> None:
 
 async def _handle_reply(daphne: Any, protocol: Any, message: dict[str, Any]) -> None:
     """Replaces Daphne's ASGI ``send``. For a streamed response, it waits until the client can take more."""
-    await _send(daphne, protocol, message)
+    await _original_handle_reply(daphne, protocol, message)
     if message.get("more_body") and isinstance(protocol, BoundedRequest):
-        await protocol.has_room()
+        await protocol.wait_for_room()
 
 
 class Room:
@@ -84,15 +84,15 @@ class Room:
             TimeoutError: the client has read nothing for :data:`STALLED_S`.
         """
         while not self._writable.is_set():
-            unread = self._unread()
+            unread_before = self._bytes_unread()
             try:
                 async with asyncio.timeout(STALLED_S):
                     await self._writable.wait()
             except TimeoutError:
-                if self._unread() == unread:
+                if self._bytes_unread() == unread_before:
                     raise
 
-    def _unread(self) -> int:
+    def _bytes_unread(self) -> int:
         """The number of bytes in the kernel's send buffer, which can hold megabytes; 0 if it is unknown."""
         tcp = getattr(self._transport, "transport", self._transport)  # TLS wraps the TCP transport
         try:
@@ -111,7 +111,7 @@ class BoundedRequest(http_protocol.WebRequest):
     """The number of bytes that are accepted without checking that the sender has signed in."""
     _auth_started = False
     """Whether the lookup of the request's user has started."""
-    _length: int | None = 0
+    _content_length: int | None = 0
     _bytes_received = 0
     _is_refused = False
     _is_body_complete = False
@@ -127,7 +127,7 @@ class BoundedRequest(http_protocol.WebRequest):
             super().gotLength(0)
             return
         path = unquote(self.channel._path.partition(b"?")[0].decode("latin-1"))
-        self._length = length
+        self._content_length = length
         self._bytes_max = bytes_max(path)
         self._anonymous_bytes_max = 0 if is_upload(path) else ANONYMOUS_BYTES_MAX
         if length is not None and length > self._bytes_max:
@@ -160,7 +160,7 @@ class BoundedRequest(http_protocol.WebRequest):
         self._auth_started = True
         token = tokens.from_header(" ".join(self._header_values(b"authorization")))
         cookies = parse_cookie("; ".join(self._header_values(b"cookie")))
-        if token is not None and tokens.is_token(token):
+        if token is not None and tokens.is_token(token):  # the bank's own token needs no database lookup
             return
         if token is None and settings.SESSION_COOKIE_NAME not in cookies:
             self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
@@ -195,8 +195,9 @@ class BoundedRequest(http_protocol.WebRequest):
         self.responseHeaders.setRawHeaders(b"connection", [b"close"])
         self.channel.persistent = False
         # Twisted closes a non-persistent connection after the response. Linger before it does.
-        close, self.channel.loseConnection = self.channel.loseConnection, self._linger
-        self._close, self._bytes_to_discard = close, linger_bytes
+        self._close = self.channel.loseConnection
+        self.channel.loseConnection = self._linger
+        self._bytes_to_discard = linger_bytes
         # Deferred, because Twisted may be in the middle of processing a chunk of the body.
         asyncio.get_running_loop().call_soon(self._end_body)
 
@@ -207,8 +208,8 @@ class BoundedRequest(http_protocol.WebRequest):
     def _linger(self) -> None:
         """After responding, read until the client has sent everything, sends too much, or the time is up."""
         received = self._bytes_received + sum(map(len, self.channel._dataBuffer))
-        if self._length is not None:
-            self._bytes_to_discard = min(self._bytes_to_discard, self._length - received)
+        if self._content_length is not None:
+            self._bytes_to_discard = min(self._bytes_to_discard, self._content_length - received)
         self.channel.setTimeout(None)
         self.channel.dataReceived = self._discard
         if self._bytes_to_discard > 0:
@@ -226,7 +227,7 @@ class BoundedRequest(http_protocol.WebRequest):
     def handle_reply(self, message: dict[str, Any]) -> None:
         if message.get("more_body") and self._room is None and not (self.finished or self._disconnected):
             self._room = Room(self.transport)
-            self.registerProducer(self._room, True)
+            self.registerProducer(self._room, streaming=True)
         super().handle_reply(message)
 
     def finish(self) -> None:
@@ -234,7 +235,7 @@ class BoundedRequest(http_protocol.WebRequest):
             self.unregisterProducer()
         super().finish()
 
-    async def has_room(self) -> None:
+    async def wait_for_room(self) -> None:
         """Return once the client has read enough.
 
         Raises:

@@ -17,6 +17,7 @@ from bankweb.rest.problems import Problem, brief, invalid
 _INTEGER: Final = re.compile(r"-?[0-9]{1,19}", re.ASCII)
 _BOOLEANS: Final = {"true": True, "1": True, "false": False, "0": False}
 INT64_MAX: Final = 2**63 - 1
+TEXT_MAX: Final = 200
 
 
 class Param(NamedTuple):
@@ -38,17 +39,23 @@ class Param(NamedTuple):
     def documented(self) -> OpenApiParameter:
         """The parameter as the OpenAPI schema shows it."""
         if self.kind == "list":
-            items = {"type": "array", "items": {"type": "string", "enum": list(self.choices)}, "minItems": 1}
-            return OpenApiParameter(self.name, items, description=self.text, style="form", explode=False)
-        described: Any = {"int": OpenApiTypes.INT64, "bool": OpenApiTypes.BOOL, "str": OpenApiTypes.STR}[
-            self.kind
-        ]
+            array_schema = {
+                "type": "array",
+                "items": {"type": "string", "enum": list(self.choices)},
+                "minItems": 1,
+            }
+            return OpenApiParameter(
+                self.name, array_schema, description=self.text, style="form", explode=False
+            )
+        schema: Any
         if self.kind == "int":
-            described = {"type": "integer", "minimum": self.least, "maximum": self.most}
+            schema = {"type": "integer", "minimum": self.least, "maximum": self.most}
         elif self.kind == "str" and not self.choices:
-            described = {"type": "string", "maxLength": TEXT_MAX}
+            schema = {"type": "string", "maxLength": TEXT_MAX}
+        else:
+            schema = {"bool": OpenApiTypes.BOOL, "str": OpenApiTypes.STR}[self.kind]
         return OpenApiParameter(
-            self.name, described, description=self.text, default=self.default, enum=self.choices or None
+            self.name, schema, description=self.text, default=self.default, enum=self.choices or None
         )
 
     def read(self, text: str) -> Any:
@@ -82,9 +89,6 @@ class Param(NamedTuple):
         return text
 
 
-TEXT_MAX: Final = 200
-
-
 def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
     """Values of all of ``params``, from the query string or their defaults.
 
@@ -97,7 +101,8 @@ def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
         param = by_name.get(name)
         if param is None:
             known = ", ".join(by_name) or "none"
-            raise invalid(brief(name)[1:-1], f"is not a parameter of this address; known: {known}")
+            unquoted_name = brief(name)[1:-1]
+            raise invalid(unquoted_name, f"is not a parameter of this address; known: {known}")
         if len(texts) != 1:
             raise invalid(name, "occurs more than once")
         values[name] = param.read(texts[0])

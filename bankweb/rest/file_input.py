@@ -23,7 +23,8 @@ class LimitedFileInput(forms.FileInput):
 
     def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:
         file_bytes_max = settings.BODY_BYTES_MAX - FORM_BYTES
-        hint_id = f"{(attrs or {}).get('id', f'id_{name}')}_most"
+        input_id = (attrs or {}).get("id", f"id_{name}")
+        hint_id = f"{input_id}_most"
         attributes = {**(attrs or {}), "data-bytes-max": file_bytes_max, "aria-describedby": hint_id}
         return format_html(
             '<small class="muted" id="{}">At most {}</small>{}<script type="module" src="{}"></script>',

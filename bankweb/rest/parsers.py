@@ -84,18 +84,19 @@ def decode(data: bytes) -> Any:
     except msgspec.ValidationError:
         # The JSON is valid, but a number is out of range. Decode it with the standard library, so that
         # validation can name the field that holds the number.
-        return json.loads(data, parse_int=_integer, parse_constant=_constant)
+        return json.loads(data, parse_int=_parse_integer, parse_constant=_refuse_constant)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Problem("malformed", f"the body is not JSON: {error}") from error
     except RecursionError as error:
         raise Problem("malformed", "the body is nested too deeply") from error
 
 
-def _integer(digits: str) -> float:
+def _parse_integer(digits: str) -> float:
     return int(digits) if len(digits) < DIGITS_MAX else math.inf
 
 
-def _constant(word: str) -> None:
+def _refuse_constant(word: str) -> None:
+    """Refuse ``NaN``, ``Infinity`` and ``-Infinity``, which the standard library would accept."""
     raise Problem("malformed", f"the body is not JSON: {word}")
 
 

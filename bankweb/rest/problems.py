@@ -118,6 +118,7 @@ def to_response(problem: Problem) -> HttpResponse:
     for name, value in problem.headers.items():
         response[name] = value
     # Django logs each 5xx response as an error, but a busy bank is not an error of the site.
+    # This flag makes it skip the response.
     response._has_been_logged = True
     return response
 

@@ -91,12 +91,13 @@ def _to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
             schema[name] = _to_openapi(schema[name])
     if "enum" in schema:
         schema.setdefault("type", "string")
+    # OpenAPI 3.0 ignores the siblings of a $ref, so move the reference into an allOf.
     if "$ref" in schema and len(schema) > 1:
         schema["allOf"] = [{"$ref": schema.pop("$ref")}]
     if "anyOf" in schema:
-        (other,) = (_to_openapi(part) for part in schema.pop("anyOf") if part != {"type": "null"})
-        other = {"allOf": [other]} if "$ref" in other else other
-        schema = {"nullable": True, **other, **schema}
+        (non_null,) = (_to_openapi(part) for part in schema.pop("anyOf") if part != {"type": "null"})
+        non_null = {"allOf": [non_null]} if "$ref" in non_null else non_null
+        schema = {"nullable": True, **non_null, **schema}
         if "enum" in schema:
             schema["enum"] = [*schema["enum"], None]
     return schema
@@ -150,7 +151,9 @@ def documented(
         errors: statuses of problem documents besides 400, 401 and 403.
         more: other non-error responses, by status.
     """
-    statuses = {*_COMMON_ERRORS, *errors, *((413, 415) if body is not None else ())}
+    statuses = {*_COMMON_ERRORS, *errors}
+    if body is not None:
+        statuses |= {413, 415}  # too large, wrong content type
     responses: dict[Any, Any] = {**(ok if isinstance(ok, dict) else {200: ok}), **(more or {})}
     for status in sorted(statuses):
         titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)

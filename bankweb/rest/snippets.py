@@ -16,10 +16,10 @@ def posting(request: HttpRequest, view: str, body: dict[str, Any]) -> dict[str, 
     """
     url = request.build_absolute_uri(reverse(view))
     # A quote inside a quoted word of the shell: close the quotes, add an escaped quote, reopen them.
-    text = json.dumps(body).replace("'", "'\\''")
+    escaped_json = json.dumps(body).replace("'", "'\\''")
     curl = (
         f'curl -X POST {url} \\\n  -H "Authorization: Token $TOKEN" \\\n'
-        f"  -H 'Content-Type: application/json' \\\n  -d '{text}'"
+        f"  -H 'Content-Type: application/json' \\\n  -d '{escaped_json}'"
     )
     python = (
         "import json, os, urllib.request\n\n"

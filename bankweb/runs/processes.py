@@ -23,7 +23,7 @@ from bankweb.identity import action_log
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import CANCELLED, DONE, FAILED, QUEUED, RUNNING, Records, Row, now
-from consensus.supervisor.experiment_lock import HELD
+from consensus.supervisor.experiment_lock import HELD as LOCK_HELD_VARIABLE
 from consensus.supervisor.process_lifetime import ending_with_this
 
 _log = logging.getLogger(__name__)
@@ -53,9 +53,10 @@ class Processes(Generic[Row]):
         self.waiting: deque[Row] = deque()
         self._records = records
         self._process: asyncio.subprocess.Process | None = None
-        self._worker: asyncio.Task[None] | None = None
+        self._queue_task: asyncio.Task[None] | None = None
         self._cancelled = False
         self._reserving: asyncio.Future[None] | None = None
+        """Set while the first run in the queue waits to reserve the bank."""
 
     # --- hooks of a subclass ---------------------------------------------------------------
 
@@ -115,8 +116,8 @@ class Processes(Generic[Row]):
         row.created, row.status = now(), QUEUED
         await self._records.add(row, action_log.entry(row.actor, *self.log_entry(row), "ok"))
         self.waiting.append(row)
-        if self._worker is None or self._worker.done():
-            self._worker = asyncio.ensure_future(self._work())
+        if self._queue_task is None or self._queue_task.done():
+            self._queue_task = asyncio.ensure_future(self._run_queue())
         return row
 
     async def cancel(self, row: Row, actor: str) -> Row:
@@ -125,13 +126,13 @@ class Processes(Generic[Row]):
 
     async def _cancel(self, row: Row, actor: str) -> Row:
         entry = await action_log.begin(actor, f"{self.word}-cancel", {"id": row.pk})
-        waiting = next((one for one in self.waiting if one.pk == row.pk), None)
-        if waiting is not None:
-            if waiting is self.waiting[0] and self._reserving is not None:
+        queued = next((other for other in self.waiting if other.pk == row.pk), None)
+        if queued is not None:
+            if queued is self.waiting[0] and self._reserving is not None:
                 self._reserving.cancel()
-            self.waiting.remove(waiting)
-            await insist(partial(self._records.change, waiting, status=CANCELLED, ended=now()))
-            row = waiting
+            self.waiting.remove(queued)
+            await insist(partial(self._records.change, queued, status=CANCELLED, ended=now()))
+            row = queued
         elif self.running is not None and self.running.pk == row.pk:
             row = self.running
             if self._process is None or self._process.returncode is None:
@@ -159,15 +160,15 @@ class Processes(Generic[Row]):
 
     async def close(self) -> None:
         """Stop the running command; the site marks its run as failed after its next start."""
-        if self._worker is not None:
-            self._worker.cancel()
-            await asyncio.gather(self._worker, return_exceptions=True)
-            self._worker = None
+        if self._queue_task is not None:
+            self._queue_task.cancel()
+            await asyncio.gather(self._queue_task, return_exceptions=True)
+            self._queue_task = None
         self.waiting.clear()
 
     # --- running ---------------------------------------------------------------------
 
-    async def _work(self) -> None:
+    async def _run_queue(self) -> None:
         while self.waiting:
             row = self.waiting[0]
             experiment = self.experiment(row)
@@ -214,17 +215,17 @@ class Processes(Generic[Row]):
             stderr=asyncio.subprocess.PIPE,
             cwd=settings.BASE_DIR,
             limit=OUTPUT_BYTES_MAX,
-            preexec_fn=ending_with_this(),
-            env=os.environ if self.experiment(row) is None else {**os.environ, HELD: "1"},
+            preexec_fn=ending_with_this(),  # the child dies when the site exits
+            env=os.environ if self.experiment(row) is None else {**os.environ, LOCK_HELD_VARIABLE: "1"},
         )
         if self._cancelled:  # cancelled while the process was starting
             process.send_signal(signal.SIGTERM)
         assert process.stdout is not None
         try:
             async with asyncio.TaskGroup() as group:
-                out = group.create_task(process.stdout.read())
-                lines = group.create_task(self._read_stderr(row, process.stderr))
-            status = await process.wait()
+                stdout_task = group.create_task(process.stdout.read())
+                stderr_task = group.create_task(self._read_stderr(row, process.stderr))
+            exit_status = await process.wait()
         finally:
             if process.returncode is None:
                 process.terminate()
@@ -234,12 +235,12 @@ class Processes(Generic[Row]):
             await self._store_end(row, status=CANCELLED)
             return
         try:
-            result = msgspec.json.decode(out.result())
+            result = msgspec.json.decode(stdout_task.result())
         except msgspec.DecodeError:
-            error = "\n".join(lines.result()) or f"it ended with status {status}"
+            error = "\n".join(stderr_task.result()) or f"it ended with status {exit_status}"
             await self._store_end(row, status=FAILED, error=error)
             return
-        error = await self.failure_of(row, result, status)
+        error = await self.failure_of(row, result, exit_status)
         await self._store_end(row, status=FAILED if error else DONE, error=error, result=result)
 
     async def _store_end(self, row: Row, **values: Any) -> None:

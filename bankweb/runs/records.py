@@ -19,7 +19,7 @@ FAILED: Final = "failed"
 CANCELLED: Final = "cancelled"
 OVER: Final = (DONE, FAILED, CANCELLED)
 NEVER_STARTED: Final = "it never started: the site stopped while it waited for its turn; run it again"
-BROKEN_OFF: Final = "the site stopped while it ran"
+INTERRUPTED: Final = "the site stopped while it ran"
 ID_MAX: Final = 2**63 - 1
 
 
@@ -95,7 +95,7 @@ class Records(Generic[Row]):
     ) -> None:
         self._deferred = deferred
         self._figures = {name: models.F(path) for name, path in (figures or {}).items()}
-        self._rows: Any = model._default_manager
+        self._manager: Any = model._default_manager
         self._noun = noun
         self._kept_max = kept_max
 
@@ -105,22 +105,22 @@ class Records(Generic[Row]):
         Raises:
             StoreError: neither is stored.
         """
-        inserted = self._rows.filter(created=row.created, actor=row.actor, name=row.name)
+        inserted = self._manager.filter(created=row.created, actor=row.actor, name=row.name)
         await stored(store.writer().write(self._insert_logged, (row, logged)), inserted.exists)
 
     def _insert_logged(self, items: list[tuple[Row, tuple[tuple[store.Handler, Any], ...]]]) -> list[None]:
         for row, logged in items:
             self._insert([row])
-            for log, action in logged:
+            for write_log, action in logged:
                 action.arguments = {"id": row.pk, **action.arguments}
-                log([action])
+                write_log([action])
         return [None] * len(items)
 
     def _insert(self, rows: list[Row]) -> list[None]:
         for row in rows:
             row.save(force_insert=True)
-        surplus = self._rows.filter(status__in=OVER).order_by("-id").values_list("id", flat=True)
-        self._rows.filter(id__in=list(surplus[self._kept_max :])).delete()
+        finished_ids = self._manager.filter(status__in=OVER).order_by("-id").values_list("id", flat=True)
+        self._manager.filter(id__in=list(finished_ids[self._kept_max :])).delete()
         return [None] * len(rows)
 
     async def change(self, row: Row, **values: Any) -> None:
@@ -135,7 +135,7 @@ class Records(Generic[Row]):
 
     def _update(self, changes: list[tuple[int, dict[str, Any]]]) -> list[None]:
         for key, values in changes:
-            self._rows.filter(pk=key).update(**values)
+            self._manager.filter(pk=key).update(**values)
         return [None] * len(changes)
 
     async def find(self, key: int) -> Row:
@@ -144,14 +144,14 @@ class Records(Generic[Row]):
         Raises:
             Problem: there is none (404).
         """
-        row: Row | None = await store.read(lambda: self._rows.filter(pk=key).first())
+        row: Row | None = await store.read(lambda: self._manager.filter(pk=key).first())
         if row is None:
             raise Problem("not_found", f"there is no {self._noun} {key}")
         return row
 
     async def newest(self, limit: int, before: int | None = None) -> list[Row]:
         """The newest runs, with the ``figures`` in place of the deferred fields."""
-        query = self._rows.order_by("-id").defer(*self._deferred).annotate(**self._figures)
+        query = self._manager.order_by("-id").defer(*self._deferred).annotate(**self._figures)
         if before is not None:
             query = query.filter(id__lt=before)
         return await store.read(lambda: list(query[:limit]))
@@ -159,7 +159,7 @@ class Records(Generic[Row]):
     async def found(self, keys: list[int]) -> list[Row]:
         """The existing runs with ids in ``keys``, in that order."""
         keys = [key for key in keys if key <= ID_MAX]  # the database accepts no larger number
-        rows = await store.read(lambda: {row.pk: row for row in self._rows.filter(pk__in=keys)})
+        rows = await store.read(lambda: {row.pk: row for row in self._manager.filter(pk__in=keys)})
         return [rows[key] for key in keys if key in rows]
 
     async def fail_unfinished(self) -> None:
@@ -167,7 +167,7 @@ class Records(Generic[Row]):
         await store.writer().write(self._fail_unfinished, None)
 
     def _fail_unfinished(self, calls: list[None]) -> list[None]:
-        unfinished = self._rows.exclude(status__in=OVER).filter(created__lt=STARTED)
+        unfinished = self._manager.exclude(status__in=OVER).filter(created__lt=STARTED)
         unfinished.filter(status=QUEUED).update(status=FAILED, error=NEVER_STARTED, ended=now())
-        unfinished.update(status=FAILED, error=BROKEN_OFF, ended=now())
+        unfinished.update(status=FAILED, error=INTERRUPTED, ended=now())
         return [None] * len(calls)

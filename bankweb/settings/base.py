@@ -32,7 +32,7 @@ from consensus.supervisor.folder import DataFolder, FolderError
 BASE_DIR = project.folder()
 
 
-def _data_file(name: str, variable: str) -> str:
+def _secret(name: str, variable: str) -> str:
     """A secret of the bank: from the environment, else from its file, which is created on first use."""
     return os.environ.get(variable, "") or DataFolder(BANK_DATA).secret(name)
 
@@ -45,8 +45,8 @@ try:
 except FolderError as error:
     raise ImproperlyConfigured(str(error)) from error
 BANK_TOPOLOGY = os.environ.get("PAXOS_BANK_TOPOLOGY", "")
-BANK_SECRET = _data_file("secret", "PAXOS_BANK_SECRET")
-BANK_TOKEN = _data_file("token", "PAXOS_BANK_TOKEN")
+BANK_SECRET = _secret("secret", "PAXOS_BANK_SECRET")
+BANK_TOKEN = _secret("token", "PAXOS_BANK_TOKEN")
 BANK_ACTOR = "local"
 """The user name of the token's holder."""
 
@@ -69,7 +69,7 @@ if BANK_AMBIENT not in ("", "on", "off", "fresh"):
 
 # --- Django --------------------------------------------------------------------------------------
 
-SECRET_KEY = _data_file("django-secret", "PAXOS_BANK_DJANGO_SECRET")
+SECRET_KEY = _secret("django-secret", "PAXOS_BANK_DJANGO_SECRET")
 DEBUG = False
 CHECK_DEPLOYMENT = False
 """Whether the site starts only if ``manage.py check --deploy`` finds nothing."""
@@ -149,12 +149,12 @@ REST_KNOX = {"TOKEN_MODEL": KNOX_TOKEN_MODEL, "TOKEN_PREFIX": "person-"}
 LOGIN_REDIRECT_URL = "cluster"
 
 # Cookies are shared between ports, so with a common name each local bank would sign out the others.
-_BANK = hashlib.sha256(str(BANK_DATA).encode()).hexdigest()[:8]
-SESSION_COOKIE_NAME = f"bank_session_{_BANK}"
+_COOKIE_SUFFIX = hashlib.sha256(str(BANK_DATA).encode()).hexdigest()[:8]
+SESSION_COOKIE_NAME = f"bank_session_{_COOKIE_SUFFIX}"
 SESSION_COOKIE_AGE = 14 * 24 * 3600
 SESSION_COOKIE_HTTPONLY = True
 SESSION_COOKIE_SAMESITE = "Lax"
-CSRF_COOKIE_NAME = f"bank_csrf_{_BANK}"
+CSRF_COOKIE_NAME = f"bank_csrf_{_COOKIE_SUFFIX}"
 CSRF_COOKIE_SAMESITE = "Lax"
 CSRF_COOKIE_HTTPONLY = True
 CSRF_FAILURE_VIEW = "bankweb.errors.csrf_failure"

@@ -5,8 +5,15 @@ from __future__ import annotations
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-FORM: Final = "postgresql://user:password@host:port/name?sslmode=verify-full"
-_NAMES: Final = {"host": "HOST", "port": "PORT", "user": "USER", "password": "PASSWORD", "dbname": "NAME"}
+URL_FORMAT: Final = "postgresql://user:password@host:port/name?sslmode=verify-full"
+_DJANGO_KEYS: Final = {
+    "host": "HOST",
+    "port": "PORT",
+    "user": "USER",
+    "password": "PASSWORD",
+    "dbname": "NAME",
+}
+"""The libpq parameters that have their own key in Django's settings. The others go into ``OPTIONS``."""
 
 
 def database(url: str) -> dict[str, Any]:
@@ -21,12 +28,12 @@ def database(url: str) -> dict[str, Any]:
     """
     parts = urlsplit(url)
     if parts.scheme not in ("postgres", "postgresql"):
-        raise ValueError(f"must be {FORM}")
+        raise ValueError(f"must be {URL_FORMAT}")
     try:
         port = str(parts.port or "")
         query = parse_qsl(parts.query, keep_blank_values=True, strict_parsing=bool(parts.query))
     except ValueError as error:
-        raise ValueError(f"{error}; must be {FORM}") from None
+        raise ValueError(f"{error}; must be {URL_FORMAT}") from None
     entry = {
         "NAME": unquote(parts.path.removeprefix("/")),
         "USER": unquote(parts.username or ""),
@@ -34,8 +41,8 @@ def database(url: str) -> dict[str, Any]:
         "HOST": unquote(parts.hostname or ""),
         "PORT": port,
     }
-    entry |= {_NAMES[name]: value for name, value in query if name in _NAMES}
+    entry |= {_DJANGO_KEYS[name]: value for name, value in query if name in _DJANGO_KEYS}
     if not entry["NAME"]:
-        raise ValueError(f"names no database; must be {FORM}")
-    options = {name: value for name, value in query if name not in _NAMES}
+        raise ValueError(f"names no database; must be {URL_FORMAT}")
+    options = {name: value for name, value in query if name not in _DJANGO_KEYS}
     return {"ENGINE": "django.db.backends.postgresql", **entry, "OPTIONS": options}

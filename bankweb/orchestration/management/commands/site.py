@@ -21,7 +21,7 @@ from consensus.net.tls import CertificateError, ServerCertificate
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 
-PORT: Final = 8000
+DEFAULT_PORT: Final = 8000
 EXIT_CONFIG: Final = 2
 _STANDARD_PORTS: Final = {"http": 80, "https": 443}
 
@@ -36,7 +36,7 @@ class Command(LightCommand):
         parser.add_argument(
             "--host", help="address to listen on (default: this machine's site in the topology)"
         )
-        parser.add_argument("--port", type=int, help=f"port (default: from the topology, or {PORT})")
+        parser.add_argument("--port", type=int, help=f"port (default: from the topology, or {DEFAULT_PORT})")
         parser.add_argument(
             "--data-dir",
             default=os.environ.get("PAXOS_BANK_DATA") or "var",
@@ -49,26 +49,23 @@ class Command(LightCommand):
             topology = topology_file.load(path)
             secret = shared_secret(path)
             if topology.tls:
-                ServerCertificate(topology.tls)
+                ServerCertificate(topology.tls)  # loaded only to report a bad certificate now
         except (topology_file.TopologyError, SecretMissingError, CertificateError) as error:
             reason = error.strerror if isinstance(error, CertificateError) else error
             self.stderr.write(f"site: {reason}")
             return EXIT_CONFIG
-        return self._become_site(topology, path, secret, options)
+        return self._exec_site(topology, path, secret, options)
 
-    def _become_site(self, topology: Topology, path: Path, secret: str, options: dict[str, Any]) -> NoReturn:
-        host, port = options["host"], options["port"]
-        local_site = _own_site(topology)
-        if local_site is not None:
-            host, port = host or local_site[0], port or local_site[1]
-        host, port = host or "127.0.0.1", port or PORT
+    def _exec_site(self, topology: Topology, path: Path, secret: str, options: dict[str, Any]) -> NoReturn:
+        default_host, default_port = _local_site_address(topology) or ("127.0.0.1", DEFAULT_PORT)
+        host, port = options["host"] or default_host, options["port"] or default_port
         os.environ |= {
             SECRET_VARIABLE: secret,
             "PAXOS_BANK_TOPOLOGY": str(path),
             "PAXOS_BANK_DATA": str(Path(options["data_dir"]).absolute()),
             "PAXOS_BANK_TLS": topology.tls,
         }
-        os.environ.setdefault("PAXOS_BANK_HOSTS", ",".join(_names(topology, host)))
+        os.environ.setdefault("PAXOS_BANK_HOSTS", ",".join(_allowed_hosts(topology, host)))
         folder = project.folder()
         os.chdir(folder)
         command = [sys.executable, str(folder / "manage.py"), "runsite", "--host", host, "--port", str(port)]
@@ -80,7 +77,7 @@ class Command(LightCommand):
         os.execv(sys.executable, command)
 
 
-def _own_site(topology: Topology) -> tuple[str, int] | None:
+def _local_site_address(topology: Topology) -> tuple[str, int] | None:
     """The host and port of the site that the topology places on this machine, or None."""
     for url in topology.sites:
         parts = urlsplit(url)
@@ -89,7 +86,7 @@ def _own_site(topology: Topology) -> tuple[str, int] | None:
     return None
 
 
-def _names(topology: Topology, host: str) -> list[str]:
+def _allowed_hosts(topology: Topology, host: str) -> list[str]:
     """The host names under which the site answers."""
     names = [
         "localhost",
@@ -98,4 +95,5 @@ def _names(topology: Topology, host: str) -> list[str]:
         host,
         *(urlsplit(url).hostname or "" for url in topology.sites),
     ]
+    # Put IPv6 addresses in brackets, and drop duplicates.
     return list(dict.fromkeys(f"[{name}]" if ":" in name and name[0] != "[" else name for name in names))
