@@ -28,7 +28,9 @@ Handler = Callable[[list[Any]], list[Any]]
 """Writes items and returns one result for each. It runs inside a transaction, possibly more than once."""
 
 QUEUE_MAX: Final = 20_000
+"""The maximum number of waiting writes. Further writes fail with :class:`StoreOverloadedError`."""
 GROUP_MAX: Final = 2_000
+"""The maximum number of writes in one transaction."""
 
 
 class StoreError(Exception):
@@ -115,7 +117,7 @@ class Writer:
 
     def _commit(self, group: list[_Write]) -> None:
         try:
-            database_file.follow()
+            database_file.follow()  # reconnects if the database was replaced or restarted
             results = _apply(group)
         except Exception as error:
             connection.close_if_unusable_or_obsolete()
@@ -162,11 +164,12 @@ def _apply(group: list[_Write]) -> list[Any]:
     return results
 
 
-def _write_parts(groups: list[tuple[tuple[Handler, Any], ...]]) -> list[None]:
-    for parts in groups:
+def _write_parts(calls: list[tuple[tuple[Handler, Any], ...]]) -> list[None]:
+    """The handler for :meth:`Writer.write_together`. Each item holds the ``parts`` of one call."""
+    for parts in calls:
         for handler, item in parts:
             handler([item])
-    return [None] * len(groups)
+    return [None] * len(calls)
 
 
 def _resolve(finished: list[tuple[_Write, Any]]) -> None:
@@ -210,7 +213,7 @@ def _close_connection() -> None:
 
 def close() -> None:
     """Complete the waiting writes and close both connections. The next use opens new ones."""
-    if writer.cache_info().currsize:
+    if writer.cache_info().currsize:  # the writer has been started
         writer().close()
         writer.cache_clear()
     if _reader.cache_info().currsize:

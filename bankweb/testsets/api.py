@@ -27,11 +27,11 @@ from bankweb.testsets.files import Sizes
 from bankweb.testsets.run import Run
 from bankweb.testsets.runs import FUNCTIONS, runs
 
-FUNCTION = Param("function", "str", "What to print.", "performance", choices=FUNCTIONS)
-ARGUMENT = Param(
+FUNCTION_PARAM = Param("function", "str", "What to print.", "performance", choices=FUNCTIONS)
+ARGUMENT_PARAM = Param(
     "argument", "str", "For printbalance an account, or a range like 1..100; for printlog a node.", ""
 )
-_SIZES: Final = ("clusters", "nodes", "accounts", "balance")
+_SIZE_FIELDS: Final = ("clusters", "nodes", "accounts", "balance")
 
 
 class Testsets(BankView):
@@ -55,7 +55,7 @@ class Testsets(BankView):
 
 
 async def _add_run(body: schemas.TestsetFile) -> Run:
-    size_overrides = {name: value for name, value in members(body).items() if name in _SIZES}
+    size_overrides = {field: value for field, value in members(body).items() if field in _SIZE_FIELDS}
     if body.bank == "shown" and size_overrides:
         raise invalid("bank", "the live bank has its own sizes")
     if isinstance(body.file, str) and body.content is UNSET:
@@ -69,7 +69,7 @@ async def _add_run(body: schemas.TestsetFile) -> Run:
         sizes, name = Sizes(), body.name[:200] or "content"
     else:
         raise invalid("file", "give either file or content")
-    sizes = Sizes(**{name: getattr(sizes, name) for name in _SIZES} | size_overrides)
+    sizes = msgspec.structs.replace(sizes, **size_overrides)
     return await runs().add(name, data, sizes, on_show=body.bank == "shown")
 
 
@@ -152,11 +152,11 @@ class TestsetPrint(BankView):
     @documented(
         "PrintBalance, PrintDB, PrintView, PrintLog, Performance",
         schemas.Printed,
-        params=(FUNCTION, ARGUMENT),
+        params=(FUNCTION_PARAM, ARGUMENT_PARAM),
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, run: int) -> HttpResponse:
         """Prints the state of the run's bank after its last set. 409 if the run has no bank."""
-        query = read_query(request, FUNCTION, ARGUMENT)
+        query = read_query(request, FUNCTION_PARAM, ARGUMENT_PARAM)
         text = await runs().print(runs().get(run), query["function"], query["argument"])
         return answer({"text": text})

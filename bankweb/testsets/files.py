@@ -15,7 +15,7 @@ from django.conf import settings
 
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem, invalid
-from bankweb.testsets.parsing import parsed
+from bankweb.testsets.parsing import parse_in_background
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.csvtext import FaultError
 from consensus.course.testset.parser import TestSet, parse
@@ -68,8 +68,8 @@ class Sizes(msgspec.Struct, frozen=True):
         Raises:
             Problem: there are too few accounts for that topology (400).
         """
-        size, remark = bank_for(test_set, BankSize(self.clusters, self.nodes))
-        return msgspec.structs.replace(self, clusters=size.clusters, nodes=size.nodes).topology(), remark
+        size, note = bank_for(test_set, BankSize(self.clusters, self.nodes))
+        return msgspec.structs.replace(self, clusters=size.clusters, nodes=size.nodes).topology(), note
 
 
 def shown_sizes() -> Sizes:
@@ -88,9 +88,9 @@ class ShippedFile(msgspec.Struct, frozen=True):
 
 # The built-in files that do not use the default sizes.
 _SIZES_BY_FILE: Final = {
-    "four-clusters-120-accounts.csv": Sizes(4, 3, 120),
-    "five-clusters-of-five.csv": Sizes(5, 5),
-    "one-node.csv": Sizes(1, 1),
+    "four-clusters-120-accounts.csv": Sizes(clusters=4, nodes=3, accounts=120),
+    "five-clusters-of-five.csv": Sizes(clusters=5, nodes=5),
+    "one-node.csv": Sizes(clusters=1, nodes=1),
 }
 
 
@@ -128,7 +128,7 @@ async def read_sets(data: bytes) -> list[TestSet]:
         Problem: the file is malformed; the message gives the line and column (400).
     """
     try:
-        sets = await parsed(data)
+        sets = await parse_in_background(data)
     except FaultError as error:
         position: dict[str, Any] = {"line": error.line, "column": error.column}
         raise Problem("invalid", f"content: {error}", "content", extra=position) from error

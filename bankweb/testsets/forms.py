@@ -36,13 +36,14 @@ class UploadForm(forms.Form):
         If the file or the sizes are rejected, this adds an error to the form and returns None.
         """
         values: dict[str, Any] = dict(self.cleaned_data)
-        upload, on_show = values.pop("file"), values.pop("bank") == "shown"
+        upload, on_live_bank = values.pop("file"), values.pop("bank") == "shown"
         try:
-            return await runs().add(upload.name[:200], upload.read(), Sizes(**values), on_show=on_show)
+            return await runs().add(upload.name[:200], upload.read(), Sizes(**values), on_show=on_live_bank)
         except Problem as problem:
-            field, _, cause = problem.detail.partition(": ")
-            name = {"content": "file"}.get(field, field)
-            self.add_error(name if name in self.fields else None, cause or problem.detail)
+            # The detail has the form "field: cause", with the field names of the REST API.
+            api_field, _, cause = problem.detail.partition(": ")
+            form_field = "file" if api_field == "content" else api_field
+            self.add_error(form_field if form_field in self.fields else None, cause or problem.detail)
             return None
 
 

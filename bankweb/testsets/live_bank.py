@@ -23,6 +23,7 @@ from consensus.course.testset.runner import SetRunner
 from consensus.protocol.topology import Topology
 
 ACTOR = "test set"
+"""The name under which the healing of faults is recorded."""
 
 
 class LiveBank:

@@ -36,7 +36,9 @@ ROWS_MAX: Final = 60
 UNCOMMITTED_ROWS_MAX: Final = 300
 """After the first ``ROWS_MAX`` commands, only unsuccessful ones are listed, up to this many."""
 BALANCES_MAX: Final = 60
+"""How many accounts of a set are listed with their balances."""
 SETS_MAX: Final = 50
+"""How many finished sets a page shows."""
 EXPLAINED_MAX: Final = 5_000
 """A set with more commands than this is shown without explanations of its outcomes and balances."""
 
@@ -56,7 +58,8 @@ async def testsets(request: HttpRequest) -> HttpResponse:
     POST creates a run of a built-in file (field ``shipped``) or an upload, and redirects to it. A
     form with errors is shown again with status 422; errors in the file give the line and column.
     """
-    form, bytes_max = UploadForm(), refused_at(request)
+    form = UploadForm()
+    bytes_max = refused_at(request)  # None unless the upload was too large
     if request.method == "POST" and bytes_max is None:
         run, form = await _create_run(request)
         if run is not None:
@@ -69,7 +72,12 @@ async def testsets(request: HttpRequest) -> HttpResponse:
         "shown_sizes": files.shown_sizes(),
         "bytes_max": bytes_max,
     }
-    status = 200 if request.method != "POST" else 422 if bytes_max is None else 413
+    if request.method != "POST":
+        status = 200
+    elif bytes_max is None:
+        status = 422
+    else:
+        status = 413
     return render(request, "testsets.html", context, status=status)
 
 
@@ -106,7 +114,8 @@ async def next_set(request: HttpRequest, run: int) -> HttpResponse:
         upcoming = test_run.upcoming
         runs().next(test_run)
         if upcoming is not None:
-            test_run.guess = guess_of(request.POST, upcoming, test_run.fitting(upcoming)[0])
+            topology, _note = test_run.fitting(upcoming)
+            test_run.guess = guess_of(request.POST, upcoming, topology)
 
     return await _change_and_answer(request, _run_or_404(run), "testset-next", begin)
 
@@ -136,13 +145,13 @@ async def release(request: HttpRequest, run: int) -> HttpResponse:
 
 
 async def _change_and_answer(
-    request: HttpRequest, run: Run, command: str, change: Callable[[Run], Any]
+    request: HttpRequest, run: Run, action_name: str, change: Callable[[Run], Any]
 ) -> HttpResponse:
     try:
-        done = change(run)
-        if isawaitable(done):
-            await done
-        await action_log.record(actor_of(request), command, {"run": run.id}, "ok")
+        result = change(run)
+        if isawaitable(result):
+            await result
+        await action_log.record(actor_of(request), action_name, {"run": run.id}, "ok")
     except Problem as problem:
         messages.error(request, problem.detail)
     if request.headers.get("HX-Request"):
@@ -200,17 +209,17 @@ async def _context(run: Run) -> dict[str, Any]:
     upcoming = run.upcoming
     total = len(upcoming.commands) if upcoming else 0
     indexes = range(max(0, len(run.ended) - SETS_MAX), len(run.ended))
-    if unrendered := [index for index in indexes if index not in run.shown]:
+    if unrendered := [index for index in indexes if index not in run.html_by_index]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
         rendered = await asyncio.to_thread(
             lambda: [_render_set(run.ended[index], run.on_show) for index in unrendered]
         )
-        run.shown |= zip(unrendered, rendered, strict=True)
+        run.html_by_index |= zip(unrendered, rendered, strict=True)
     return {
         "run": run,
         "upcoming": upcoming,
-        "percent": 100 * run.over // total if total else 0,
-        "ended": [run.shown[index] for index in reversed(indexes)],
+        "percent": 100 * run.over // total if total else 0,  # run.over counts finished commands
+        "ended": [run.html_by_index[index] for index in reversed(indexes)],
         "earlier": indexes.start,
         "questions": None if run.busy or upcoming is None else _questions(run, upcoming),
     }
@@ -218,7 +227,8 @@ async def _context(run: Run) -> dict[str, Any]:
 
 def _questions(run: Run, upcoming: TestSet) -> dict[str, Any] | None:
     try:
-        return questions(upcoming, run.fitting(upcoming)[0], run.guess)
+        topology, _note = run.fitting(upcoming)
+        return questions(upcoming, topology, run.guess)
     except Problem:  # no bank fits this set; the Next button will report the error
         return None
 
@@ -232,17 +242,19 @@ def _render_set(ended: Ended, on_show: bool) -> SafeString:
         if len(report.commands) <= EXPLAINED_MAX:
             reasons = explain(ended.test_set, report.commands, report.balances, topology)
         rows = list(zip(report.commands, reasons.commands, strict=True))
-        first, others = rows[:ROWS_MAX], rows[ROWS_MAX:]
-        first += islice(
-            (row for row in others if row[0].outcome not in ("committed", "ok")), UNCOMMITTED_ROWS_MAX
+        later_failures = (
+            (command, reason)
+            for command, reason in rows[ROWS_MAX:]
+            if command.outcome not in ("committed", "ok")
         )
+        listed_rows = [*rows[:ROWS_MAX], *islice(later_failures, UNCOMMITTED_ROWS_MAX)]
         balances = [
-            (account, held, reasons.balances.get(int(account), ""))
-            for account, held in islice(report.balances.items(), BALANCES_MAX)
+            (account, balance_by_node, reasons.balances.get(int(account), ""))
+            for account, balance_by_node in islice(report.balances.items(), BALANCES_MAX)
         ]
         context |= {
-            "rows": first,
-            "left_out": len(rows) - len(first),
+            "rows": listed_rows,
+            "left_out": len(rows) - len(listed_rows),
             "balances": balances,
             "balances_left_out": len(report.balances) - len(balances),
             "guess": ended.guess and marked(ended.guess, report, topology, reasons),

@@ -21,7 +21,7 @@ SMALL_BYTES: Final = 32 << 10
 TIMEOUT_S: Final = 60.0
 
 
-async def parsed(data: bytes) -> list[TestSet]:
+async def parse_in_background(data: bytes) -> list[TestSet]:
     """Parse a file as :func:`consensus.course.testset.parser.parse` does.
 
     Raises:
@@ -34,14 +34,14 @@ async def parsed(data: bytes) -> list[TestSet]:
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         cwd=settings.BASE_DIR,
-        preexec_fn=ending_with_this(),
+        preexec_fn=ending_with_this(),  # the child dies if this process exits
     )
     try:
         async with asyncio.timeout(TIMEOUT_S):
             return await _read_result(process, data)
     except TimeoutError:
         cause = f"takes more than {TIMEOUT_S:.0f} s to read; split the file, or remove its empty rows"
-        raise FaultError(1, 1, cause) from None
+        raise FaultError(1, 1, cause) from None  # reported at line 1, column 1
     finally:
         if process.returncode is None:
             process.kill()
@@ -49,6 +49,7 @@ async def parsed(data: bytes) -> list[TestSet]:
 
 
 async def _read_result(process: asyncio.subprocess.Process, data: bytes) -> list[TestSet]:
+    """Send the file to the parser process, and read its length-prefixed frames until a length of 0."""
     assert process.stdin is not None
     assert process.stdout is not None
     process.stdin.write(data)

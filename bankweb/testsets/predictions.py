@@ -19,9 +19,9 @@ from consensus.protocol.types import AccountId, NodeId
 COMMANDS_MAX: Final = 30
 ACCOUNTS_MAX: Final = 24
 """A set with more commands or accounts gets no form, because it would have hundreds of cells."""
-ANSWER_MAX: Final = 9
+ANSWER_LENGTH_MAX: Final = 9
 """The maximum length of a typed balance. The form's fields have the same limit."""
-COMMITS: Final = {"yes": True, "no": False}
+YES_OR_NO: Final = {"yes": True, "no": False}
 
 
 class Guess(msgspec.Struct, frozen=True):
@@ -39,13 +39,13 @@ class Guess(msgspec.Struct, frozen=True):
 def guess_of(fields: Mapping[str, Any], test_set: TestSet, topology: Topology) -> Guess | None:
     """Read a submitted form; None if nothing was filled in."""
     commits = {
-        index: COMMITS[answer]
+        index: YES_OR_NO[answer]
         for index, command in enumerate(test_set.commands[:COMMANDS_MAX])
-        if command.kind == "transfer" and (answer := fields.get(f"commits-{index}")) in COMMITS
+        if command.kind == "transfer" and (answer := fields.get(f"commits-{index}")) in YES_OR_NO
     }
     balances = {
-        (account, node): answer[:ANSWER_MAX]
-        for cluster, accounts in _tables(test_set, topology)
+        (account, node): answer[:ANSWER_LENGTH_MAX]
+        for cluster, accounts in _accounts_by_cluster(test_set, topology)
         for account in accounts
         for node in cluster.members
         if (answer := str(fields.get(f"balance-{account}-{node}", "")).strip())
@@ -60,9 +60,9 @@ def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None)
     ``tables`` has one table per cluster, with a row per node and a cell per account. ``balance`` is the
     initial balance of every account.
     """
-    tables = _tables(test_set, topology)
-    count = sum(len(accounts) for _, accounts in tables)
-    if not 0 < count <= ACCOUNTS_MAX or len(test_set.commands) > COMMANDS_MAX:
+    tables = _accounts_by_cluster(test_set, topology)
+    account_count = sum(len(accounts) for _, accounts in tables)
+    if not 0 < account_count <= ACCOUNTS_MAX or len(test_set.commands) > COMMANDS_MAX:
         return None
     guess = guess or Guess({}, {})
     return {
@@ -106,33 +106,35 @@ def marked(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons
     commands, sentences = [], []
     for index, predicted in guess.commits.items():
         row = report.commands[index]
-        right = predicted is ("committed" in (row.outcome, row.resolved))
+        # row.resolved is the final outcome of a transfer whose outcome was unknown at first.
+        committed = "committed" in (row.outcome, row.resolved)
+        right = predicted is committed
         commands.append({"text": row.command, "said": predicted, "right": right})
         if not right:
             why = reasons.commands[index] or "each cluster had a majority, and the sender had the money"
             sentences.append(f"{row.command} {'did not commit' if predicted else 'committed'}: {why}")
-    tables, wrong = [], []
+    tables, wrong_accounts = [], []
     cells: list[dict[str, Any]] = []
-    for cluster, accounts in _by_cluster({account for account, _ in guess.balances}, topology):
+    for cluster, accounts in _group_by_cluster({account for account, _ in guess.balances}, topology):
         rows = []
         for node in cluster.members:
-            row_cells = [_cell(guess, report, account, node) for account in accounts]
-            wrong += [cell["account"] for cell in row_cells if cell["right"] is False]
+            row_cells = [_grade_balance(guess, report, account, node) for account in accounts]
+            wrong_accounts += [cell["account"] for cell in row_cells if cell["right"] is False]
             rows.append({"node": node, "cells": row_cells})
             cells += row_cells
         tables.append({"cluster": cluster.id, "accounts": accounts, "rows": rows})
-    sentences += [f"{account}: {reasons.balances[account]}" for account in sorted(set(wrong))]
-    answers = [entry["right"] for entry in (*commands, *cells) if entry["right"] is not None]
+    sentences += [f"{account}: {reasons.balances[account]}" for account in sorted(set(wrong_accounts))]
+    grades = [entry["right"] for entry in (*commands, *cells) if entry["right"] is not None]
     return {
-        "right": sum(answers),
-        "total": len(answers),
+        "right": sum(grades),
+        "total": len(grades),
         "commands": commands,
         "tables": tables,
         "reasons": sentences,
     }
 
 
-def _cell(guess: Guess, report: SetReport, account: AccountId, node: NodeId) -> dict[str, Any]:
+def _grade_balance(guess: Guess, report: SetReport, account: AccountId, node: NodeId) -> dict[str, Any]:
     """Grade one balance. ``right`` is None if the visitor gave no answer or the node reported no balance."""
     predicted = guess.balances.get((account, node), "")
     actual = report.balances.get(str(account), {}).get(str(node))
@@ -140,11 +142,13 @@ def _cell(guess: Guess, report: SetReport, account: AccountId, node: NodeId) -> 
     return {"account": account, "said": predicted, "was": actual, "right": right}
 
 
-def _tables(test_set: TestSet, topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
-    return _by_cluster({account for command in test_set.commands for account in command.accounts}, topology)
+def _accounts_by_cluster(test_set: TestSet, topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
+    return _group_by_cluster(
+        {account for command in test_set.commands for account in command.accounts}, topology
+    )
 
 
-def _by_cluster(accounts: set[AccountId], topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
+def _group_by_cluster(accounts: set[AccountId], topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
     """Group accounts by the cluster that owns them initially. Accounts that do not exist are left out."""
     groups = []
     for cluster in topology.clusters:

@@ -49,7 +49,7 @@ class Run:
         on_show: whether the run uses the live bank, which the site shows, instead of a temporary one.
         ended: the sets that were run or skipped, in order.
         guess: the visitor's prediction for the next set.
-        shown: cached HTML of finished sets, by index in ``ended``.
+        html_by_index: cached HTML of finished sets, by index in ``ended``.
         bench: the bank that the run is using, or None if it has none at the moment.
     """
 
@@ -78,7 +78,7 @@ class Run:
         self.resharded = ""
         self.ended: list[Ended] = []
         self.guess: Guess | None = None
-        self.shown: dict[int, SafeString] = {}
+        self.html_by_index: dict[int, SafeString] = {}
         self.bench: BankHandle | None = None
         self.task: asyncio.Task[None] | None = None
 

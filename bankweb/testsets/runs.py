@@ -62,7 +62,7 @@ class Runs:
         self._runs: dict[int, Run] = {}
         self._last_number = 0
         self._idle_timer: asyncio.TimerHandle | None = None
-        self._closing: set[asyncio.Task[None]] = set()
+        self._bank_stop_tasks: set[asyncio.Task[None]] = set()
         self._parsing = asyncio.Semaphore(PARALLEL_PARSES_MAX)
         self._last_write: asyncio.Task[None] | None = None
 
@@ -133,12 +133,14 @@ class Runs:
         Raises:
             Problem: the other runs are all in use (409).
         """
-        stored = sum(run.commands for run in self._runs.values())
-        while self._runs and (len(self._runs) >= KEPT_MAX or stored + commands > STORED_COMMANDS_MAX):
+        stored_commands = sum(run.commands for run in self._runs.values())
+        while self._runs and (
+            len(self._runs) >= KEPT_MAX or stored_commands + commands > STORED_COMMANDS_MAX
+        ):
             oldest = next((run for run in self._runs.values() if run.bench is None and not run.busy), None)
             if oldest is None:
                 raise Problem("conflict", "all stored runs are in use")
-            stored -= oldest.commands
+            stored_commands -= oldest.commands
             del self._runs[oldest.id]
             self._write_in_background(partial(stored_runs.forget, oldest.id))
 
@@ -148,14 +150,15 @@ class Runs:
         Raises:
             Problem: a set is running in this or another run, or no set is left (409).
         """
-        self._require_free(run)
+        self._require_next_set(run)
         busy = next((other for other in self._runs.values() if other.busy), None)
         if busy is not None:
             raise Problem("conflict", f"run {busy.id} is in progress; only one can run at a time")
         if run.on_show and run.experiment not in experiments().holders:
-            experiments().take(run.experiment)
-        run.state, run.error, run.over = "running" if run.bench else "starting", "", 0
-        run.resharded = ""
+            experiments().take(run.experiment)  # reserves the live bank
+        run.state = "running" if run.bench else "starting"
+        run.error = run.resharded = ""
+        run.over = 0  # the number of finished commands
         run.task = asyncio.create_task(self._run_next_set(run), name=f"testset-{run.id}")
 
     def skip(self, run: Run) -> int:
@@ -164,7 +167,7 @@ class Runs:
         Raises:
             Problem: a set is running, or no set is left (409).
         """
-        test_set = self._require_free(run)
+        test_set = self._require_next_set(run)
         run.ended.append(Ended(test_set, None, run.topology))
         run.at, run.guess = run.at + 1, None
         run.over = 0
@@ -230,15 +233,18 @@ class Runs:
             _log.exception("PrintReshard of run %d", run.id)
             run.state, run.error = "failed", "the site failed; its log has the reason"
         else:
-            run.state, run.error = ("ready", "") if succeeded else ("failed", text.rpartition("error: ")[2])
-            run.resharded = text if succeeded else ""
+            if succeeded:
+                run.state, run.error, run.resharded = "ready", "", text
+            else:
+                error_message = text.rpartition("error: ")[2]
+                run.state, run.error, run.resharded = "failed", error_message, ""
 
     def _require_bank(self, run: Run) -> BankHandle:
         if run.busy:
             raise Problem("conflict", "a set is in progress")
         if run.bench is None:
             raise Problem("conflict", "this run has no bank at the moment; the next set starts one")
-        self._touch(run)
+        self._restart_idle_timer(run)
         return run.bench
 
     async def _execute(self, run: Run, bench: BankHandle, line: str) -> tuple[bool, str]:
@@ -260,13 +266,14 @@ class Runs:
         tasks = [run.task for run in self._runs.values() if run.task is not None]
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, *self._closing, return_exceptions=True)
+        await asyncio.gather(*tasks, *self._bank_stop_tasks, return_exceptions=True)
         for run in self._runs.values():
             await self._stop_bank(run)
         if self._last_write is not None:
             await self._last_write
 
-    def _require_free(self, run: Run) -> TestSet:
+    def _require_next_set(self, run: Run) -> TestSet:
+        """Return the run's next set. Raises a Problem (409) if the run is busy or no set is left."""
         if run.busy:
             raise Problem("conflict", "a set of this run is in progress")
         if run.upcoming is None:
@@ -277,14 +284,14 @@ class Runs:
         test_set = run.upcoming
         assert test_set is not None
         try:
-            bench, remark = await self._fitting_bank(run, test_set)
+            bench, note = await self._bank_for_set(run, test_set)
 
-            def on_progress(over: int) -> None:
-                run.over = over
+            def on_progress(finished_commands: int) -> None:
+                run.over = finished_commands
 
             report = await bench.run(test_set, on_progress)
-            if remark:
-                report.notes.insert(0, remark)
+            if note:
+                report.notes.insert(0, note)
         except (*_EXPECTED_ERRORS, Problem) as error:
             run.state, run.error = "failed", str(error) or type(error).__name__
             await self._stop_bank(run)
@@ -298,26 +305,26 @@ class Runs:
             run.over = 0
             run.state = "ready"
             self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
-            self._touch(run)
+            self._restart_idle_timer(run)
 
-    async def _fitting_bank(self, run: Run, test_set: TestSet) -> tuple[BankHandle, str]:
+    async def _bank_for_set(self, run: Run, test_set: TestSet) -> tuple[BankHandle, str]:
         """Return the bank for a set, starting a new one if the run's current bank does not fit.
 
         The second result is a note for the report if the bank's sizes differ from the chosen ones.
         """
-        topology, remark = run.fitting(test_set)
+        topology, note = run.fitting(test_set)
         if run.bench is not None and topology == run.topology:
-            return run.bench, remark
+            return run.bench, note
         run.state, run.topology = "starting", topology
         for other in self._runs.values():
             if other.bench is not None:
                 await self._stop_bank(other)
-        run.bench = await (live_bank_factory if run.on_show else bank_factory)(topology)
+        factory = live_bank_factory if run.on_show else bank_factory
+        run.bench = await factory(topology)
         run.state = "running"
-        return run.bench, remark
+        return run.bench, note
 
-    def _touch(self, run: Run) -> None:
-        """Restart the idle timer of this run's bank."""
+    def _restart_idle_timer(self, run: Run) -> None:
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         self._idle_timer = asyncio.get_running_loop().call_later(
@@ -326,11 +333,11 @@ class Runs:
 
     def _on_idle_timeout(self, run: Run) -> None:
         if run.busy:
-            self._touch(run)
+            self._restart_idle_timer(run)
             return
         task = asyncio.create_task(self._stop_bank(run))
-        self._closing.add(task)
-        task.add_done_callback(self._closing.discard)
+        self._bank_stop_tasks.add(task)
+        task.add_done_callback(self._bank_stop_tasks.discard)
 
     async def _stop_bank(self, run: Run) -> None:
         bench, run.bench = run.bench, None
@@ -340,7 +347,7 @@ class Runs:
         except Problem as problem:  # live bank only: a node could not be recovered
             run.error = problem.detail
         finally:
-            experiments().give(run.experiment)
+            experiments().give(run.experiment)  # releases the live bank, if this run has reserved it
 
 
 _runs: Runs | None = None
@@ -358,5 +365,5 @@ async def close() -> None:
     """Stop the running set and its bank. The runs stay in the data folder."""
     global _runs
     if _runs is not None:
-        closed, _runs = _runs, None
-        await closed.close()
+        to_close, _runs = _runs, None
+        await to_close.close()

@@ -66,8 +66,12 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Record).decode
 
 
+def _folder() -> Path:
+    return Path(settings.BANK_DATA) / "testsets"
+
+
 def _path(number: int) -> Path:
-    return Path(settings.BANK_DATA) / "testsets" / f"{number}{SUFFIX}"
+    return _folder() / f"{number}{SUFFIX}"
 
 
 def begin(run: StoredRun, sets: list[TestSet]) -> None:
@@ -108,14 +112,14 @@ def _records(ended: StoredResult) -> Iterator[Record]:
 
 def _append(path: Path, records: Iterable[Record]) -> None:
     """Append all of the records, or none if a write fails."""
-    before = path.stat().st_size if path.exists() else 0
+    size_before = path.stat().st_size if path.exists() else 0
     try:
         with path.open("ab") as file:
             for record in records:
                 body = _encode(record)
                 file.write(len(body).to_bytes(LENGTH_BYTES) + body)
     except OSError:
-        os.truncate(path, before)
+        os.truncate(path, size_before)
         raise
 
 
@@ -131,7 +135,7 @@ def forget(number: int) -> None:
 def read_all() -> list[tuple[StoredRun, list[TestSet], list[StoredResult]]]:
     """Read all stored runs, oldest first. Unreadable files are logged and skipped."""
     runs = []
-    for path in _path(0).parent.glob(f"*{SUFFIX}"):
+    for path in _folder().glob(f"*{SUFFIX}"):
         try:
             runs.append(_read(path))
         except (OSError, ValueError, msgspec.MsgspecError) as error:
@@ -144,14 +148,14 @@ def _read(path: Path) -> tuple[StoredRun, list[TestSet], list[StoredResult]]:
     run: StoredRun | None = None
     sets: list[TestSet] = []
     rows: list[CommandResult] = []
-    ended: list[StoredResult] = []
+    results: list[StoredResult] = []
     data = memoryview(path.read_bytes())
     offset = complete_up_to = 0
-    while (start := offset + LENGTH_BYTES) < len(data):
-        offset = start + int.from_bytes(data[offset:start])
+    while (body_start := offset + LENGTH_BYTES) < len(data):
+        offset = body_start + int.from_bytes(data[offset:body_start])
         if offset > len(data):
             break
-        record = _decode(data[start:offset])
+        record = _decode(data[body_start:offset])
         if isinstance(record, StoredRows):
             rows += record.commands
             continue
@@ -163,10 +167,10 @@ def _read(path: Path) -> tuple[StoredRun, list[TestSet], list[StoredResult]]:
             if record.report is not None:
                 record.report.commands.extend(rows)
             rows = []
-            ended.append(record)
+            results.append(record)
         complete_up_to = offset
     if run is None:
         raise ValueError("it does not begin with a run")
     if complete_up_to < len(data):
         os.truncate(path, complete_up_to)
-    return run, sets, ended
+    return run, sets, results

@@ -60,6 +60,7 @@ async def open_bank(topology: Topology) -> PrivateBank:
         StartError, PortBusyError, FolderError, OSError: the bank did not start.
     """
     topology = topology_file.with_ports(topology, free_ports(len(topology.nodes)))
+    # The new bank must not inherit the live bank's settings.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PAXOS_BANK_")}
     exit_stack: Any
     async with contextlib.AsyncExitStack() as exit_stack:

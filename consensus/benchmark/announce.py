@@ -23,7 +23,9 @@ def announced(load: BenchOptions) -> str:
     sentences = [f"{_pace(load)}, {_duration(load)}.", _operation_mix(load)]
     if load.population == COMMUNITIES:
         sentences.append("Each account pays a few others again and again.")
-    return " ".join([*sentences, *filter(None, [DISTRIBUTION_SENTENCES.get(load.distribution)])])
+    if load.distribution in DISTRIBUTION_SENTENCES:
+        sentences.append(DISTRIBUTION_SENTENCES[load.distribution])
+    return " ".join(sentences)
 
 
 def _pace(load: BenchOptions) -> str:
@@ -46,11 +48,12 @@ def _operation_mix(load: BenchOptions) -> str:
         return workload.sentence
     if load.read_pct >= 100:
         return "All of them read a balance."
-    others = 100 - load.read_pct
-    if load.mix == ycsb.ANY:
-        modified = others * load.modify_pct / 100
-        changed = f", {modified:.3g} % read one and then change it" if modified else ""
-        return f"{load.read_pct:.3g} % of them read a balance, {others - modified:.3g} % change one{changed}."
-    read = f"{load.read_pct:.3g} % of them read a balance, the others" if load.read_pct else "All of them"
+    if load.mix == ycsb.ANY:  # the YCSB workload whose shares come from the options
+        write_pct = 100 - load.read_pct
+        read_write_pct = write_pct * load.modify_pct / 100
+        write_only_pct = write_pct - read_write_pct
+        ending = f", {read_write_pct:.3g} % read one and then change it" if read_write_pct else ""
+        return f"{load.read_pct:.3g} % of them read a balance, {write_only_pct:.3g} % change one{ending}."
+    opening = f"{load.read_pct:.3g} % of them read a balance, the others" if load.read_pct else "All of them"
     across = f", {load.cross_pct:.3g} % of these across two clusters" if load.cross_pct else ""
-    return f"{read} move money{across}."
+    return f"{opening} move money{across}."

@@ -52,11 +52,11 @@ async def _compare(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]
         async with asyncio.timeout(timeout_s):
             while True:
                 await fleet.wait(nodes, lambda statuses: at_rest(topology, statuses), timeout_s)
+                # Slot 0 asks for the hash at the slot that each node has applied last.
                 before = await fleet.ask(nodes, "hash", slot=0)
                 clusters = [await _cluster_state(fleet, cluster, before) for cluster in topology.clusters]
-                if before == await fleet.ask(nodes, "hash", slot=0) and all(
-                    entry["slot"] is not None for entry in clusters
-                ):
+                after = await fleet.ask(nodes, "hash", slot=0)
+                if before == after and all(entry["slot"] is not None for entry in clusters):
                     return clusters
                 clusters = []
                 await asyncio.sleep(POLL_S)
@@ -71,11 +71,11 @@ async def _cluster_state(fleet: AdminClient, cluster: Cluster, hashes: dict[Node
     totals = [summaries[node]["total"] if node in summaries else None for node in members]
     states = [hashes.get(node) for node in members]
     slots = {state["slot"] if state is not None else None for state in states}
-    same = all(state == states[0] for state in states)
+    same_state = all(state == states[0] for state in states)
     return {
         "cluster": cluster.id,
         "totals": totals,
-        "agree": same and all(total == totals[0] for total in totals),
+        "agree": same_state and all(total == totals[0] for total in totals),
         "slot": slots.pop() if len(slots) == 1 else None,
     }
 
@@ -95,9 +95,8 @@ def at_rest(topology: Topology, statuses: dict[NodeId, Status]) -> bool:
     if len(statuses) < len(topology.nodes):
         return False
     for cluster in topology.clusters:
-        reached = {(statuses[node]["applied"], statuses[node]["watermark"]) for node in cluster.members}
-        # "watermark" is the slot up to which a node knows that every slot is chosen. All members must report
-        # the same pair, and its two values must be equal.
-        if len(reached) != 1 or len(set(reached.pop())) != 1:
+        # "watermark" is the slot up to which a node knows that every slot is chosen.
+        slots = {statuses[node][key] for node in cluster.members for key in ("applied", "watermark")}
+        if len(slots) != 1:
             return False
     return True

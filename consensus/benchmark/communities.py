@@ -30,7 +30,9 @@ LFR_INSIDE: Final = 0.85
 LFR_SIZES: Final = (10, 300)
 """The minimum and maximum size of a community in ``lfr`` traffic."""
 LFR_EXPONENT: Final = 1.5
+"""The exponent of the power law for the sizes of communities."""
 ZIPF: Final = 0.99
+"""The exponent s of ``zipf`` traffic."""
 ACTIVITY: Final = 0.6
 """Zipf exponent for how often an account is used inside its community.
 
@@ -74,12 +76,19 @@ class Traffic:
         self.kind = kind
         self.accounts = accounts
         self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(kind)])
-        self._inside = inside if inside is not None else LFR_INSIDE if kind == "lfr" else INSIDE
-        self.community: NDArray[np.int32] = self._settle()
-        exponent = ZIPF if kind == "zipf" else ACTIVITY if kind in ("lfr", "planted-zipf") else 0.0
+        default_inside = LFR_INSIDE if kind == "lfr" else INSIDE
+        self._inside = default_inside if inside is None else inside
+        self.community: NDArray[np.int32] = self._assign_communities()
+        if kind == "zipf":
+            exponent = ZIPF
+        elif kind in ("lfr", "planted-zipf"):
+            exponent = ACTIVITY
+        else:
+            exponent = 0.0
         rank = self._rng.permutation(accounts) + 1
+        # An account's activity is its weight when a payer or payee is picked.
         self._activity = rank.astype(np.float64) ** -exponent
-        self._index()
+        self._sort_by_community()
 
     def reseed(self, seed: int) -> None:
         """Draw all further transfers from ``seed``; the communities stay the same."""
@@ -88,17 +97,17 @@ class Traffic:
     def transfers(self, count: int) -> Transfers:
         """The next ``count`` transactions."""
         rng = self._rng
-        payers = self._by_activity(count)
+        payers = self._pick_by_activity(count)
         payee_counts = np.ones(count, dtype=np.int64)
         if self.kind == "multi":
             payee_counts = rng.integers(1, PAYEES_MAX + 1, count)
         leg_payers = np.repeat(payers, payee_counts)
-        stays = np.repeat(rng.random(count) < self._inside, payee_counts)
-        payees = self._by_activity(len(leg_payers))
+        stays_inside = np.repeat(rng.random(count) < self._inside, payee_counts)
+        payees = self._pick_by_activity(len(leg_payers))
         if self.kind not in ("uniform", "zipf"):
-            payees[stays] = self._neighbours(leg_payers[stays])
-        same = payees == leg_payers
-        payees[same] = (payees[same] + 1) % self.accounts
+            payees[stays_inside] = self._pick_neighbours(leg_payers[stays_inside])
+        pays_itself = payees == leg_payers
+        payees[pays_itself] = (payees[pays_itself] + 1) % self.accounts
         start = np.concatenate(([0], np.cumsum(payee_counts + 1)))
         result = np.empty(start[-1], dtype=np.int32)
         is_payer = np.zeros(start[-1], dtype=np.bool_)
@@ -111,9 +120,9 @@ class Traffic:
         """Move ``share`` of the accounts to other communities, drawn in proportion to their size."""
         moving = self._rng.choice(self.accounts, int(share * self.accounts), replace=False)
         self.community[moving] = self.community[self._rng.integers(0, self.accounts, len(moving))]
-        self._index()
+        self._sort_by_community()
 
-    def _settle(self) -> NDArray[np.int32]:
+    def _assign_communities(self) -> NDArray[np.int32]:
         """Assign the accounts to communities at random. Returns the community of each account."""
         scattered = self._rng.permutation(self.accounts)
         community = np.empty(self.accounts, dtype=np.int32)
@@ -121,39 +130,44 @@ class Traffic:
             community[scattered] = np.arange(self.accounts) // COMMUNITY
             return community
         low, high = LFR_SIZES
+        # Sample the sizes from a power law between low and high, by inverting its CDF.
         power = 1 - LFR_EXPONENT
-        drawn = self._rng.random(self.accounts // low + 1)
-        sizes = (low**power + drawn * (high**power - low**power)) ** (1 / power)
+        uniform = self._rng.random(self.accounts // low + 1)
+        sizes = (low**power + uniform * (high**power - low**power)) ** (1 / power)
         bounds = np.cumsum(sizes.astype(np.int64))
         community[scattered] = np.searchsorted(bounds, np.arange(self.accounts), side="right")
         return community
 
-    def _index(self) -> None:
+    def _sort_by_community(self) -> None:
         """Sort the accounts by community, with the running sum of their activity."""
         self._members = np.argsort(self.community, kind="stable").astype(np.int32)
-        self._sums = np.concatenate(([0.0], np.cumsum(self._activity[self._members])))
-        number = self.community[self._members]
-        blocks = np.arange(int(self.community.max()) + 1)
-        self._first = np.searchsorted(number, blocks, side="left")
-        self._last = np.searchsorted(number, blocks, side="right")
+        self._activity_sums = np.concatenate(([0.0], np.cumsum(self._activity[self._members])))
+        sorted_communities = self.community[self._members]
+        community_ids = np.arange(int(self.community.max()) + 1)
+        # Community c is self._members[self._community_start[c] : self._community_end[c]].
+        self._community_start = np.searchsorted(sorted_communities, community_ids, side="left")
+        self._community_end = np.searchsorted(sorted_communities, community_ids, side="right")
 
-    def _by_activity(self, count: int) -> NDArray[np.int32]:
-        at = np.searchsorted(self._sums, self._rng.random(count) * self._sums[-1], side="right") - 1
+    def _pick_by_activity(self, count: int) -> NDArray[np.int32]:
+        points = self._rng.random(count) * self._activity_sums[-1]
+        at = np.searchsorted(self._activity_sums, points, side="right") - 1
         chosen: NDArray[np.int32] = self._members[np.clip(at, 0, self.accounts - 1)]
         return chosen
 
-    def _neighbours(self, payers: NDArray[np.int32]) -> NDArray[np.int32]:
+    def _pick_neighbours(self, payers: NDArray[np.int32]) -> NDArray[np.int32]:
         """For each payer, pick another member of its community, weighted by activity."""
         chosen = payers.copy()
-        again = np.arange(len(payers))
-        for _try in range(8):
-            group = self.community[payers[again]]
-            low, high = self._sums[self._first[group]], self._sums[self._last[group]]
-            point = low + self._rng.random(len(again)) * (high - low)
-            at = np.searchsorted(self._sums, point, side="right") - 1
-            at = np.clip(at, self._first[group], self._last[group] - 1)
-            chosen[again] = self._members[at]
-            again = again[chosen[again] == payers[again]]
-            if not len(again):
+        pending = np.arange(len(payers))
+        # A payer that picks itself stays pending and picks again, in at most 8 attempts.
+        for _attempt in range(8):
+            group = self.community[payers[pending]]
+            start, end = self._community_start[group], self._community_end[group]
+            low, high = self._activity_sums[start], self._activity_sums[end]
+            point = low + self._rng.random(len(pending)) * (high - low)
+            at = np.searchsorted(self._activity_sums, point, side="right") - 1
+            at = np.clip(at, start, end - 1)
+            chosen[pending] = self._members[at]
+            pending = pending[chosen[pending] == payers[pending]]
+            if not len(pending):
                 break
         return chosen

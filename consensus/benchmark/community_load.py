@@ -49,6 +49,7 @@ class Crowd:
                 return longest.popleft()
             for pair in self._traffic.transfers(BATCH_SIZE).accounts.reshape(-1, 2).tolist():
                 if pair[0] != pair[1]:
+                    # pair[0] is the payer. The bank numbers its accounts from 1.
                     self._waiting[home(pair[0] + 1)].append(pair)
         return waiting.popleft()
 

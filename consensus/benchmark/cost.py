@@ -59,9 +59,8 @@ class _Session:
         self.leader = leader
         self.id = cluster.to_bytes(16, "big")
         self.opened = False
-        self.next = 0
-        self.open: set[int] = set()
-        self.waiting: list[Item] = []
+        self.next_number = 0
+        self.unanswered: set[int] = set()
 
 
 class Bench:
@@ -76,11 +75,12 @@ class Bench:
         self.message_bytes = 0
         self.journal_bytes = 0
         self.spent_ns: dict[NodeId, int] = defaultdict(int)
-        self._cross = cross_pct / 100
+        self._cross_share = cross_pct / 100
         self._clients = clients
         self._rng = random.Random(seed)
         self._inbox: dict[NodeId, list[tuple[NodeId, bytes]]] = defaultdict(list)
         self._requests: dict[NodeId, list[Message]] = defaultdict(list)
+        # Messages that wait for a sync, as (journal position, receivers, encoded message).
         self._awaiting_sync: dict[NodeId, list[tuple[int, tuple[NodeId, ...], bytes]]] = defaultdict(list)
         self._replicas: dict[NodeId, Replica] = {}
         for cluster in topology.clusters:
@@ -105,34 +105,37 @@ class Bench:
         self._clients = 0
         states = [self._replicas[session.leader].machine.state for session in self._sessions.values()]
         for _ in range(ROUNDS_MAX):
-            if not any(session.open for session in self._sessions.values()) and not any(
-                state.cross.prepared or state.cross.unfinished for state in states
-            ):
+            unanswered = any(session.unanswered for session in self._sessions.values())
+            in_two_phase_commit = any(state.cross.prepared or state.cross.unfinished for state in states)
+            if not unanswered and not in_two_phase_commit:
                 return sum(account.balance for state in states for account in state.accounts.values())
             self._round()
         raise RuntimeError("open transfers do not end")
 
     def cost(self, transfers: int) -> Cost:
         """Measure the cost of ``transfers`` transfers; call :meth:`run` first, as a warm-up."""
-        spent, slots = dict(self.spent_ns), self._slots()
-        before = (self.committed, self.messages, self.message_bytes, self.journal_bytes)
+        spent_ns_before, slots_before = dict(self.spent_ns), self._applied_slots()
+        committed_before, messages_before = self.committed, self.messages
+        message_bytes_before, journal_bytes_before = self.message_bytes, self.journal_bytes
         self.run(transfers)
-        done = self.committed - before[0]
+        committed = self.committed - committed_before
         leaders = {session.leader for session in self._sessions.values()}
-        used = {node: (self.spent_ns[node] - spent.get(node, 0)) / 1_000 for node in self._replicas}
+        used_us = {
+            node: (self.spent_ns[node] - spent_ns_before.get(node, 0)) / 1_000 for node in self._replicas
+        }
         return Cost(
-            cross_pct=100 * self._cross,
+            cross_pct=100 * self._cross_share,
             clients=self._clients,
-            leaders_us=sum(us for node, us in used.items() if node in leaders) / done,
-            followers_us=sum(us for node, us in used.items() if node not in leaders) / done,
-            messages=(self.messages - before[1]) / done,
-            message_bytes=(self.message_bytes - before[2]) / done,
-            journal_bytes=(self.journal_bytes - before[3]) / done,
-            slots=(self._slots() - slots) / done,
-            committed=done,
+            leaders_us=sum(us for node, us in used_us.items() if node in leaders) / committed,
+            followers_us=sum(us for node, us in used_us.items() if node not in leaders) / committed,
+            messages=(self.messages - messages_before) / committed,
+            message_bytes=(self.message_bytes - message_bytes_before) / committed,
+            journal_bytes=(self.journal_bytes - journal_bytes_before) / committed,
+            slots=(self._applied_slots() - slots_before) / committed,
+            committed=committed,
         )
 
-    def _slots(self) -> int:
+    def _applied_slots(self) -> int:
         return sum(self._replicas[session.leader].machine.state.slot for session in self._sessions.values())
 
     # --- rounds ------------------------------------------------------------------------
@@ -145,6 +148,7 @@ class Bench:
         for node, replica in self._replicas.items():
             begun = process_time_ns()
             outgoing: dict[NodeId, list[bytes]] = {}
+            # A frame decodes to (incarnation, messages). Every incarnation is 1, as no node restarts.
             inputs: list[Input] = [Receive(sender, decode_frame(data)[1]) for sender, data in inbox[node]]
             if requests[node]:
                 data = frame(1, map(encode, requests[node]), len(requests[node]))
@@ -166,8 +170,8 @@ class Bench:
     def _sync(self, node: NodeId, replica: Replica) -> None:
         outgoing: dict[NodeId, list[bytes]] = {}
         position = replica.position
-        for _, to, data in self._awaiting_sync.pop(node, []):
-            for target in to:
+        for _, targets, data in self._awaiting_sync.pop(node, []):
+            for target in targets:
                 outgoing.setdefault(target, []).append(data)
         self._step(node, replica, Persisted(position), outgoing)
         for target, encoded in outgoing.items():
@@ -201,8 +205,9 @@ class Bench:
             self._sessions[message.cluster].opened = True
         elif isinstance(message, Replies | Refused):
             session = next(session for session in self._sessions.values() if session.id == message.session)
-            session.open.difference_update(message.numbers)
+            session.unanswered.difference_update(message.numbers)
             if isinstance(message, Replies):
+                # Status 0 means committed.
                 self.committed += sum(not outcome.status for outcome in message.outcomes)
             else:
                 self.refused += len(message.numbers)
@@ -213,11 +218,11 @@ class Bench:
         rng = self._rng
         clusters = self.topology.clusters
         new_items: dict[ClusterId, list[Item]] = defaultdict(list)
-        in_flight = sum(len(session.open) for session in self._sessions.values())
+        in_flight = sum(len(session.unanswered) for session in self._sessions.values())
         for _ in range(self._clients - in_flight):
             payer_cluster = clusters[rng.randrange(len(clusters))]
             payee_cluster = payer_cluster
-            if len(clusters) > 1 and rng.random() < self._cross:
+            if len(clusters) > 1 and rng.random() < self._cross_share:
                 others = [cluster for cluster in clusters if cluster is not payer_cluster]
                 payee_cluster = others[rng.randrange(len(others))]
             payer = rng.randrange(payer_cluster.first_account, payer_cluster.last_account + 1)
@@ -226,12 +231,13 @@ class Bench:
                 continue
             session = self._sessions[payer_cluster.id]
             amount = rng.randrange(1, 11)
-            new_items[payer_cluster.id].append(Item(session.next, (payer, -amount, payee, amount)))
-            session.open.add(session.next)
-            session.next += 1
+            new_items[payer_cluster.id].append(Item(session.next_number, (payer, -amount, payee, amount)))
+            session.unanswered.add(session.next_number)
+            session.next_number += 1
         for cluster, items in new_items.items():
             session = self._sessions[cluster]
-            self._requests[session.leader].append(Submit(session.id, min(session.open), items))
+            settled_below = min(session.unanswered)
+            self._requests[session.leader].append(Submit(session.id, settled_below, items))
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -254,10 +260,10 @@ def main(argv: list[str] | None = None) -> int:
         cost = bench.cost(options.transfers)
         if profile is not None:
             profile.disable()
-        both = cost.leaders_us + cost.followers_us
+        total_us = cost.leaders_us + cost.followers_us
         write(
             f"{cost.cross_pct:4.0f} %  {cost.clients:7}  {cost.leaders_us:10.1f}  {cost.followers_us:12.1f}"
-            f"  {both:6.1f}  {cost.messages:8.2f}  {cost.message_bytes:10.0f}  {cost.journal_bytes:13.0f}"
+            f"  {total_us:6.1f}  {cost.messages:8.2f}  {cost.message_bytes:10.0f}  {cost.journal_bytes:13.0f}"
             f"  {cost.slots:5.3f}\n"
         )
         if profile is not None:

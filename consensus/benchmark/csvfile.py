@@ -26,7 +26,9 @@ FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 
 def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
     """Flatten a result into rows of (section, name, value)."""
-    table: list[tuple[str, str, Any]] = [("parameter", name, v) for name, v in result["parameters"].items()]
+    table: list[tuple[str, str, Any]] = [
+        ("parameter", name, value) for name, value in result["parameters"].items()
+    ]
     table += [("result", name, result[name]) for name in PLAIN if name in result]
     table += [
         ("explanation", str(number), sentence)

@@ -51,13 +51,14 @@ def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: s
 
 
 def _hotspot(order: list[int]) -> Picker:
+    """``order`` lists the indexes, the most popular first."""
     count = len(order)
-    hot = max(1, int(count * HOT_ACCOUNTS))
+    hot_count = max(1, int(count * HOT_ACCOUNTS))
 
     def pick(draw: Draw) -> int:
-        if hot == count or draw() < HOT_ACCESSES:
-            return order[int(draw() * hot)]
-        return order[hot + int(draw() * (count - hot))]
+        if hot_count == count or draw() < HOT_ACCESSES:
+            return order[int(draw() * hot_count)]
+        return order[hot_count + int(draw() * (count - hot_count))]
 
     return pick
 

@@ -49,22 +49,23 @@ class Figures:
         self.duration_s = float(result.get("duration_s") or 0)
         self.clients = int(self.parameters.get("clients") or 0)
         self.replayed = bool(self.parameters.get("replay"))
-        self.asked = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
+        self.requested_rate = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
         """The requested operations per second, or 0 if no rate was set."""
-        self.done = self.answered / self.duration_s if self.duration_s else 0.0
+        self.achieved_rate = self.answered / self.duration_s if self.duration_s else 0.0
         """The achieved rate, in answered operations per second."""
 
     @property
-    def sound(self) -> bool:
+    def audit_passed(self) -> bool:
         """Whether the final audit found nothing wrong. A check that was skipped (None) counts as passed."""
         return self.result.get("conserved") is not False and self.result.get("replicas_agree") is not False
 
     @property
-    def behind(self) -> bool:
+    def fell_behind(self) -> bool:
         """Whether the achieved rate is below the requested rate by more than random variation."""
         # Three standard deviations of a Poisson count, relative to the count.
         noise = 3 / math.sqrt(max(1, self.answered))
-        return self.asked > 0 and self.done < self.asked * (1 - max(SHORTFALL_MAX, noise))
+        rate_min = self.requested_rate * (1 - max(SHORTFALL_MAX, noise))
+        return self.requested_rate > 0 and self.achieved_rate < rate_min
 
     @property
     def planned_s(self) -> float:
@@ -72,8 +73,8 @@ class Figures:
         return float(self.replay.get("length_s") or 0) / float(self.replay.get("speed") or 1)
 
     @property
-    def late(self) -> bool:
-        """Whether a replay took longer than planned."""
+    def replay_was_late(self) -> bool:
+        """Whether a replay took longer than planned, by more than 10 % plus one second."""
         return "length_s" in self.replay and self.duration_s > 1.1 * self.planned_s + 1
 
     @cached_property
@@ -82,16 +83,17 @@ class Figures:
         timeline = self.result.get("timeline") or {}
         bin_s = float(timeline.get("bin_ms") or 0) / 1e3
         succeeded: Sequence[int] = timeline.get("succeeded") or ()
-        best = (0.0, 0.0)
-        for begin, end in zeros(succeeded):
+        longest = (0.0, 0.0)
+        for begin, end in _runs_of_zeros(succeeded):
             length_s = min(end * bin_s, self.duration_s) - begin * bin_s
-            best = max(best, (begin * bin_s, length_s), key=lambda one: one[1])
-        return best
+            if length_s > longest[1]:
+                longest = (begin * bin_s, length_s)
+        return longest
 
     @property
-    def paused(self) -> bool:
-        length_s = self.pause[1]
-        return not self.replayed and length_s >= PAUSE_S and length_s * self.done >= PAUSE_OPERATIONS
+    def has_pause(self) -> bool:
+        _, length_s = self.pause
+        return not self.replayed and length_s >= PAUSE_S and length_s * self.achieved_rate >= PAUSE_OPERATIONS
 
     @property
     def busy(self) -> float:
@@ -99,12 +101,12 @@ class Figures:
         return float(self.result.get("machine_busy") or 0)
 
     @property
-    def bottleneck(self) -> bool:
+    def generator_was_bottleneck(self) -> bool:
         """Whether the load generator, not the bank, may have limited the throughput."""
         return bool((self.result.get("generators") or {}).get("bottleneck"))
 
     @property
-    def kept_up(self) -> Mapping[str, Any] | None:
+    def best_sweep_row(self) -> Mapping[str, Any] | None:
         """The result for the highest rate that the bank sustained in a sweep (runs at rising rates)."""
         best = None
         for row in self.result.get("sweep") or ():
@@ -116,16 +118,18 @@ class Figures:
     def words(self) -> dict[str, str]:
         """The formatted value of every placeholder in the sentences."""
         transfers = self.aborted + self.committed
-        shares = (self.result.get("generators") or {}).get("processor_share") or [0]
-        kept_up = self.kept_up or {}
+        generator_cpu_shares = (self.result.get("generators") or {}).get("processor_share") or [0]
+        pause_at_s, pause_length_s = self.pause
+        sweep_row = self.best_sweep_row or {}
         return {
-            "asked": number(self.asked),
-            "done": number(self.done),
-            "operations": self._operations,
+            "asked": number(self.requested_rate),
+            "done": number(self.achieved_rate),
+            "operations": self._operations_label,
             "clients": "1 client" if self.clients == 1 else f"{self.clients:,} clients",
             "p50": time(self.latency_ms.get("p50")),
             "p99": time(self.latency_ms.get("p99")),
-            "itself": time(1e3 * self.clients / self.done if self.done else None),
+            # Little's law: latency = operations in flight / throughput.
+            "service_time": time(1e3 * self.clients / self.achieved_rate if self.achieved_rate else None),
             "duration": seconds(self.duration_s),
             "ended": f"{self.ended:,}",
             "planned": seconds(self.planned_s),
@@ -133,20 +137,20 @@ class Figures:
             "committed": f"{self.committed:,}",
             "aborted": f"{self.aborted:,}",
             "aborted_share": percent(self.aborted / transfers if transfers else 0),
-            "aborts": reasons(self.aborts),
+            "aborts": _format_reasons(self.aborts),
             "unknown": f"{self.unknown:,}",
             "refused": f"{self.refused:,}",
-            "refusals": reasons(self.refusals),
-            "pause": seconds(self.pause[1]),
-            "pause_at": seconds(self.pause[0]),
+            "refusals": _format_reasons(self.refusals),
+            "pause": seconds(pause_length_s),
+            "pause_at": seconds(pause_at_s),
             "busy": percent(self.busy),
-            "generator": percent(max(shares)),
-            "sweep_rate": number(float(kept_up.get("rate") or 0)),
-            "sweep_p99": time(kept_up.get("p99")),
+            "generator": percent(max(generator_cpu_shares)),
+            "sweep_rate": number(float(sweep_row.get("rate") or 0)),
+            "sweep_p99": time(sweep_row.get("p99")),
         }
 
     @property
-    def _operations(self) -> str:
+    def _operations_label(self) -> str:
         if not self.reads:
             return "transfers"
         return "transfers and reads" if self.committed + self.aborted else "reads"
@@ -161,7 +165,7 @@ class Sentence(NamedTuple):
 
 FIRST: Final = (
     Sentence(
-        lambda run: not run.sound,
+        lambda run: not run.audit_passed,
         "The final check failed: money was not conserved, or replicas differ. This run is not valid.",
     ),
     Sentence(
@@ -170,7 +174,7 @@ FIRST: Final = (
     ),
     Sentence(lambda run: not run.answered, "No operation completed in {duration}."),
     Sentence(
-        lambda run: run.replayed and run.late,
+        lambda run: run.replayed and run.replay_was_late,
         "The {transfers} transfers of the file were scheduled over {planned}, but took {duration}: "
         "the queue grew, so most of the latency is time spent in the queue.",
     ),
@@ -180,12 +184,12 @@ FIRST: Final = (
         "half of them took {p50} or less, 99 of 100 at most {p99}.",
     ),
     Sentence(
-        lambda run: run.behind,
+        lambda run: run.fell_behind,
         "{asked} {operations} a second were asked for, {done} were answered: the queue grew, "
-        "so most of the latency is time spent in the queue. Without queueing, one took about {itself}.",
+        "so most of the latency is time spent in the queue. Without queueing, one took about {service_time}.",
     ),
     Sentence(
-        lambda run: run.asked > 0,
+        lambda run: run.requested_rate > 0,
         "{asked} {operations} a second were asked for, and the bank kept up: "
         "half of them took {p50} or less, 99 of 100 at most {p99}.",
     ),
@@ -209,12 +213,12 @@ FURTHER: Final = (
         "and the check of all balances covers them.",
     ),
     Sentence(
-        lambda run: run.paused,
+        lambda run: run.has_pause,
         "Nothing succeeded for {pause}, {pause_at} after the load began: "
         "the usual causes are a failed leader and a machine that stalled.",
     ),
     Sentence(
-        lambda run: run.bottleneck,
+        lambda run: run.generator_was_bottleneck,
         "The load generator used {generator} of a core: the bank may be able to do more than it was sent.",
     ),
     Sentence(
@@ -227,7 +231,7 @@ FURTHER: Final = (
         "{ended} operations in {duration} are too few for reliable figures. Run the load for longer.",
     ),
     Sentence(
-        lambda run: run.kept_up is not None,
+        lambda run: run.best_sweep_row is not None,
         "At rising rates it kept up with {sweep_rate} a second, where 99 of 100 took at most {sweep_p99}.",
     ),
 )
@@ -238,11 +242,9 @@ def explained(result: Mapping[str, Any]) -> list[str]:
     """Explain a result in sentences, the most important first."""
     figures = Figures(result)
     first = next(sentence for sentence in FIRST if sentence.applies(figures))
+    further = [sentence for sentence in FURTHER if sentence.applies(figures)]
     placeholders = figures.words()
-    sentences = [
-        sentence.text.format_map(placeholders)
-        for sentence in (first, *(sentence for sentence in FURTHER if sentence.applies(figures)))
-    ]
+    sentences = [sentence.text.format_map(placeholders) for sentence in (first, *further)]
     return [*sentences, *result.get("notes", ())]
 
 
@@ -251,15 +253,15 @@ def cut_short(status: str, progress: Mapping[str, Any]) -> str:
     opening = "It was cancelled" if status == "cancelled" else "It failed"
     if not progress:
         return f"{opening} before anything was measured."
-    ended, lasted = int(progress["ended"]), float(progress["seconds"])
-    rate = number(ended / lasted if lasted else 0)
+    ended, length_s = int(progress["ended"]), float(progress["seconds"])
+    rate = number(ended / length_s if length_s else 0)
     return (
-        f"{opening} after {seconds(lasted)} of measuring: {ended:,} operations had ended, {rate} a second. "
+        f"{opening} after {seconds(length_s)} of measuring: {ended:,} operations had ended, {rate} a second. "
         "Money and replicas were not checked."
     )
 
 
-def zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
+def _runs_of_zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
     """Yield the start and end index of each run of zeros. This is fast if there are few zeros."""
     end = 0
     while True:
@@ -269,6 +271,10 @@ def zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
             return
         end = next((at for at in range(begin, len(counts)) if counts[at]), len(counts))
         yield begin, end
+
+
+# The limits in the functions below are the values from which a number is rounded up to the next format:
+# 9.95 to 10, 999.5 ms to 1 s, 119.5 s to 2 min, and 7,170 s to 2 h.
 
 
 def number(value: float) -> str:
@@ -284,7 +290,11 @@ def time(ms: float | None) -> str:
     """A latency with its unit: 0.85 ms, 12 ms, 41 s."""
     if ms is None:
         return "–"
-    return f"{ms:.2g} ms" if ms < 9.95 else f"{ms:.0f} ms" if ms < 999.5 else seconds(ms / 1e3)
+    if ms < 9.95:
+        return f"{ms:.2g} ms"
+    if ms < 999.5:
+        return f"{ms:.0f} ms"
+    return seconds(ms / 1e3)
 
 
 def seconds(value: float) -> str:
@@ -294,7 +304,7 @@ def seconds(value: float) -> str:
     return f"{value / 60:.0f} min" if value < 7_170 else f"{value / 3600:.1f} h"
 
 
-def reasons(counts: Mapping[str, int]) -> str:
+def _format_reasons(counts: Mapping[str, int]) -> str:
     """The reasons why transfers failed, the most frequent first."""
     labels: Mapping[str, str] = SENTENCES["words"]
     rows = sorted(counts.items(), key=lambda item: (-item[1], item[0]))

@@ -27,13 +27,13 @@ WAITING_MAX: Final = 5_000
 class Backlog(Pace):
     """The transfers that one stream has not started yet, in order of time.
 
-    ``taken`` is called each time the stream takes a transfer from the backlog.
+    ``on_take`` is called each time the stream takes a transfer from the backlog.
     """
 
-    def __init__(self, taken: Callable[[], None]) -> None:
+    def __init__(self, on_take: Callable[[], None]) -> None:
         super().__init__(())
         self._waiting: deque[Due] = deque()
-        self._on_take = taken
+        self._on_take = on_take
 
     @property
     def next(self) -> Due | None:
@@ -60,11 +60,11 @@ class Feed:
     def __init__(self, dues: Iterator[Due], streams: Sequence[Stream], directory: Directory) -> None:
         self._dues = dues
         self._directory = directory
-        self._waiting = 0
+        self._waiting_count = 0
         self._has_room = asyncio.Event()
-        self._all = [(stream, Backlog(self._on_transfer_started)) for stream in streams]
+        self._all_streams = [(stream, Backlog(self._on_transfer_started)) for stream in streams]
         self._by_cluster: dict[ClusterId, list[tuple[Stream, Backlog]]] = {}
-        for stream, backlog in self._all:
+        for stream, backlog in self._all_streams:
             stream.pace = backlog
             self._by_cluster.setdefault(stream.cluster, []).append((stream, backlog))
 
@@ -74,20 +74,21 @@ class Feed:
             early_s = begin_s + due.at_s - AHEAD_S - time.monotonic()
             if early_s > 0:
                 await asyncio.sleep(early_s)
-            while self._waiting >= WAITING_MAX:
+            while self._waiting_count >= WAITING_MAX:
                 self._has_room.clear()
                 await self._has_room.wait()
             assert due.legs is not None
             # Any stream can reach any cluster; prefer one that is already connected to the coordinator.
-            candidates = self._by_cluster.get(self._directory.clusters_of(due.legs)[0], self._all)
+            coordinator = self._directory.clusters_of(due.legs)[0]
+            candidates = self._by_cluster.get(coordinator, self._all_streams)
             stream, backlog = candidates[number % len(candidates)]
-            self._waiting += 1
-            idle = backlog.next is None
+            self._waiting_count += 1
+            was_empty = backlog.next is None
             backlog.add(due)
-            if idle:
-                stream.more()
+            if was_empty:
+                stream.more()  # wakes the stream
 
     def _on_transfer_started(self) -> None:
-        self._waiting -= 1
-        if self._waiting <= WAITING_MAX // 2:
+        self._waiting_count -= 1
+        if self._waiting_count <= WAITING_MAX // 2:
             self._has_room.set()

@@ -80,11 +80,12 @@ class _Socket:
         self._clients = clients
         self._accounts_per_group = ACCOUNTS // options.clusters
         self._random = random.Random(seed)
-        self._sent: dict[int, float] = {}
+        self._sent_at: dict[int, float] = {}
         self._last_request = 0
         self.latencies: list[float] = []
 
-    def _requests(self, count: int) -> bytes:
+    def _new_requests(self, count: int) -> bytes:
+        """Generate ``count`` random requests, and return them as one encoded frame."""
         options, rng = self._options, self._random
         first_account = self._group * self._accounts_per_group + 1
         now = time.perf_counter()
@@ -92,43 +93,37 @@ class _Socket:
         reads: list[Any] = []
         for _ in range(count):
             self._last_request += 1
-            self._sent[self._last_request] = now
+            self._sent_at[self._last_request] = now
             sender = first_account + rng.randrange(self._accounts_per_group)
             if rng.random() * 100 < options.read_pct:
                 reads.append((self._last_request, sender))
                 continue
             receiver_first_account = first_account
             if rng.random() * 100 < options.cross_pct and options.clusters > 1:
-                receiver_first_account = (
-                    self._group + rng.randrange(1, options.clusters)
-                ) % options.clusters * self._accounts_per_group + 1
-            transfers.append(
-                (
-                    self._last_request,
-                    sender,
-                    receiver_first_account + rng.randrange(self._accounts_per_group),
-                    1,
-                )
-            )
-        return encoder.encode([m for m in ((M_TRANSFERS, transfers), (M_READS, reads)) if m[1]])
+                other_group = (self._group + rng.randrange(1, options.clusters)) % options.clusters
+                receiver_first_account = other_group * self._accounts_per_group + 1
+            receiver = receiver_first_account + rng.randrange(self._accounts_per_group)
+            transfers.append((self._last_request, sender, receiver, 1))  # the amount is always 1
+        messages = ((M_TRANSFERS, transfers), (M_READS, reads))
+        return encoder.encode([message for message in messages if message[1]])  # only those with rows
 
     async def run(self, port: int, start: float, end: float) -> None:
         """Keep the operations in flight until ``end``; only replies after ``start`` are measured."""
         url = f"ws://127.0.0.1:{port}"
         async with connect(url, compression=None, max_size=None) as socket:
-            await socket.send(self._requests(self._clients))
+            await socket.send(self._new_requests(self._clients))
             async for frame in socket:
                 now = time.perf_counter()
                 answered = 0
                 for _, rows in decode(frame):
                     for request, _ in rows:
-                        sent = self._sent.pop(request)
+                        sent = self._sent_at.pop(request)
                         answered += 1
                         if start <= now < end:
                             self.latencies.append(now - sent)
                 if now >= end:
                     return
-                await socket.send(self._requests(answered))
+                await socket.send(self._new_requests(answered))
 
 
 async def _start_node(
@@ -163,26 +158,26 @@ async def run_floor(options: FloorOptions) -> FloorResult:
         RuntimeError: a process exited early.
         TimeoutError: the processes did not connect in time.
     """
-    count = options.clusters * options.nodes
+    node_count = options.clusters * options.nodes
     connections = options.connections or min(options.clusters, options.clients)
     if not 1 <= connections <= options.clients:
         raise LoadError(f"connections: {connections} sockets cannot share {options.clients} clients")
-    ports = free_ports(count)
+    ports = free_ports(node_count)
     with tempfile.TemporaryDirectory(prefix="floor-", dir=options.folder or None) as folder:
         nodes: list[asyncio.subprocess.Process] = []
         try:
             # Append one by one, so that "finally" kills the started nodes if a later one fails.
-            for node in range(1, count + 1):
+            for node in range(1, node_count + 1):
                 nodes.append(await _start_node(options, node, ports, folder))  # noqa: PERF401
             await _wait_ready(nodes)
-            latencies = await _load(options, connections, ports)
+            latencies = await _measure_latencies(options, connections, ports)
         finally:
             for process in nodes:
                 if process.returncode is None:
                     process.kill()
             await asyncio.gather(*(process.wait() for process in nodes))
     latencies.sort()
-    percentiles_ms = [
+    p50_ms, p99_ms = [
         latencies[int(len(latencies) * share)] * 1e3 if latencies else 0.0 for share in (0.5, 0.99)
     ]
     return FloorResult(
@@ -192,20 +187,24 @@ async def run_floor(options: FloorOptions) -> FloorResult:
         options.read_pct,
         f"{options.clusters}x{options.nodes}",
         round(len(latencies) / options.duration_s),
-        round(percentiles_ms[0], 2),
-        round(percentiles_ms[1], 2),
+        round(p50_ms, 2),
+        round(p99_ms, 2),
     )
 
 
-async def _load(options: FloorOptions, connections: int, ports: list[int]) -> list[float]:
+async def _measure_latencies(options: FloorOptions, connections: int, ports: list[int]) -> list[float]:
     start = time.perf_counter() + options.warmup_s
+    # The sockets are assigned to the groups round-robin, and so are the clients to the sockets.
     sockets = [
-        _Socket(options, i % options.clusters, len(range(i, options.clients, connections)), i)
+        _Socket(
+            options, group=i % options.clusters, clients=len(range(i, options.clients, connections)), seed=i
+        )
         for i in range(connections)
     ]
+    leader_ports = ports[:: options.nodes]  # the first node of each group is its leader
     await asyncio.gather(
         *(
-            socket.run(ports[i % options.clusters * options.nodes], start, start + options.duration_s)
+            socket.run(leader_ports[i % options.clusters], start, start + options.duration_s)
             for i, socket in enumerate(sockets)
         )
     )

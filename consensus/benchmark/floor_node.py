@@ -124,7 +124,7 @@ class FloorNode:
         self.leaders = [group * size + 1 for group in range(groups)]
         self.members = range(self.leader, self.leader + size)
         self.majority = size // 2 + 1
-        self.range = ACCOUNTS // groups
+        self.accounts_per_group = ACCOUNTS // groups
         self.window = WINDOW_CROSS if options.cross else WINDOW
         self.log = SyncedLog(f"{options.folder}/log-{self.id}", not options.no_sync)
         self.balances = [BALANCE] * (ACCOUNTS + 2)
@@ -134,31 +134,32 @@ class FloorNode:
         self.slots: dict[int, list[Any]] = {}  # slot: [batch, acknowledgements]
         self.reads: list[tuple[Outbox, Any]] = []
         self.rounds: dict[int, list[Any]] = {}  # heartbeat round: [reads, acknowledgements]
-        self.crossing: dict[int, list[Any]] = {}  # number: [client, votes, transfer, receiver's leader]
-        self.last_slot = self.applied = self.in_flight = self.round = self.numbers = 0
-        self.flush_due = False
+        # number: [client, votes, transfer, receiver's leader]
+        self.cross_transfers: dict[int, list[Any]] = {}
+        self.last_slot = self.applied = self.in_flight = self.last_round = self.cross_transfer_count = 0
+        self.flush_scheduled = False
         self.tasks: list[asyncio.Task[None]] = []
 
     # --- leader -----------------------------------------------------------
 
     def enqueue(self, items: list[tuple[Any, Entry]]) -> None:
         self.queue.extend(items)
-        if not self.flush_due:
-            self.flush_due = True
+        if not self.flush_scheduled:
+            self.flush_scheduled = True
             asyncio.get_running_loop().call_soon(self.flush)
 
     def flush(self) -> None:
-        self.flush_due = False
+        self.flush_scheduled = False
         while self.queue and self.in_flight < self.window:
             batch, self.queue = self.queue[:BATCH_MAX], self.queue[BATCH_MAX:]
             self.propose(batch)
         if self.reads:
-            self.round += 1
-            self.rounds[self.round] = [self.reads, 0]
+            self.last_round += 1
+            self.rounds[self.last_round] = [self.reads, 0]
             self.reads = []
             for follower in self.followers:
-                follower.send((M_BEAT, self.round))
-            self.beat_received(self.round)
+                follower.send((M_BEAT, self.last_round))
+            self.beat_received(self.last_round)  # the leader's own acknowledgement
 
     def propose(self, batch: list[tuple[Any, Entry]]) -> None:
         self.last_slot += 1
@@ -170,6 +171,7 @@ class FloorNode:
         self.log.append(encoder.encode((slot, entries)), lambda: self.accepted(slot))
 
     def accepted(self, slot: int) -> None:
+        """Count an acknowledgement of ``slot``, and apply the slots that have a majority, in order."""
         if slot not in self.slots:
             return
         self.slots[slot][1] += 1
@@ -181,6 +183,7 @@ class FloorNode:
             self.flush()
 
     def chosen(self, batch: list[tuple[Any, Entry]]) -> None:
+        """Apply a chosen batch and send its replies. For VOTED and APPLIED, the client is another leader."""
         self.apply([entry for _, entry in batch])
         out: dict[tuple[Outbox, str], list[Any]] = {}
         for client, (request, sender, receiver, amount, kind, number) in batch:
@@ -192,9 +195,10 @@ class FloorNode:
                 out.setdefault((client, M_VOTE), []).append(number)
             elif kind == DECIDED:
                 out.setdefault((client, M_ANSWERS), []).append((request, True))
-                other = self.peers[self.crossing[number][3]]
-                out.setdefault((other, M_DECISION), []).append((number, request, sender, receiver, amount))
-            else:
+                _, _, _, receiver_leader = self.cross_transfers[number]
+                peer = self.peers[receiver_leader]
+                out.setdefault((peer, M_DECISION), []).append((number, request, sender, receiver, amount))
+            else:  # APPLIED
                 out.setdefault((client, M_FINISHED), []).append(number)
         for (to, letter), rows in out.items():
             to.send((letter, rows))
@@ -218,23 +222,25 @@ class FloorNode:
 
     def voted(self, number: int) -> None:
         """Count a vote for the cross-group transfer ``number``; log the decision once both groups voted."""
-        crossing = self.crossing[number]
-        crossing[1] += 1
-        if crossing[1] == 2:  # this group's prepare and the other group's vote
-            self.enqueue([(crossing[0], (*crossing[2], DECIDED, number))])
+        state = self.cross_transfers[number]
+        state[1] += 1  # its votes
+        if state[1] == 2:  # this group's prepare and the other group's vote
+            client, _, transfer, _ = state
+            self.enqueue([(client, (*transfer, DECIDED, number))])
 
     def submit(self, client: Outbox, rows: list[tuple[int, int, int, int]]) -> None:
         prepares: dict[int, list[Any]] = {}
         items: list[tuple[Any, Entry]] = []
         for request, sender, receiver, amount in rows:
-            receiver_leader = self.leaders[min((receiver - 1) // self.range, len(self.leaders) - 1)]
+            receiver_group = min((receiver - 1) // self.accounts_per_group, len(self.leaders) - 1)
+            receiver_leader = self.leaders[receiver_group]
             if receiver_leader == self.id:
                 items.append((client, (request, sender, receiver, amount, LOCAL, 0)))
                 continue
-            self.numbers += 1
+            self.cross_transfer_count += 1
             # The node's id in the high bits makes the number unique across groups.
-            number = self.id << 40 | self.numbers
-            self.crossing[number] = [client, 0, (request, sender, receiver, amount), receiver_leader]
+            number = self.id << 40 | self.cross_transfer_count
+            self.cross_transfers[number] = [client, 0, (request, sender, receiver, amount), receiver_leader]
             items.append((client, (request, sender, receiver, amount, PREPARED, number)))
             prepares.setdefault(receiver_leader, []).append((number, request, sender, receiver, amount))
         for receiver_leader, prepared in prepares.items():
@@ -265,17 +271,23 @@ class FloorNode:
                     self.submit(out, body)
                 elif letter == M_READS:
                     self.reads.append((out, body))
-                    self.enqueue([])
+                    self.enqueue([])  # only schedules a flush
                 elif letter in (M_PREPARE, M_DECISION):
                     kind = VOTED if letter == M_PREPARE else APPLIED
-                    self.enqueue([(out, (r, a, b, amount, kind, x)) for x, r, a, b, amount in body])
+                    self.enqueue(
+                        [
+                            (out, (request, sender, receiver, amount, kind, number))
+                            for number, request, sender, receiver, amount in body
+                        ]
+                    )
                 elif letter == M_ACCEPT:
-                    accepted[body] = message[2]
-                    data = encoder.encode((body, message[2]))
-                    self.log.append(data, lambda slot=body: out.send((M_ACCEPTED, slot)))  # type: ignore[misc]
+                    _, slot, entries = message
+                    accepted[slot] = entries
+                    data = encoder.encode((slot, entries))
+                    self.log.append(data, lambda slot=slot: out.send((M_ACCEPTED, slot)))  # type: ignore[misc]
                 elif letter == M_BEAT:
                     out.send((M_BEAT_ACK, body))
-                elif letter == M_COMMIT:
+                elif letter == M_COMMIT:  # body is the last chosen slot
                     for slot in [slot for slot in accepted if slot <= body]:
                         self.apply(accepted.pop(slot))
 
@@ -292,7 +304,7 @@ class FloorNode:
                         self.voted(number)
                 elif letter == M_FINISHED:
                     for number in body:
-                        del self.crossing[number]
+                        del self.cross_transfers[number]
 
     async def dial(self, peer: int) -> None:
         while True:
@@ -317,7 +329,7 @@ class FloorNode:
                         await self.dial(peer)
             sys.stdout.write("ready\n")
             sys.stdout.flush()
-            await asyncio.get_running_loop().create_future()
+            await asyncio.get_running_loop().create_future()  # waits forever
 
 
 def main() -> None:

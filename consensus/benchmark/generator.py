@@ -52,24 +52,24 @@ class Accounts:
     """
 
     def __init__(self, topology: Topology, mix: Mix, seed: int) -> None:
-        self.clusters = [c for c in topology.clusters if _count(c) > 0]
-        self._picks: dict[ClusterId, tuple[AccountId, int, Picker]] = {}
+        self.clusters = [c for c in topology.clusters if _account_count(c) > 0]
+        self._by_cluster: dict[ClusterId, tuple[AccountId, int, Picker]] = {}
         for cluster in self.clusters:
-            count = _count(cluster)
+            count = _account_count(cluster)
             if count < 2 and mix.cross_pct < 100 and mix.read_pct < 100:
                 raise LoadError(f"cluster {cluster.id} has {count} accounts; a transfer needs two")
             pick = picker(mix.distribution, count, skewness=mix.skewness, seed=f"{seed}/{cluster.id}")
-            self._picks[cluster.id] = (cluster.first_account, count, pick)
+            self._by_cluster[cluster.id] = (cluster.first_account, count, pick)
         if mix.cross_pct and len(self.clusters) < 2:
             raise LoadError("cross-shard: needs two clusters with accounts or more")
 
     def of(self, cluster: ClusterId) -> tuple[AccountId, int, Picker]:
         """A cluster's first account, its account count, and a function that picks an account index."""
-        return self._picks[cluster]
+        return self._by_cluster[cluster]
 
     def others(self, cluster: ClusterId) -> list[tuple[AccountId, int, Picker]]:
         """The result of :meth:`of` for every other cluster."""
-        return [picks for other, picks in self._picks.items() if other != cluster]
+        return [entry for other, entry in self._by_cluster.items() if other != cluster]
 
 
 class Generator:
@@ -83,40 +83,41 @@ class Generator:
     """
 
     def __init__(self, accounts: Accounts, cluster: ClusterId, mix: Mix, seed: str) -> None:
-        self._first, self._count, self._pick = accounts.of(cluster)
-        self._others = accounts.others(cluster)
-        self._draw = random.Random(f"{seed}/{cluster}").random
+        self._first_account, self._count, self._pick = accounts.of(cluster)
+        self._other_clusters = accounts.others(cluster)
+        self._random = random.Random(f"{seed}/{cluster}").random
         self._read_share = mix.read_pct / 100
         self._cross_share = mix.cross_pct / 100
         self._amount_max = mix.amount_max
 
     def is_read(self) -> bool:
         """Whether the next operation is a read."""
-        return self._read_share > 0 and self._draw() < self._read_share
+        return self._read_share > 0 and self._random() < self._read_share
 
     def account(self) -> AccountId:
         """An account to read."""
-        return self._first + self._pick(self._draw)
+        return self._first_account + self._pick(self._random)
 
     def legs(self) -> tuple[int, int, int, int]:
         """A transfer between two different accounts: sender, -amount, receiver, amount."""
-        draw = self._draw
-        sender = self._pick(draw)
+        draw = self._random
+        sender_index = self._pick(draw)
         amount = 1 + int(draw() * self._amount_max)
         if self._cross_share and draw() < self._cross_share:
-            others = self._others
-            first, _, pick = others[int(draw() * len(others))]
-            return (self._first + sender, -amount, first + pick(draw), amount)
-        receiver = self._pick(draw)
+            others = self._other_clusters
+            other_first_account, _, other_pick = others[int(draw() * len(others))]
+            receiver = other_first_account + other_pick(draw)
+            return (self._first_account + sender_index, -amount, receiver, amount)
+        receiver_index = self._pick(draw)
         redraws = 0
-        while receiver == sender:
+        while receiver_index == sender_index:
             redraws += 1
             if redraws > REDRAWS_MAX:
-                receiver = (sender + 1) % self._count
+                receiver_index = (sender_index + 1) % self._count
                 break
-            receiver = self._pick(draw)
-        return (self._first + sender, -amount, self._first + receiver, amount)
+            receiver_index = self._pick(draw)
+        return (self._first_account + sender_index, -amount, self._first_account + receiver_index, amount)
 
 
-def _count(cluster: Cluster) -> int:
+def _account_count(cluster: Cluster) -> int:
     return cluster.last_account - cluster.first_account + 1

@@ -23,6 +23,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.protocol.topology import Topology
 
 LINE_BYTES_MAX: Final = 64 << 20
+"""The maximum length of one JSON message to or from a process."""
 STDERR_LINES_MAX: Final = 20
 """The number of lines of a process's stderr that are buffered."""
 START_DELAY_S: Final = 0.1
@@ -78,7 +79,7 @@ class GeneratorPool:
             Job(topology, secret, options, Share(number, options.generators))
             for number in range(options.generators)
         ]
-        self._until_s = [0.0] * options.generators
+        self._until_s_by_process = [0.0] * options.generators
         self._processes: list[Process] = []
         self._stderr_tasks: list[asyncio.Task[str]] = []
 
@@ -125,21 +126,23 @@ class GeneratorPool:
         for process in self._processes:
             await _write(process, begin)
         async with asyncio.TaskGroup() as group:
-            windows = [group.create_task(self._window(number)) for number in range(len(self._processes))]
-        return [window.result() for window in windows]
+            tasks = [
+                group.create_task(self._collect_reports(number)) for number in range(len(self._processes))
+            ]
+        return [task.result() for task in tasks]
 
     @property
     def until_s(self) -> float:
         """The time up to which the counts of all processes are known; 0 before the first reports."""
-        return min(self._until_s)
+        return min(self._until_s_by_process)
 
-    async def _window(self, number: int) -> Window:
+    async def _collect_reports(self, number: int) -> Window:
         """Add up the counts of a process until its last report; returns the period that it measured."""
         while True:
             report = await self._next_report(number)
             if report.counts is not None:
                 self.tally.add(report.counts)
-                self._until_s[number] = report.until_s
+                self._until_s_by_process[number] = report.until_s
             if report.window is not None:
                 return report.window
 

@@ -15,6 +15,7 @@ from consensus.benchmark.generator_pool import LINE_BYTES_MAX, Begin, GeneratorR
 from consensus.benchmark.load import Load
 
 REPORT_S: Final = 0.25
+"""The interval at which this process sends its counts to its parent."""
 
 
 async def main() -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime
 import json
+import math
 from collections.abc import Iterable, Sequence
 from html import escape
 from importlib.resources import files
@@ -42,7 +43,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
         title: the name of the run.
         about: a dict with the keys ``began``, ``commit`` and ``machine``. It defaults to ``result["about"]``.
     """
-    library = files("plotly").joinpath("package_data", "plotly.min.js").read_text(encoding="utf-8")
+    plotly_js = files("plotly").joinpath("package_data", "plotly.min.js").read_text(encoding="utf-8")
     about = result.get("about", {}) if about is None else about
     here = Path(__file__)
     style = here.with_suffix(".css").read_text(encoding="utf-8")
@@ -70,7 +71,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
 {body}
 </main>
 <script type="application/json" id="result">{document}</script>
-<script>{library}</script>
+<script>{plotly_js}</script>
 <script>
 {script}</script>
 </body>
@@ -91,7 +92,7 @@ def _sections(result: dict[str, Any], about: dict[str, Any]) -> Iterable[str]:
         yield _chart("sweep", "Throughput and latency", "Latency at rising throughput", table)
     yield '<div class="pair">'
     yield _chart("timeline", "Over time", "Operations per second over time", _timeline(result))
-    rows = [[f"p{at:g}", _number(ms)] for at, ms in result["distribution"]]
+    rows = [[f"p{percentile:g}", _number(ms)] for percentile, ms in result["distribution"]]
     table = _table("Latency by percentile", ("percentile", "ms"), rows)
     yield _chart("distribution", "Distribution of latency", "Latency by percentile", table)
     yield "</div>"
@@ -100,8 +101,8 @@ def _sections(result: dict[str, Any], about: dict[str, Any]) -> Iterable[str]:
     yield _section("How they ended", _table("Operations", ("outcome", "operations"), _outcomes(result)))
     yield _section("Where", _table("Machine and version", ("fact", "value"), _facts(about)))
     yield "</div>"
-    given = result["parameters"]
-    parameters = [[escape(label(name)), escape(meaning(name, value))] for name, value in given.items()]
+    values = result["parameters"]
+    parameters = [[escape(label(name)), escape(meaning(name, value))] for name, value in values.items()]
     yield _section("Parameters", _table("As it ran", ("parameter", "value"), parameters))
 
 
@@ -111,8 +112,8 @@ def _figures(result: dict[str, Any]) -> str:
         ("Per second", f"{result['throughput_tps']:,.0f}", ""),
         ("p50", f"{_number(latency['p50'])} ms", ""),
         ("p99", f"{_number(latency['p99'])} ms", ""),
-        ("Money", *_checked(result["conserved"], "conserved", "NOT CONSERVED")),
-        ("Replicas", *_checked(result["replicas_agree"], "agree", "DIFFER")),
+        ("Money", *_check_label(result["conserved"], "conserved", "NOT CONSERVED")),
+        ("Replicas", *_check_label(result["replicas_agree"], "agree", "DIFFER")),
     ]
     generators = result.get("generators")
     if generators and generators["bottleneck"]:
@@ -123,9 +124,11 @@ def _figures(result: dict[str, Any]) -> str:
     return f'<dl class="figures">{items}</dl>'
 
 
-def _checked(value: bool | None, good: str, bad: str) -> tuple[str, str]:
+def _check_label(value: bool | None, good: str, bad: str) -> tuple[str, str]:
     """The label and the CSS class for the result of a check."""
-    return ("not checked", "") if value is None else (good, "good") if value else (bad, "bad")
+    if value is None:
+        return "not checked", ""
+    return (good, "good") if value else (bad, "bad")
 
 
 def _kinds(result: dict[str, Any]) -> tuple[Sequence[str], list[list[str]]]:
@@ -164,18 +167,20 @@ def _timeline(result: dict[str, Any]) -> str:
     bin_s = result["timeline"]["bin_ms"] / 1e3
     # Leave out a last, incomplete bin, as the chart does, because its rate would be too low.
     bins = result["timeline"]["succeeded"][: max(1, int(result["duration_s"] / bin_s))]
-    width = max(1, -(-len(bins) // TIMELINE_ROWS))
-    rows = [
-        [f"{at * bin_s:.1f}", f"{sum(bins[at : at + width]) / (len(bins[at : at + width]) * bin_s):,.0f}"]
-        for at in range(0, len(bins), width)
-    ]
+    bins_per_row = max(1, math.ceil(len(bins) / TIMELINE_ROWS))
+    rows = []
+    for first in range(0, len(bins), bins_per_row):
+        row_bins = bins[first : first + bins_per_row]
+        per_second = sum(row_bins) / (len(row_bins) * bin_s)
+        rows.append([f"{first * bin_s:.1f}", f"{per_second:,.0f}"])
     return _table("Operations per second", ("from, s", "per second"), rows)
 
 
-def _chart(name: str, title: str, label: str, table: str) -> str:
-    under = f"<details><summary>As a table</summary>{table}</details>" if table else ""
+def _chart(name: str, title: str, aria_label: str, table: str) -> str:
+    details = f"<details><summary>As a table</summary>{table}</details>" if table else ""
     return _section(
-        title, f'<div class="chart" data-chart="{name}" role="group" aria-label="{label}"></div>{under}'
+        title,
+        f'<div class="chart" data-chart="{name}" role="group" aria-label="{aria_label}"></div>{details}',
     )
 
 
@@ -183,18 +188,21 @@ def _section(title: str, body: str) -> str:
     return f"<section>\n<h2>{title}</h2>\n{body}\n</section>"
 
 
-def _table(caption: str, head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+def _table(caption: str, headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Build an HTML table whose first column holds the row headers. ``rows`` must already be escaped."""
-    css = "" if head[-1] == "value" else ' class="number"'
-    heads = "".join(f'<th scope="col"{css if i else ""}>{heading}</th>' for i, heading in enumerate(head))
+    # A table whose last heading is "value" holds text. All others hold numbers after their first column.
+    css_class = "" if headings[-1] == "value" else ' class="number"'
+    header_cells = "".join(
+        f'<th scope="col"{css_class if i else ""}>{heading}</th>' for i, heading in enumerate(headings)
+    )
     body = "".join(
-        f'<tr><th scope="row">{first}</th>{"".join(f"<td{css}>{cell}</td>" for cell in cells)}</tr>'
+        f'<tr><th scope="row">{first}</th>{"".join(f"<td{css_class}>{cell}</td>" for cell in cells)}</tr>'
         for first, *cells in rows
     )
     return (
         f'<div class="table" tabindex="0" role="region" aria-label="{caption}">'
         f"<table><caption>{caption}</caption>"
-        f"<thead><tr>{heads}</tr></thead><tbody>{body}</tbody></table></div>"
+        f"<thead><tr>{header_cells}</tr></thead><tbody>{body}</tbody></table></div>"
     )
 
 
@@ -203,4 +211,6 @@ def _number(value: float | None) -> str:
 
 
 def _format_value(value: Any) -> str:
-    return "–" if value in (None, "") else f"{value:g}" if isinstance(value, float) else str(value)
+    if value in (None, ""):
+        return "–"
+    return f"{value:g}" if isinstance(value, float) else str(value)

@@ -34,7 +34,7 @@ class Connection:
     def __init__(self, site: Site, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
-        self._head = (
+        self._request_headers = (
             f"Host: {site.host}:{site.port}\r\nAuthorization: Token {site.token}\r\n"
             "Content-Type: application/json\r\nContent-Length: "
         )
@@ -51,12 +51,15 @@ class Connection:
             HttpError: the response has no Content-Length.
             OSError, asyncio.IncompleteReadError: the connection broke.
         """
-        self._writer.write(f"POST {path} HTTP/1.1\r\n{self._head}{len(body)}\r\n\r\n".encode() + body)
+        self._writer.write(
+            f"POST {path} HTTP/1.1\r\n{self._request_headers}{len(body)}\r\n\r\n".encode() + body
+        )
         head = await self._reader.readuntil(b"\r\n\r\n")
         for line in head.lower().split(b"\r\n"):
             if line.startswith(LENGTH):
                 length = int(line[len(LENGTH) :])
-                return int(head[9:12]), await self._reader.readexactly(length)
+                status = int(head[9:12])  # the three digits after "HTTP/1.1 "
+                return status, await self._reader.readexactly(length)
         raise HttpError("an answer without Content-Length")
 
     async def close(self) -> None:

@@ -97,20 +97,20 @@ class Load:
         dial: Dial | None = None,
     ) -> None:
         self.options = options
-        self._new_client = dial or (lambda name, clients: BankClient(topology, secret, name=name))
+        self._dial = dial or (lambda name, clients: BankClient(topology, secret, name=name))
         self.share = share
         self.tally = RunMetrics()
         self.measuring = False
         self.stopping = False
-        transfers = self._transfers()
+        transfers = self._open_replay()
         self.operations = share.size(transfers.count if transfers else options.transactions)
         """The number of operations to measure, or 0 if the window has a fixed duration."""
         self._operations_left = self.operations
         self._busy_clients = share.size(options.clients)
         self._ended_s = 0.0
-        self._enough = asyncio.Event()
-        self._idle = asyncio.Event()
-        self._streams = self._make(topology, secret)
+        self._all_measured = asyncio.Event()
+        self._all_idle = asyncio.Event()
+        self._streams = self._make_streams(topology, secret)
         self._feed: Feed | None = None
         if transfers is not None:
             dues = transfers.dues(share.number, share.of, options.speed)
@@ -126,13 +126,13 @@ class Load:
             self._operations_left -= 1
             if not self._operations_left:
                 self.measuring = False
-                self._enough.set()
+                self._all_measured.set()
 
     def one_idle(self) -> None:
         """Record that one more client has stopped for good."""
         self._busy_clients -= 1
         if not self._busy_clients:
-            self._idle.set()
+            self._all_idle.set()
 
     # --- one run -----------------------------------------------------------------------
 
@@ -163,30 +163,31 @@ class Load:
         await asyncio.sleep(max(0.0, begin_s - time.monotonic()))
         if not warmup_s:
             self._start_window()
-        spent_s, busy_s = time.thread_time(), machine.busy_s()
+        thread_cpu_before_s, machine_cpu_before_s = time.thread_time(), machine.busy_s()
         for stream in self._streams:
             stream.begin(begin_s)
         if warmup_s:
             await asyncio.sleep(max(0.0, begin_s + warmup_s - time.monotonic()))
             self._start_window()
-            spent_s, busy_s = time.thread_time(), machine.busy_s()
+            thread_cpu_before_s, machine_cpu_before_s = time.thread_time(), machine.busy_s()
         began_s = self.tally.started_s
         if self._feed is not None:
-            await asyncio.gather(self._feed.run(begin_s), self._enough.wait())
+            await asyncio.gather(self._feed.run(begin_s), self._all_measured.wait())
         elif self.operations:
-            await self._enough.wait()
+            await self._all_measured.wait()
         else:
             await asyncio.sleep(self.options.duration_s)
         self.measuring = False
         self.stopping = True
         ended_s = self._ended_s = time.monotonic()
-        spent_s, busy_s = time.thread_time() - spent_s, machine.busy_s() - busy_s
+        thread_cpu_s = time.thread_time() - thread_cpu_before_s
+        machine_cpu_s = machine.busy_s() - machine_cpu_before_s
         for stream in self._streams:
-            stream.over(ended_s)
+            stream.over(ended_s)  # ends its measurement
             stream.stop()
-        await self._idle.wait()
+        await self._all_idle.wait()
         stalled_s = max(client.stalled_s for stream in self._streams for client in stream.clients)
-        return Window(began_s, ended_s, spent_s, stalled_s, busy_s)
+        return Window(began_s, ended_s, thread_cpu_s, stalled_s, machine_cpu_s)
 
     @property
     def until_s(self) -> float:
@@ -214,25 +215,26 @@ class Load:
 
     # --- setup -------------------------------------------------------------------------
 
-    def _make(self, topology: Topology, secret: str) -> list[Stream]:
+    def _make_streams(self, topology: Topology, secret: str) -> list[Stream]:
         options, share = self.options, self.share
         population = Population(topology, options)
         clusters = population.clusters
         clients = share.size(options.clients)
-        count = share.size(options.connections) or min(len(clusters), clients)
+        stream_count = share.size(options.connections) or min(len(clusters), clients)
         streams = []
-        for i in range(count):
+        for i in range(stream_count):
             # Each process starts at a different cluster, so that even a few connections cover every leader.
             cluster = clusters[(i + share.number) % len(clusters)]
-            number = i * share.of + share.number
+            number = i * share.of + share.number  # unique across all processes
             seed = options.seed * 1_000_003 + number
+            stream_clients = len(range(i, clients, stream_count))  # the clients are assigned round-robin
             streams.append(
                 Stream(
-                    self._new_client(f"bench-{number + 1}", len(range(i, clients, count))),
+                    self._dial(f"bench-{number + 1}", stream_clients),
                     cluster,
                     self,
                     population.new_client(cluster, seed),
-                    clients=len(range(i, clients, count)),
+                    clients=stream_clients,
                     retries=options.retries,
                     level=options.level,
                     bound_ms=options.bound_ms if options.consistency == "bounded" else 0,
@@ -249,7 +251,7 @@ class Load:
             number = i * self.share.of + self.share.number
             stream.pace = Pace(arrivals(rate, options.arrivals, f"{options.seed}/{number}"))
 
-    def _transfers(self) -> Transfers | None:
+    def _open_replay(self) -> Transfers | None:
         """The file to replay, if there is one."""
         path = self.options.replay
         if not path:

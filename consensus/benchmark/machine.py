@@ -18,7 +18,7 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 def commit() -> str:
     """The version of the code according to git; empty outside a checkout."""
     try:
-        found = subprocess.run(
+        result = subprocess.run(
             ["git", "describe", "--always", "--dirty", "--abbrev=12"],
             cwd=ROOT,
             capture_output=True,
@@ -28,7 +28,7 @@ def commit() -> str:
         )
     except (OSError, subprocess.SubprocessError):
         return ""
-    return found.stdout.strip()[:40]
+    return result.stdout.strip()[:40]
 
 
 @cache
@@ -49,8 +49,8 @@ def busy_s() -> float:
 
     times = psutil.cpu_times()
     # Guest time is already included in "user".
-    idle = ("idle", "iowait", "guest", "guest_nice")
-    return float(sum(value for name, value in times._asdict().items() if name not in idle))
+    excluded = ("idle", "iowait", "guest", "guest_nice")
+    return float(sum(value for name, value in times._asdict().items() if name not in excluded))
 
 
 def _processor() -> str:

@@ -19,10 +19,10 @@ from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, ReadValues, Tx
 LATENCY_US_MAX: Final = 600_000_000
 BIN_S: Final = 0.1
 """Resolution of the timeline."""
-_DIGITS: Final = 3
+_SIGNIFICANT_DIGITS: Final = 3
 _PERCENTILES: Final = (("p50", 50.0), ("p95", 95.0), ("p99", 99.0), ("p999", 99.9))
 CURVE: Final = (
-    *(float(at) for at in range(0, 90, 5)), *(float(at) for at in range(90, 99)),
+    *map(float, range(0, 90, 5)), *map(float, range(90, 99)),
     99.0, 99.5, 99.9, 99.95, 99.99, 100.0,
 )  # fmt: skip
 """The percentiles at which the latency distribution is plotted."""
@@ -92,19 +92,19 @@ class Latencies:
         total = self.count
         assert total
         ascending = iter(sorted(us for us, count in self._counts.items() if count))
-        us, seen, values_ms = 0, 0, []
+        us, counted, values_ms = 0, 0, []
         for percentile in wanted:
             # Round first: 99.9 % of 1,000 must be 999, despite floating-point error.
-            needed = max(1, math.ceil(round(percentile * total / 100, 6)))
-            while seen < needed:
+            rank = max(1, math.ceil(round(percentile * total / 100, 6)))
+            while counted < rank:
                 us = next(ascending)
-                seen += self._counts[us]
+                counted += self._counts[us]
             values_ms.append(us / 1e3)
         return values_ms
 
     def histogram(self) -> HdrHistogram:
         """The latencies as a histogram in microseconds, with three significant digits."""
-        histogram = HdrHistogram(1, LATENCY_US_MAX, _DIGITS)
+        histogram = HdrHistogram(1, LATENCY_US_MAX, _SIGNIFICANT_DIGITS)
         for us, count in self._counts.items():
             histogram.record_value(min(max(us, 1), LATENCY_US_MAX), count)
         return histogram
@@ -115,7 +115,7 @@ class Latencies:
         if not total:
             return {"mean": None, **{name: None for name, _ in _PERCENTILES}, "max": None}
         mean = sum(us * count for us, count in self._counts.items()) / total / 1e3
-        *values, highest = self.percentiles([*(at for _, at in _PERCENTILES), 100.0])
+        *values, highest = self.percentiles([*(percentile for _, percentile in _PERCENTILES), 100.0])
         named = dict(zip((name for name, _ in _PERCENTILES), values, strict=True))
         return {"mean": round(mean, 3), **named, "max": highest}
 
@@ -228,14 +228,14 @@ class RunMetrics:
 
     def operation(self, kind: str, succeeded: bool, latency_ms: float) -> None:
         """Count an operation of a mixed workload by kind. Callers also count it as a read or transfer."""
-        metrics = self._operation(kind)
+        metrics = self._metrics_for(kind)
         if succeeded:
             metrics.succeeded += 1
         else:
             metrics.failed += 1
         metrics.latency.add(latency_ms)
 
-    def _operation(self, kind: str) -> OperationKind:
+    def _metrics_for(self, kind: str) -> OperationKind:
         metrics = self.operations.get(kind)
         if metrics is None:
             metrics = self.operations[kind] = OperationKind()
@@ -258,8 +258,8 @@ class RunMetrics:
 
     def add(self, counts: Counts) -> None:
         """Add another process's counts for the same window, keeping the earlier start time."""
-        began_s = [at_s for at_s in (self.started_s, counts.started_s) if at_s]
-        self.started_s = min(began_s, default=0.0)
+        start_times = [at_s for at_s in (self.started_s, counts.started_s) if at_s]  # 0 means not started
+        self.started_s = min(start_times, default=0.0)
         self.unknown += counts.unknown
         self.reads_refused += counts.reads_refused
         self.aborted.update(counts.aborted)
@@ -269,7 +269,7 @@ class RunMetrics:
         for name, kind in self._kinds().items():
             kind.add(counts.kinds[name])
         for name, operations in counts.operations.items():
-            self._operation(name).add(operations)
+            self._metrics_for(name).add(operations)
         for name, latencies in self.outcomes.items():
             latencies.merge(counts.outcomes[name])
 
@@ -318,9 +318,9 @@ class RunMetrics:
         latencies = self.every()
         if not latencies.count:
             return []
-        return [[at, ms] for at, ms in zip(CURVE, latencies.percentiles(CURVE), strict=True)]
+        return [[percentile, ms] for percentile, ms in zip(CURVE, latencies.percentiles(CURVE), strict=True)]
 
     def timeline(self, duration_s: float) -> dict[str, Any]:
         """Successful operations in each bin of the window; the last bin may be shorter."""
-        bins = max(1, math.ceil(duration_s / BIN_S))
-        return {"bin_ms": round(BIN_S * 1e3), "succeeded": [self.bins[i] for i in range(bins)]}
+        bin_count = max(1, math.ceil(duration_s / BIN_S))
+        return {"bin_ms": round(BIN_S * 1e3), "succeeded": [self.bins[i] for i in range(bin_count)]}

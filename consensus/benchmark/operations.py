@@ -108,8 +108,8 @@ def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[Cluste
                 f"cluster {cluster.id} has {count} accounts; two customers and a teller need {2 * width + 1}"
             )
         pick = picker(mix.distribution, customers, skewness=mix.skewness, seed=f"{seed}/{cluster.id}")
-        vault = cluster.last_account - vaults + 1
-        by_cluster[cluster.id] = Branch(cluster.first_account, customers, pick, vault, vaults)
+        first_vault = cluster.last_account - vaults + 1
+        by_cluster[cluster.id] = Branch(cluster.first_account, customers, pick, first_vault, vaults)
     if mix.cross_pct and len(by_cluster) < 2:
         raise LoadError("cross-shard: needs two clusters with accounts or more")
     return by_cluster

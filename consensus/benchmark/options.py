@@ -28,9 +28,9 @@ from consensus.benchmark.parameters import TRANSFERS as TRANSFERS
 from consensus.benchmark.presets import PRESETS as PRESETS
 from consensus.protocol.messages.client import Level
 
-LOAD: Final = {one.field: one for one in PARAMETERS if one.field}
+LOAD_PARAMETERS: Final = {parameter.field: parameter for parameter in PARAMETERS if parameter.field}
 """The parameters that define the load, by their names in :class:`BenchOptions`."""
-SIZES: Final = {one.name: one.default for one in PARAMETERS if one.group == BANK}
+SIZES: Final = {parameter.name: parameter.default for parameter in PARAMETERS if parameter.group == BANK}
 """The default size of the temporary bank that a benchmark starts for itself."""
 ANYBODY: Final = POPULATIONS[0]
 """The default population, in which any account may pay any other."""
@@ -40,7 +40,7 @@ SWEEP_SHARES: Final = (0.1, 0.25, 0.5, 0.7, 0.8, 0.9)
 
 
 def _default(field: str) -> Any:
-    return LOAD[field].default
+    return LOAD_PARAMETERS[field].default
 
 
 class BenchOptions(msgspec.Struct, frozen=True):
@@ -81,20 +81,22 @@ class BenchOptions(msgspec.Struct, frozen=True):
         Raises:
             LoadError: a value is invalid; the message starts with the option's name.
         """
-        for field, parameter in LOAD.items():
+        for field, parameter in LOAD_PARAMETERS.items():
             value = getattr(self, field)
             if not parameter.allows(value):
-                raise LoadError(f"{parameter.flag[2:]}: {parameter.demand}, not {value}")
+                option = parameter.flag.removeprefix("--")
+                raise LoadError(f"{option}: {parameter.demand}, not {value}")
         if self.population not in POPULATIONS:
             raise LoadError(f"population: must be one of {', '.join(POPULATIONS)}, not {self.population}")
-        for name, shared in (("connections", self.connections), ("generators", self.generators)):
-            if shared > self.clients:
-                raise LoadError(f"{name}: must not be more than clients ({self.clients:,}), not {shared:,}")
-        for name, shared in (("connections", self.connections), ("transactions", self.transactions)):
-            if 0 < shared < self.generators:
-                raise LoadError(f"{name}: {shared} cannot be shared by {self.generators} generators")
-        reads = self.read_pct if self.mix != ycsb.ANY else 0
-        if self.mix != TRANSFERS and (reads or self.replay or self.population != ANYBODY):
+        for name, count in (("connections", self.connections), ("generators", self.generators)):
+            if count > self.clients:
+                raise LoadError(f"{name}: must not be more than clients ({self.clients:,}), not {count:,}")
+        for name, count in (("connections", self.connections), ("transactions", self.transactions)):
+            if 0 < count < self.generators:
+                raise LoadError(f"{name}: {count} cannot be shared by {self.generators} generators")
+        # Apart from plain transfers, only the mix ycsb.ANY accepts a share of reads.
+        sets_reads = self.read_pct != 0 and self.mix != ycsb.ANY
+        if self.mix != TRANSFERS and (sets_reads or self.replay or self.population != ANYBODY):
             raise LoadError(
                 f"mix: {self.mix} chooses its own reads and transfers; it cannot be combined with "
                 "--read-only, a replay or the preset communities"
@@ -104,8 +106,10 @@ class BenchOptions(msgspec.Struct, frozen=True):
         """The number of connections to a bank that has accounts on ``clusters`` clusters."""
         if self.connections:
             return self.connections
-        parts = (len(range(number, self.clients, self.generators)) for number in range(self.generators))
-        return sum(min(clusters, clients) for clients in parts)
+        clients_per_generator = (
+            len(range(number, self.clients, self.generators)) for number in range(self.generators)
+        )
+        return sum(min(clusters, clients) for clients in clients_per_generator)
 
     @property
     def drawn(self) -> Mix:
@@ -129,7 +133,7 @@ def chosen(given: Mapping[str, Any]) -> BenchOptions:
     values = {"replay": given.get("replay") or "", **preset}
     values |= {
         field: given[parameter.name]
-        for field, parameter in LOAD.items()
+        for field, parameter in LOAD_PARAMETERS.items()
         if given.get(parameter.name) is not None
     }
     if given.get("duration") is not None and given.get("transactions") is None:

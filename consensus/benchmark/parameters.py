@@ -19,14 +19,15 @@ CLIENTS_MAX: Final = 10_000
 GENERATORS_MAX: Final = 16
 RETRIES: Final = 10
 RETRIES_MAX: Final = 100
-SPEEDS: Final = (0.001, 1e9)
-"""Minimum and maximum speed of a replay."""
+REPLAY_SPEED_MIN: Final = 0.001
+REPLAY_SPEED_MAX: Final = 1e9
 POPULATIONS: Final = ("anybody", "communities")
 TRANSFERS: Final = "transfers"
 SMALLBANK: Final = "smallbank"
 LEVELS: Final = tuple(level.name.lower() for level in Level)
 MIXES: Final = (TRANSFERS, *WORKLOADS)
 
+# The groups of parameters; see Parameter.group.
 LOAD: Final = "load"
 DRAWN: Final = "drawn"
 BANK: Final = "bank"
@@ -80,8 +81,8 @@ class Parameter(NamedTuple):
         """The allowed range or choices, worded for an error message."""
         if self.choices:
             return f"must be one of {', '.join(self.choices)}"
-        form = ",d" if self.kind is int else ",g"
-        return f"must be {self.least:{form}} to {self.most:{form}}"
+        number_format = ",d" if self.kind is int else ",g"
+        return f"must be {self.least:{number_format}} to {self.most:{number_format}}"
 
     def allows(self, value: Any) -> bool:
         """Whether a value of the right type is within the range or among the choices."""
@@ -89,10 +90,12 @@ class Parameter(NamedTuple):
 
 
 def _load(name: str, kind: type, default: Any, label: str, hint: str, **more: Any) -> Parameter:
+    """A parameter of the group ``load``. Its field in ``BenchOptions`` has the same name by default."""
     return Parameter(name, kind, default, label, hint, **{"field": name, "group": LOAD, **more})
 
 
 def _drawn(name: str, kind: type, default: Any, label: str, hint: str, **more: Any) -> Parameter:
+    """Like :func:`_load`, for the group ``drawn``: a parameter that affects how operations are chosen."""
     return _load(name, kind, default, label, hint, **{"group": DRAWN, **more})
 
 
@@ -278,8 +281,8 @@ PARAMETERS: Final = (
         1.0,
         "Speed of the replay",
         "speed of the replay: 10 plays an hour in 6 minutes",
-        least=SPEEDS[0],
-        most=SPEEDS[1],
+        least=REPLAY_SPEED_MIN,
+        most=REPLAY_SPEED_MAX,
         group=FILE,
     ),
     Parameter(

@@ -32,7 +32,7 @@ class Population:
         self._options = options
         self._mix = options.drawn
         self._crowd: Crowd | None = None
-        self._workload = WORKLOADS.get(options.mix)
+        self._workload = WORKLOADS.get(options.mix)  # None for plain transfers and reads
         if self._workload is None:
             self._accounts = Accounts(topology, self._mix, options.seed)
             self.clusters = [cluster.id for cluster in self._accounts.clusters]
@@ -60,11 +60,12 @@ class Population:
         from consensus.benchmark.community_load import CommunityGenerator, Crowd
 
         if self._crowd is None:
-            self._crowd = Crowd(self._topology.accounts, self._options.seed, seed)
+            # "people" seeds the communities, which must be the same in every process.
+            self._crowd = Crowd(self._topology.accounts, people=self._options.seed, seed=seed)
         crowd = self._crowd
 
-        def new(stream: Stream) -> Client:
-            home = stream.client.directory.cluster_of
-            return Client(stream, CommunityGenerator(crowd, self._mix, seed, cluster, home))
+        def new_client(stream: Stream) -> Client:
+            cluster_of = stream.client.directory.cluster_of
+            return Client(stream, CommunityGenerator(crowd, self._mix, seed, cluster, cluster_of))
 
-        return new
+        return new_client

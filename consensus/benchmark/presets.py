@@ -25,7 +25,7 @@ PRESETS: Final[dict[str, dict[str, Any]]] = {
             "transactions": 50_000, "clients": 50, "mix": name,
             "distribution": ZIPF, "skewness": ycsb.SKEWNESS,
         }
-        for name in ycsb.READ_SHARE
+        for name in ycsb.READ_SHARE  # its keys are the names of the YCSB workloads
     },
     "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
 }  # fmt: skip

@@ -46,18 +46,18 @@ class Processes:
             process.pid: NODE in " ".join(process.cmdline())
             for process in (parent, *parent.children(recursive=True))
         }
-        return cls(
-            [pid for pid, node in is_node.items() if node], [pid for pid, node in is_node.items() if not node]
-        )
+        nodes = [process_id for process_id in is_node if is_node[process_id]]
+        others = [process_id for process_id in is_node if not is_node[process_id]]
+        return cls(nodes, others)
 
     def nodes(self) -> Use:
-        return _use(self._nodes)
+        return _total_use(self._nodes)
 
     def others(self) -> Use:
-        return _use(self._others)
+        return _total_use(self._others)
 
 
-def _use(processes: Iterable[psutil.Process]) -> Use:
+def _total_use(processes: Iterable[psutil.Process]) -> Use:
     """Sum the usage. Raises psutil.NoSuchProcess if a process has exited, since the sum would be wrong."""
     seconds, wakes = 0.0, 0
     for process in processes:
@@ -75,10 +75,10 @@ def ended_children_s() -> float:
 
 def calculation_ms() -> float:
     """CPU time of a fixed pure-Python calculation, as a measure of the machine's current speed."""
-    return 1e3 * median(_calculate() for _ in range(_REPETITIONS))
+    return 1e3 * median(_time_calculation() for _ in range(_REPETITIONS))
 
 
-def _calculate() -> float:
+def _time_calculation() -> float:
     began = time.thread_time()
     value = 1
     for step in range(_CALCULATION_STEPS):

@@ -32,7 +32,7 @@ class EngineClient:
     """
 
     failures: ClassVar[tuple[type[Exception], ...]]
-    _numbers = itertools.count()
+    _tx_numbers = itertools.count()
 
     def __init__(self, topology: Topology) -> None:
         self.directory = Directory(topology)
@@ -83,7 +83,7 @@ class EngineClient:
         age_us: int = 0,
     ) -> None:
         """Run a transfer and call ``on_done`` once, on the event loop. ``age_us`` is ignored."""
-        self._spawn(self._submit(tuple(legs), _versions(conditions), on_done))
+        self._spawn(self._submit(tuple(legs), _required_versions(conditions), on_done))
 
     def read_nowait(
         self,
@@ -115,9 +115,10 @@ class EngineClient:
         except self.failures as failure:
             reason = self.named(failure)
         latency_ms = 1e3 * (time.monotonic() - began)
-        tx_id = TxId(type(self).__name__.encode().ljust(16, b"\0"), next(self._numbers))
+        session_id = type(self).__name__.encode().ljust(16, b"\0")  # made up: other systems have no sessions
+        tx_id = TxId(session_id, next(self._tx_numbers))
         clusters = self.directory.clusters_of(legs)
-        on_done(TxResult(tx_id, outcome, reason, clusters, legs, None, 0, latency_ms))
+        on_done(TxResult(tx_id, outcome, reason, clusters, legs, stored=None, epoch=0, latency_ms=latency_ms))
 
     async def _read(self, accounts: tuple[int, ...], on_done: Callable[[ReadValues], None]) -> None:
         began = time.monotonic()
@@ -131,10 +132,10 @@ class EngineClient:
             outcome, reason = REFUSED, self.named(failure)
         latency_ms = 1e3 * (time.monotonic() - began)
         (cluster,) = self.directory.clusters_of_accounts(accounts[:1])
-        on_done(ReadValues(outcome, reason, cluster, 0, values, 0, latency_ms))
+        on_done(ReadValues(outcome, reason, cluster, slot=0, values=values, epoch=0, latency_ms=latency_ms))
 
 
-def _versions(conditions: Sequence[int]) -> dict[int, int]:
+def _required_versions(conditions: Sequence[int]) -> dict[int, int]:
     """Map each account to its required version. ``conditions`` is a flat list of (account, kind, value)."""
     kinds = set(conditions[1::3])
     assert kinds <= {Condition.VERSION_EQUALS}, f"the engine does not support conditions of kinds {kinds}"

@@ -37,7 +37,9 @@ from consensus.supervisor.ports import free_ports
 
 MEMBERS: Final = 3
 START_S: Final = 60.0
+"""How long the members may take to elect a leader."""
 STOP_S: Final = 10.0
+"""How long a member may take to exit before it is killed."""
 SETTLE_S: Final = 20.0
 """How long the audit waits for all members to reach the same state."""
 POLL_S: Final = 0.1
@@ -71,7 +73,7 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
         RuntimeError: the members did not start; the message includes the tail of a log.
     """
     program = binary()
-    home = Path(tempfile.mkdtemp(prefix="paxos-bank-etcd-"))
+    folder = Path(tempfile.mkdtemp(prefix="paxos-bank-etcd-"))
     ports = free_ports(2 * MEMBERS)
     client_ports, peer_ports = ports[:MEMBERS], ports[MEMBERS:]
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
@@ -80,10 +82,11 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
     processes: list[asyncio.subprocess.Process] = []
     try:
         for i, port in enumerate(client_ports):
-            processes += [await _start_member(program, home, i, port, peer_ports)]
-        version, leader = await _wait_for_leader(client_ports, processes, home)
-        bank = EtcdBank(topology, sorted(client_ports, key=lambda port: port != leader), version)
-        await _load(bank)
+            processes += [await _start_member(program, folder, i, port, peer_ports)]
+        version, leader_port = await _wait_for_leader(client_ports, processes, folder)
+        leader_first = sorted(client_ports, key=lambda port: port != leader_port)
+        bank = EtcdBank(topology, leader_first, version)
+        await _create_accounts(bank)
         yield bank
     finally:
         for process in processes:
@@ -95,21 +98,21 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
             except TimeoutError:
                 process.kill()
         loop.remove_signal_handler(signal.SIGTERM)
-        shutil.rmtree(home, ignore_errors=True)
+        shutil.rmtree(folder, ignore_errors=True)
 
 
-def _name(member: int) -> str:
+def _member_name(member: int) -> str:
     return f"m{member + 1}"
 
 
 async def _start_member(
-    program: str, home: Path, member: int, port: int, peer_ports: list[int]
+    program: str, folder: Path, member: int, port: int, peer_ports: list[int]
 ) -> asyncio.subprocess.Process:
     url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_ports[member]}"
-    initial_cluster = ",".join(f"{_name(i)}=http://127.0.0.1:{p}" for i, p in enumerate(peer_ports))
+    initial_cluster = ",".join(f"{_member_name(i)}=http://127.0.0.1:{p}" for i, p in enumerate(peer_ports))
     options = {
-        "name": _name(member),
-        "data-dir": str(home / _name(member)),
+        "name": _member_name(member),
+        "data-dir": str(folder / _member_name(member)),
         "listen-client-urls": url,
         "advertise-client-urls": url,
         "listen-peer-urls": peer_url,
@@ -117,19 +120,19 @@ async def _start_member(
         "initial-cluster": initial_cluster,
         "log-level": "error",
     }
-    with (home / f"{_name(member)}.log").open("wb") as log:
+    with (folder / f"{_member_name(member)}.log").open("wb") as log:
         return await asyncio.create_subprocess_exec(
             program,
             *(f"--{name}={value}" for name, value in options.items()),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=log,
             stderr=log,
-            cwd=home,
+            cwd=folder,
         )
 
 
 async def _wait_for_leader(
-    ports: list[int], processes: list[asyncio.subprocess.Process], home: Path
+    ports: list[int], processes: list[asyncio.subprocess.Process], folder: Path
 ) -> tuple[str, int]:
     """Wait until all members agree on a leader; returns etcd's version and the leader's client port."""
     members = {port: EtcdApi(port) for port in ports}
@@ -138,7 +141,7 @@ async def _wait_for_leader(
             while True:
                 for i, process in enumerate(processes):
                     if process.returncode is not None:
-                        log = (home / f"{_name(i)}.log").read_text("utf-8", "replace")[-500:]
+                        log = (folder / f"{_member_name(i)}.log").read_text("utf-8", "replace")[-500:]
                         raise RuntimeError(f"etcd ended with status {process.returncode}: {log}")
                 try:
                     statuses = {port: await api.status(StatusRequest()) for port, api in members.items()}
@@ -146,24 +149,26 @@ async def _wait_for_leader(
                     if error.code() is not grpc.StatusCode.UNAVAILABLE:
                         raise
                 else:
-                    leaders = {status.leader for status in statuses.values()}
-                    if len(leaders) == 1 and 0 not in leaders:
-                        (leader,) = (p for p, s in statuses.items() if s.header.member_id in leaders)
-                        return statuses[leader].version, leader
+                    leader_ids = {status.leader for status in statuses.values()}
+                    if len(leader_ids) == 1 and 0 not in leader_ids:  # 0: a member knows no leader
+                        (leader_port,) = (
+                            port for port, status in statuses.items() if status.header.member_id in leader_ids
+                        )
+                        return statuses[leader_port].version, leader_port
                 await asyncio.sleep(POLL_S)
     finally:
         await asyncio.gather(*(api.close() for api in members.values()))
 
 
-async def _load(bank: EtcdBank) -> None:
+async def _create_accounts(bank: EtcdBank) -> None:
     api = EtcdApi(bank.ports[0])
     value = b"%d" % bank.topology.initial_balance
     try:
         for first in range(1, bank.topology.accounts + 1, OPERATIONS_MAX):
-            last = min(first + OPERATIONS_MAX, bank.topology.accounts + 1)
+            end = min(first + OPERATIONS_MAX, bank.topology.accounts + 1)
             puts = [
                 RequestOp(request_put=PutRequest(key=key_of(account), value=value))
-                for account in range(first, last)
+                for account in range(first, end)
             ]
             await api.txn(TxnRequest(success=puts))
     finally:
@@ -175,13 +180,13 @@ async def audit(bank: EtcdBank) -> dict[str, Any]:
 
     The result has the same form as that of :func:`consensus.benchmark.audit.audit`.
     """
-    states = [await _state(port) for port in bank.ports]
+    states = [await _total_and_digest(port) for port in bank.ports]
     for _ in range(round(SETTLE_S / POLL_S)):
         if len(set(states)) == 1:
             break
         await asyncio.sleep(POLL_S)
-        states = [await _state(port) for port in bank.ports]
-    total = states[0][0]
+        states = [await _total_and_digest(port) for port in bank.ports]
+    total, _digest = states[0]
     expected = bank.topology.accounts * bank.topology.initial_balance
     agree = len(set(states)) == 1
     return {
@@ -195,7 +200,7 @@ async def audit(bank: EtcdBank) -> dict[str, Any]:
     }
 
 
-async def _state(port: int) -> tuple[int, str]:
+async def _total_and_digest(port: int) -> tuple[int, str]:
     """The total money of one member, and a digest of its keys."""
     api = EtcdApi(port)
     total, digest, start = 0, hashlib.blake2b(), PREFIX
@@ -207,6 +212,6 @@ async def _state(port: int) -> tuple[int, str]:
                 digest.update(b"%s:%s:%d," % (kv.key, kv.value, kv.version))
             if not page.more:
                 return total, digest.hexdigest()
-            start = page.kvs[-1].key + b"\0"
+            start = page.kvs[-1].key + b"\0"  # the smallest key after the last one read
     finally:
         await api.close()

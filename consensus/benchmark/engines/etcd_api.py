@@ -54,7 +54,7 @@ _MESSAGES: Final = {
 """The number and type of each field, by message name; ``*`` marks a repeated field."""
 
 
-def _classes() -> dict[str, Any]:
+def _build_message_classes() -> dict[str, Any]:
     file = descriptor_pb2.FileDescriptorProto(name="paxos_bank_etcd.proto", package=_PACKAGE, syntax="proto3")
     for name, fields in _MESSAGES.items():
         message = file.message_type.add(name=name)
@@ -74,13 +74,13 @@ def _classes() -> dict[str, Any]:
     }
 
 
-_CLASS: Final = _classes()
-RangeRequest: Final = _CLASS["RangeRequest"]
-PutRequest: Final = _CLASS["PutRequest"]
-RequestOp: Final = _CLASS["RequestOp"]
-Compare: Final = _CLASS["Compare"]
-TxnRequest: Final = _CLASS["TxnRequest"]
-StatusRequest: Final = _CLASS["StatusRequest"]
+_MESSAGE_CLASSES: Final = _build_message_classes()
+RangeRequest: Final = _MESSAGE_CLASSES["RangeRequest"]
+PutRequest: Final = _MESSAGE_CLASSES["PutRequest"]
+RequestOp: Final = _MESSAGE_CLASSES["RequestOp"]
+Compare: Final = _MESSAGE_CLASSES["Compare"]
+TxnRequest: Final = _MESSAGE_CLASSES["TxnRequest"]
+StatusRequest: Final = _MESSAGE_CLASSES["StatusRequest"]
 MOD: Final = 2
 """Compare target for a key's ``mod_revision``. ``Compare.result`` keeps its default, 0 (EQUAL)."""
 
@@ -92,15 +92,15 @@ class EtcdApi:
         self._channel = grpc.aio.insecure_channel(
             f"127.0.0.1:{port}", options=[("grpc.max_receive_message_length", -1)]
         )
-        self.range = self._call("KV/Range", "Range")
-        self.txn = self._call("KV/Txn", "Txn")
-        self.status = self._call("Maintenance/Status", "Status")
+        self.range = self._stub("KV/Range", "Range")
+        self.txn = self._stub("KV/Txn", "Txn")
+        self.status = self._stub("Maintenance/Status", "Status")
 
-    def _call(self, path: str, name: str) -> Any:
+    def _stub(self, path: str, name: str) -> Any:
         return self._channel.unary_unary(
             f"/{_PACKAGE}.{path}",
-            request_serializer=_CLASS[f"{name}Request"].SerializeToString,
-            response_deserializer=_CLASS[f"{name}Response"].FromString,
+            request_serializer=_MESSAGE_CLASSES[f"{name}Request"].SerializeToString,
+            response_deserializer=_MESSAGE_CLASSES[f"{name}Response"].FromString,
         )
 
     async def close(self) -> None:

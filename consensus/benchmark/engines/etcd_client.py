@@ -42,21 +42,22 @@ class EtcdClient(EngineClient):
     def __init__(self, bank: EtcdBank) -> None:
         super().__init__(bank.topology)
         self._bank = bank
-        self._open: list[EtcdApi] = []
-        self._next: itertools.cycle[EtcdApi] = itertools.cycle(())
+        self._connections: list[EtcdApi] = []
+        self._round_robin: itertools.cycle[EtcdApi] = itertools.cycle(())
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        self._open = [EtcdApi(self._bank.ports[0]) for _ in range(CONNECTIONS)]
-        self._next = itertools.cycle(self._open)
+        self._connections = [EtcdApi(self._bank.ports[0]) for _ in range(CONNECTIONS)]
+        self._round_robin = itertools.cycle(self._connections)
 
     async def disconnect(self) -> None:
-        await asyncio.gather(*(connection.close() for connection in self._open))
+        await asyncio.gather(*(connection.close() for connection in self._connections))
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
         deadline = time.monotonic() + DEADLINE_S
+        # legs alternates account and delta. An account that only has a condition gets a delta of 0.
         deltas = {**dict.fromkeys(versions, 0), **dict(zip(legs[::2], legs[1::2], strict=True))}
-        connection = next(self._next)
-        reads = _reads(deltas)
+        connection = next(self._round_robin)
+        reads = _read_requests(deltas)
         answer = await connection.txn(TxnRequest(success=reads))
         while True:
             kv_lists = [response.response_range.kvs for response in answer.responses]
@@ -88,7 +89,7 @@ class EtcdClient(EngineClient):
                 return "lock_conflict"
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        answer = await next(self._next).txn(TxnRequest(success=_reads(accounts)))
+        answer = await next(self._round_robin).txn(TxnRequest(success=_read_requests(accounts)))
         kvs = [response.response_range.kvs[0] for response in answer.responses]
         return {account: (_version(kv), int(kv.value)) for account, kv in zip(accounts, kvs, strict=True)}
 
@@ -102,5 +103,5 @@ def _version(kv: Any) -> int:
     return int(kv.version) - 1
 
 
-def _reads(accounts: Iterable[int]) -> list[RequestOp]:
+def _read_requests(accounts: Iterable[int]) -> list[RequestOp]:
     return [RequestOp(request_range=RangeRequest(key=key_of(account))) for account in accounts]

@@ -23,6 +23,7 @@ def binaries() -> Path:
     Raises:
         MissingError: PostgreSQL is not installed.
     """
+    # Debian has one folder for each version. The candidates are sorted by the name of that folder.
     candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: path.parts[-3])
     initdb = str(candidates[-1]) if candidates else shutil.which("initdb")
     if initdb is None:
@@ -50,15 +51,19 @@ def require(engine: str) -> None:
     """
     if engine == PAXOS:
         return
-    lacking = [package for module, package in PACKAGES[engine].items() if not _has(module)]
+    lacking = [package for module, package in PACKAGES[engine].items() if not _is_importable(module)]
     if lacking:
         raise MissingError(
             f"the Python client of {TITLES[engine]} is not installed here: pip install {' '.join(lacking)}"
         )
-    (binaries if engine == POSTGRES else binary)()  # raises if the server is not installed
+    # Each of these raises MissingError if the server is not installed.
+    if engine == POSTGRES:
+        binaries()
+    else:
+        binary()
 
 
-def _has(module: str) -> bool:
+def _is_importable(module: str) -> bool:
     try:
         return importlib.util.find_spec(module) is not None
     except ModuleNotFoundError:  # the parent package is missing

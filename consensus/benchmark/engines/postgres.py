@@ -65,9 +65,11 @@ given in ``versions``. It returns the abort reason, or an empty string on succes
 STREAMING: Final = """
 SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'
 """
+"""Counts the standbys that receive a primary's log and can acknowledge its commits."""
 STATE: Final = """
 SELECT sum(balance), md5(string_agg(id || ':' || balance || ':' || version, ',' ORDER BY id)) FROM accounts
 """
+"""Selects the total balance and a digest of all rows."""
 
 
 class Server(NamedTuple):
@@ -100,14 +102,14 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
         MissingError: PostgreSQL is not installed.
         RuntimeError: a server did not start; the message includes the tail of its output.
     """
-    bin_ = binaries()
+    bin_folder = binaries()
     home = Path(tempfile.mkdtemp(prefix="paxos-bank-postgres-"))
     home.chmod(0o755)
     if os.getuid() == 0:
         shutil.chown(home, USER)
     ports = iter(free_ports(len(topology.clusters) * (1 + STANDBYS)))
     started: list[Server] = []
-    run = _Commands(bin_, home)
+    run = _Commands(bin_folder, home)
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
     loop.add_signal_handler(signal.SIGTERM, task.cancel)
@@ -119,7 +121,7 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
             _configure(primary, home, clients, [f"standby_{i + 1}" for i in range(STANDBYS)])
             await run.start(primary, started)
             shards[cluster.id] = Shard(cluster, primary, [])
-            await _load(primary, home, cluster, topology.initial_balance)
+            await _create_accounts(primary, home, cluster, topology.initial_balance)
             for i in range(STANDBYS):
                 standby = Server(next(ports), home / f"standby-{cluster.id}-{i + 1}")
                 name = f"standby_{i + 1}"
@@ -143,8 +145,8 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
 class _Commands:
     """Runs PostgreSQL's programs. They refuse to run as root, so root runs them as the user ``postgres``."""
 
-    def __init__(self, bin_: Path, home: Path) -> None:
-        self._bin = bin_
+    def __init__(self, bin_folder: Path, home: Path) -> None:
+        self._bin_folder = bin_folder
         self._home = home
         self._as_user = ("runuser", "-u", USER, "--") if os.getuid() == 0 else ()
 
@@ -153,19 +155,21 @@ class _Commands:
         with tempfile.TemporaryFile() as output:
             process = await asyncio.create_subprocess_exec(
                 *self._as_user,
-                str(self._bin / name),
+                str(self._bin_folder / name),
                 *map(str, arguments),
                 cwd=self._home,
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=output,
             )
-            if await process.wait() and check:
+            exit_status = await process.wait()
+            if exit_status != 0 and check:
                 output.seek(0)
                 output_tail = output.read().decode("utf-8", "replace")[-500:]
                 raise RuntimeError(f"{name} failed: {output_tail}")
 
     async def start(self, server: Server, started: list[Server]) -> None:
+        """Start a server. It is added to ``started`` first, so that it is stopped even if this fails."""
         log = server.folder / "server.log"
         started.append(server)
         await self("pg_ctl", "-D", server.folder, "-l", log, "-w", "-t", int(START_S), "start")
@@ -198,7 +202,7 @@ async def connect(socket: Path, port: int) -> Any:
     return await asyncpg.connect(host=str(socket), port=port, user=USER, database=DATABASE)
 
 
-async def _load(server: Server, home: Path, cluster: Cluster, balance: int) -> None:
+async def _create_accounts(server: Server, home: Path, cluster: Cluster, balance: int) -> None:
     connection = await connect(home, server.port)
     try:
         # The standbys do not exist yet, so commits must not wait for them.
@@ -248,10 +252,10 @@ async def audit(bank: PostgresBank) -> dict[str, Any]:
                 break
             await asyncio.sleep(POLL_S)
             states = [await _state(bank, server) for server in (shard.primary, *shard.standbys)]
-        total += states[0][0]
-        # Each state is (total, digest, prepared transactions); the primary's comes first.
-        agree = len(set(states)) == 1 and not states[0][2]
-        clusters.append({"cluster": cluster, "agree": agree, "total": states[0][0], "prepared": states[0][2]})
+        shard_total, _digest, prepared = states[0]  # the primary's state
+        total += shard_total
+        agree = len(set(states)) == 1 and not prepared
+        clusters.append({"cluster": cluster, "agree": agree, "total": shard_total, "prepared": prepared})
     expected = bank.topology.accounts * bank.topology.initial_balance
     return {
         "conserved": total == expected,

@@ -95,50 +95,58 @@ class PostgresClient(EngineClient):
     def _parts(self, legs: tuple[int, ...], versions: dict[int, int]) -> dict[ClusterId, _Part]:
         parts: dict[ClusterId, _Part] = {}
 
-        def part(account: int) -> _Part:
+        def part_for(account: int) -> _Part:
             (cluster,) = self.directory.clusters_of_accounts((account,))
             return parts.setdefault(cluster, _Part([], [], [], []))
 
         for account, delta in zip(legs[::2], legs[1::2], strict=True):
-            shard_part = part(account)
+            shard_part = part_for(account)
             shard_part.accounts.append(account)
             shard_part.deltas.append(delta)
         for account, version in versions.items():
-            shard_part = part(account)
+            shard_part = part_for(account)
             shard_part.seen.append(account)
             shard_part.versions.append(version)
         return parts
 
     async def _two_phase_commit(self, parts: dict[ClusterId, _Part]) -> None:
         """Run two-phase commit: prepare on every primary at the same time, then commit on each."""
-        name = f"p{os.getpid()}-{next(self._transaction_numbers)}"
+        transaction_id = f"p{os.getpid()}-{next(self._transaction_numbers)}"
         connections = {cluster: await self._pools[cluster].acquire() for cluster in sorted(parts)}
         try:
-            prepared = await asyncio.gather(
-                *(self._prepare(connections[cluster], name, part) for cluster, part in parts.items()),
+            results = await asyncio.gather(
+                *(
+                    self._prepare(connections[cluster], transaction_id, part)
+                    for cluster, part in parts.items()
+                ),
                 return_exceptions=True,
             )
-            failed = [error for error in prepared if isinstance(error, BaseException)]
-            verb = "ROLLBACK" if failed else "COMMIT"
+            errors = [result for result in results if isinstance(result, BaseException)]
+            verb = "ROLLBACK" if errors else "COMMIT"
             prepared_clusters = [
-                c for c, answer in zip(parts, prepared, strict=True) if not isinstance(answer, BaseException)
+                cluster
+                for cluster, result in zip(parts, results, strict=True)
+                if not isinstance(result, BaseException)
             ]
             await asyncio.gather(
-                *(connections[c].execute(f"{verb} PREPARED '{name}'") for c in prepared_clusters)
+                *(
+                    connections[cluster].execute(f"{verb} PREPARED '{transaction_id}'")
+                    for cluster in prepared_clusters
+                )
             )
-            if failed:
-                raise failed[0]
+            if errors:
+                raise errors[0]
         finally:
             for cluster, connection in connections.items():
                 await self._pools[cluster].release(connection)
 
-    async def _prepare(self, connection: Any, name: str, part: _Part) -> None:
+    async def _prepare(self, connection: Any, transaction_id: str, part: _Part) -> None:
         await connection.execute("BEGIN")
         try:
             reason = await connection.fetchval(PAY, *part)
             if reason:
                 raise _AbortError(reason)
-            await connection.execute(f"PREPARE TRANSACTION '{name}'")
+            await connection.execute(f"PREPARE TRANSACTION '{transaction_id}'")
         except BaseException:
             await connection.execute("ROLLBACK")
             raise

@@ -33,8 +33,8 @@ class Accounts:
 
     def __init__(self) -> None:
         self.count = 0
-        self._make(INITIAL_SLOTS)
-        self._numbers: list[Places] | None = []
+        self._allocate_table(INITIAL_SLOTS)
+        self._numeric_names: list[Places] | None = []
         """The account names, parsed as integers. It becomes None at the first name that is not an integer."""
 
     def add(self, keys: Words, numbers: Places) -> Places:
@@ -46,7 +46,7 @@ class Accounts:
         """
         while 2 * (self.count + len(keys)) > len(self._keys):
             self._grow()
-        slots = self._slots(keys)
+        slots = self._find_slots(keys)
         indexes = self._indexes[slots]
         unindexed = np.flatnonzero(indexes == NEW)
         if len(unindexed):
@@ -58,38 +58,39 @@ class Accounts:
             new = unindexed[is_first]
             self._indexes[slots[new]] = np.arange(self.count, self.count + len(new))
             self.count += len(new)
-            if self._numbers is not None and (numbers[new] >= 0).all():
-                self._numbers.append(numbers[new])
+            if self._numeric_names is not None and (numbers[new] >= 0).all():
+                self._numeric_names.append(numbers[new])
             else:
-                self._numbers = None
+                self._numeric_names = None
             indexes[unindexed] = self._indexes[unindexed_slots]
         return indexes
 
     def numbers(self, accounts: int) -> Places | None:
         """Return each account's name as an integer, or None unless all names are from 1 to ``accounts``."""
-        if not self._numbers:
+        if not self._numeric_names:
             return None
-        numbers = np.concatenate(self._numbers)
+        numbers = np.concatenate(self._numeric_names)
         return numbers if numbers.min() >= 1 and numbers.max() <= accounts else None
 
-    def _slots(self, keys: Words) -> Places:
+    def _find_slots(self, keys: Words) -> Places:
         """Find the slot of each key by linear probing. A new key is stored in a free slot."""
         mask = len(self._keys) - 1
         slots = (keys & np.uint64(mask)).astype(np.int64)
         pending = np.arange(len(keys))
         while len(pending):
-            at, wanted = slots[pending], keys[pending]
-            stored = self._keys[at]
+            probed, wanted = slots[pending], keys[pending]
+            stored = self._keys[probed]
             free = np.flatnonzero(stored == NO_ACCOUNT)
             # If several new keys share a slot, the last one gets it and the others try the next.
-            self._keys[at[free]] = wanted[free]
-            stored[free] = self._keys[at[free]]
+            self._keys[probed[free]] = wanted[free]
+            stored[free] = self._keys[probed[free]]
             pending = pending[stored != wanted]
             slots[pending] = (slots[pending] + 1) & mask
         return slots
 
-    def _make(self, slots: int) -> None:
-        table = np.zeros((slots, 2), np.uint64)
+    def _allocate_table(self, slot_count: int) -> None:
+        # Every key starts as NO_ACCOUNT (0), which marks a free slot.
+        table = np.zeros((slot_count, 2), np.uint64)
         self._keys: Words = table[:, 0]
         self._indexes: Places = table.view(np.int64)[:, 1]
         self._indexes[:] = NEW
@@ -97,8 +98,8 @@ class Accounts:
     def _grow(self) -> None:
         occupied = self._keys != NO_ACCOUNT
         keys, indexes = self._keys[occupied], self._indexes[occupied]
-        self._make(4 * len(self._keys))
-        self._indexes[self._slots(keys)] = indexes
+        self._allocate_table(4 * len(self._keys))
+        self._indexes[self._find_slots(keys)] = indexes
 
 
 def too_many(transfers: int) -> RowError:
@@ -106,5 +107,5 @@ def too_many(transfers: int) -> RowError:
     return RowError(
         f"the trace has more than the {ACCOUNTS_MAX:,} accounts that a bank can have; "
         f"replay the first {transfers:,} transfers, with --transactions {transfers}",
-        stops=True,
+        stops=True,  # fatal: the row cannot just be skipped
     )

@@ -32,7 +32,7 @@ MINUS: Final = ord("-")
 DIGITS_MAX: Final = 18
 """Any number with up to this many digits fits in 64 bits."""
 
-_TENS: Final = 10 ** np.arange(DIGITS_MAX + 1, dtype=np.int64)
+_POWERS_OF_TEN: Final = 10 ** np.arange(DIGITS_MAX + 1, dtype=np.int64)
 _PREFIX_MASKS: Final = np.array([(1 << 8 * count) - 1 for count in range(9)], np.uint64)
 """``_PREFIX_MASKS[n]`` selects the first n bytes of a word."""
 _ASCII_ZEROS: Final = np.uint64(0x3030303030303030)
@@ -72,8 +72,8 @@ class Block:
     """
 
     def __init__(self, text: str, separator: str, before: int = 0) -> None:
-        self._before = before
-        self._lines: Places | None = None
+        self._lines_before = before
+        self._row_line_numbers: Places | None = None
         self._char_offsets: dict[str, Places] = {}
         self._is_ascii = text.isascii()
         raw = text.encode("utf-8", "surrogateescape")
@@ -82,22 +82,26 @@ class Block:
             raw, lines = _split_by_csv(text, separator)
             self._quoted = False
             self._find_boundaries(raw, ord(DIVIDER))
-            self._lines = lines
+            self._row_line_numbers = lines
         elif not self._quoted:
             self._find_boundaries(raw, ord(separator))
-        begins = np.flatnonzero(self._data[self._boundaries] == NEW_LINE)
-        self.lines = text.count("\n") if self._quoted or self._lines is not None else len(begins) - 1
-        first, last = begins[:-1], begins[1:]
+        # Indexes into _boundaries. Each row lies between two consecutive line ends.
+        line_ends = np.flatnonzero(self._data[self._boundaries] == NEW_LINE)
+        # With quotes, a row may span several lines.
+        has_quotes = self._quoted or self._row_line_numbers is not None
+        self.lines = text.count("\n") if has_quotes else len(line_ends) - 1
+        first, last = line_ends[:-1], line_ends[1:]
         counts = last - first
+        # An empty row has only one byte per cell: the separator or line end that follows the cell.
         self._has_text = self._boundaries[last] - self._boundaries[first] > counts
-        self._first, self._counts = first[self._has_text], counts[self._has_text]
-        self.rows = len(self._first)
+        self._first_boundary, self._cell_counts = first[self._has_text], counts[self._has_text]
+        self.rows = len(self._first_boundary)
 
     def column(self, index: int) -> Cells:
         """The cells at ``index`` of all rows; an empty cell if a row is too short."""
-        at = self._first + np.minimum(index, self._counts - 1)
+        at = self._first_boundary + np.minimum(index, self._cell_counts - 1)
         starts, ends = self._boundaries[at] + 1, self._boundaries[at + 1]
-        starts = np.where(self._counts > index, starts, ends)
+        starts = np.where(self._cell_counts > index, starts, ends)
         starts, ends = self._trimmed(starts, ends)
         if self._quoted:
             quoted = (self._data[starts] == QUOTE) & (ends - starts >= 2)
@@ -106,17 +110,17 @@ class Block:
 
     def row(self, number: int) -> list[str]:
         """The cells of one row as text."""
-        first = self._first[number]
-        boundaries = self._boundaries[first : first + self._counts[number] + 1].tolist()
+        first = self._first_boundary[number]
+        boundaries = self._boundaries[first : first + self._cell_counts[number] + 1].tolist()
         cells = [self._text(start + 1, end).strip() for start, end in pairwise(boundaries)]
         return [cell[1:-1] if self._quoted and cell[:1] == '"' else cell for cell in cells]
 
     def line(self, place: int) -> int:
         """The file's line number (from 1) for the row that contains byte offset ``place``."""
-        if self._lines is not None:
-            row = int(np.searchsorted(self._boundaries[self._first], place)) - 1
-            return self._before + int(self._lines[self._has_text][row])
-        return self._before + int(np.count_nonzero(self._data[PADDING:place] == NEW_LINE)) + 1
+        if self._row_line_numbers is not None:
+            row = int(np.searchsorted(self._boundaries[self._first_boundary], place)) - 1
+            return self._lines_before + int(self._row_line_numbers[self._has_text][row])
+        return self._lines_before + int(np.count_nonzero(self._data[PADDING:place] == NEW_LINE)) + 1
 
     def texts(self, cells: Cells) -> Iterator[str]:
         """Cells as text."""
@@ -149,15 +153,15 @@ class Block:
         valid = (lengths > 0) & (lengths <= DIGITS_MAX)
         value = np.zeros(len(lengths), np.int64)
         max_digits = min(int(lengths.max(initial=0)), DIGITS_MAX)
-        for done in range(0, max_digits, 8):
+        for digits_done in range(0, max_digits, 8):
             # Read eight digits at a time, from the right. Bytes before the start of the cell become "0".
-            outside_cell = _PREFIX_MASKS[8 - np.clip(lengths - done, 0, 8)]
-            word = self._words[cells.ends - done - 8]
+            outside_cell = _PREFIX_MASKS[8 - np.clip(lengths - digits_done, 0, 8)]
+            word = self._words[cells.ends - digits_done - 8]
             digits = ((word & ~outside_cell) | (_ASCII_ZEROS & outside_cell)) ^ _ASCII_ZEROS
             valid &= ((digits + _DIGIT_CHECK) | digits) & _HIGH_BITS == 0
-            for ten, shift, mask in _COMBINE_STEPS:
-                digits = (digits * np.uint64(ten) + (digits >> np.uint64(shift))) & np.uint64(mask)
-            value += digits.astype(np.int64) * _TENS[done]
+            for factor, shift, mask in _COMBINE_STEPS:
+                digits = (digits * np.uint64(factor) + (digits >> np.uint64(shift))) & np.uint64(mask)
+            value += digits.astype(np.int64) * _POWERS_OF_TEN[digits_done]
         return value, valid
 
     def numbers(self, cells: Cells, mark: str, most: int = DIGITS_MAX) -> tuple[Places, Places, Flags]:
@@ -175,36 +179,38 @@ class Block:
         starts, ends = cells
         negative = self._data[starts] == MINUS
         starts = starts + negative
-        points = ends
+        points = ends  # the offset of each cell's decimal mark, or its end if it has none
         if mark:
-            points = np.minimum(self._next(mark, starts), ends)
+            points = np.minimum(self._find_next(mark, starts), ends)
         fraction_lengths = np.maximum(ends - points - 1, 0)
         digits, valid = self.whole(Cells(starts, points))
         powers = -fraction_lengths
         if fraction_lengths.any():
             fraction_digits, fraction_valid = self.whole(Cells(np.minimum(points + 1, ends), ends))
             valid &= (fraction_lengths == 0) | (fraction_valid & (points - starts + fraction_lengths <= most))
-            digits = digits * _TENS[np.minimum(fraction_lengths, DIGITS_MAX)] + fraction_digits
-        long = np.flatnonzero((ends == points) & (points - starts > DIGITS_MAX - 1))
-        if len(long):
-            cut = starts[long] + DIGITS_MAX - 1
-            digits[long], head_valid = self.whole(Cells(starts[long], cut))
-            _, tail_valid = self.whole(Cells(cut, ends[long]))
-            valid[long] = head_valid & tail_valid
-            powers[long] = ends[long] - cut
+            digits = digits * _POWERS_OF_TEN[np.minimum(fraction_lengths, DIGITS_MAX)] + fraction_digits
+        long_rows = np.flatnonzero((ends == points) & (points - starts > DIGITS_MAX - 1))
+        if len(long_rows):
+            cut = starts[long_rows] + DIGITS_MAX - 1
+            digits[long_rows], head_valid = self.whole(Cells(starts[long_rows], cut))
+            _, tail_valid = self.whole(Cells(cut, ends[long_rows]))
+            valid[long_rows] = head_valid & tail_valid
+            powers[long_rows] = ends[long_rows] - cut
         return np.where(negative, -digits, digits), powers, valid
 
     def clocks(self, cells: Cells) -> tuple[NDArray[np.float64], Flags]:
         """Parse times like 13:45:07 or 13:45:07 UTC. Returns seconds of the day and which cells are valid."""
-        starts = np.minimum(cells.starts, len(self._data) - 2 * CLOCK_CHARS)
-        digits = self._words[starts] ^ CLOCK
-        valid = (((digits + _DIGIT_CHECK) | digits) & _HIGH_BITS == 0) & (cells.lengths >= CLOCK_CHARS)
-        tails = Cells(starts + CLOCK_CHARS, np.maximum(cells.ends, starts + CLOCK_CHARS))
-        valid &= np.isin(self.heads(tails), UTC) & (tails.lengths <= 4)
+        starts = np.minimum(cells.starts, len(self._data) - 2 * _TIME_OF_DAY_LENGTH)
+        # XOR with "00:00:00" turns each digit into its value, and each colon into 0.
+        digits = self._words[starts] ^ _MIDNIGHT
+        all_digits = ((digits + _DIGIT_CHECK) | digits) & _HIGH_BITS == 0
+        valid = all_digits & (cells.lengths >= _TIME_OF_DAY_LENGTH)
+        suffixes = Cells(starts + _TIME_OF_DAY_LENGTH, np.maximum(cells.ends, starts + _TIME_OF_DAY_LENGTH))
+        valid &= np.isin(self.heads(suffixes), _UTC_SUFFIXES) & (suffixes.lengths <= 4)
         at_s = np.zeros(len(starts))
         # The seconds that each character of HH:MM:SS is worth; the colons are worth 0.
-        for place, size_s in enumerate((36_000, 3_600, 0, 600, 60, 0, 10, 1)):
-            at_s += (digits >> np.uint64(8 * place) & np.uint64(0xFF)) * np.float64(size_s)
+        for position, size_s in enumerate((36_000, 3_600, 0, 600, 60, 0, 10, 1)):
+            at_s += (digits >> np.uint64(8 * position) & np.uint64(0xFF)) * np.float64(size_s)
         return at_s, valid & (at_s < 86_400)
 
     # --- names ----------------------------------------------------------------------
@@ -218,10 +224,12 @@ class Block:
         lengths = cells.lengths
         key = lengths.astype(np.uint64)
         shortest = int(lengths.min(initial=0))
-        for done in range(0, max(int(lengths.max(initial=0)), 1), 8):
-            rows: Any = slice(None) if done < max(shortest, 1) else np.flatnonzero(lengths > done)
-            word = self._words[cells.starts[rows] + done] & _PREFIX_MASKS[np.clip(lengths[rows] - done, 0, 8)]
-            key[rows] = mixed(key[rows] ^ word)
+        for bytes_done in range(0, max(int(lengths.max(initial=0)), 1), 8):
+            # Only the cells that have bytes left. A slice is faster while that is all of them.
+            rows: Any = slice(None) if bytes_done < max(shortest, 1) else np.flatnonzero(lengths > bytes_done)
+            inside_cell = _PREFIX_MASKS[np.clip(lengths[rows] - bytes_done, 0, 8)]
+            word = self._words[cells.starts[rows] + bytes_done] & inside_cell
+            key[rows] = _scramble(key[rows] ^ word)
         return key
 
     def heads(self, cells: Cells) -> Words:
@@ -230,20 +238,20 @@ class Block:
 
     def unusual(self, cells: Cells) -> Flags:
         """Flag the names that may need normalising, such as 1.0, 1E+05, #N/A or non-ASCII text."""
-        first = self._data[cells.starts]
-        flags: Flags = first == ord("#")
-        numbers = np.flatnonzero((first >= ord("0")) & (first <= ord("9")))
-        if len(numbers):
+        first_byte = self._data[cells.starts]
+        flags: Flags = first_byte == ord("#")
+        numeric = np.flatnonzero((first_byte >= ord("0")) & (first_byte <= ord("9")))
+        if len(numeric):
             for sign in ".+":
-                flags[numbers] |= self._next(sign, cells.starts[numbers]) < cells.ends[numbers]
+                flags[numeric] |= self._find_next(sign, cells.starts[numeric]) < cells.ends[numeric]
         if not self._is_ascii:
-            places = np.append(np.flatnonzero(self._data >= 128), len(self._data))
-            flags |= places[np.searchsorted(places, cells.starts)] < cells.ends
+            non_ascii = np.append(np.flatnonzero(self._data >= 128), len(self._data))
+            flags |= non_ascii[np.searchsorted(non_ascii, cells.starts)] < cells.ends
         return flags
 
     # --- internals ------------------------------------------------------------------
 
-    def _next(self, char: str, starts: Places) -> Places:
+    def _find_next(self, char: str, starts: Places) -> Places:
         """The offset of the next ``char`` at or after each of ``starts``, or the end of the block."""
         offsets = self._char_offsets.get(char)
         if offsets is None:
@@ -260,14 +268,17 @@ class Block:
         self._bytes = b"".join((padding, raw, b"" if raw.endswith(b"\n") else b"\n", padding))
         data = np.frombuffer(self._bytes, np.uint8)
         self._data = data
+        # A view with a stride of one byte: _words[i] is the word that starts at offset i.
         self._words: Words = np.ndarray((len(data) - 7,), "<u8", data.data, 0, (1,))
         inner = data[PADDING - 1 : len(data) - PADDING]
         boundaries = np.flatnonzero((inner == separator) | (inner == NEW_LINE)) + PADDING - 1
         if self._quoted:
             quotes = np.flatnonzero(data == QUOTE)
+            # The bytes before opening quotes and after closing quotes must all be boundaries.
             outside = data[np.concatenate((quotes[::2] - 1, quotes[1::2] + 1))]
             if len(quotes) % 2 or not ((outside == separator) | (outside == NEW_LINE)).all():
                 return False
+            # A separator or line end after an odd number of quotes is inside a quoted cell.
             boundaries = boundaries[np.searchsorted(quotes, boundaries) % 2 == 0]
         self._boundaries = boundaries
         return True
@@ -288,13 +299,13 @@ def packed(text: str) -> int:
     return int.from_bytes(text.encode(), "little")
 
 
-CLOCK: Final = np.uint64(packed("00:00:00"))
-CLOCK_CHARS: Final = 8
-UTC: Final = np.array(list(map(packed, ("", "Z", " UTC", " GMT"))), np.uint64)
+_MIDNIGHT: Final = np.uint64(packed("00:00:00"))
+_TIME_OF_DAY_LENGTH: Final = 8
+_UTC_SUFFIXES: Final = np.array(list(map(packed, ("", "Z", " UTC", " GMT"))), np.uint64)
 """Suffixes of a time that do not change its value."""
 
 
-def mixed(word: Words) -> Words:
+def _scramble(word: Words) -> Words:
     """Scramble the bits of each word, for hashing. Different inputs give different outputs."""
     word = word * np.uint64(0x9E3779B97F4A7C15)
     word = (word ^ (word >> np.uint64(32))) * np.uint64(0xD6E8FEB86659FD93)
@@ -306,12 +317,12 @@ def _split_by_csv(text: str, separator: str) -> tuple[bytes, Places]:
 
     Returns the rows with :data:`DIVIDER` between their cells, and the line number at which each row starts.
     """
-    lined = text.replace(DIVIDER, " ").splitlines(keepends=True)
-    reader = csv.reader(lined, delimiter=separator, skipinitialspace=True)
-    rows, lines, line = [], [], 1
+    text_lines = text.replace(DIVIDER, " ").splitlines(keepends=True)
+    reader = csv.reader(text_lines, delimiter=separator, skipinitialspace=True)
+    rows, line_numbers, line_number = [], [], 1
     for row in reader:
         # A block has one row per line.
         rows.append(DIVIDER.join(row).replace("\n", " "))
-        lines.append(line)
-        line = reader.line_num + 1
-    return "\n".join((*rows, "")).encode("utf-8", "surrogateescape"), np.array(lines)
+        line_numbers.append(line_number)
+        line_number = reader.line_num + 1
+    return "\n".join((*rows, "")).encode("utf-8", "surrogateescape"), np.array(line_numbers)

@@ -53,8 +53,9 @@ def parsed(text: str) -> dict[str, str]:
         LoadError: the text is not a mapping.
     """
     given: dict[str, str] = {}
-    fields = "|".join(COLUMNS)
-    for part in re.split(rf",(?=\s*(?:{fields})\s*=)", text) if text.strip() else ():
+    any_field = "|".join(COLUMNS)
+    # Split only at commas that precede "field=", because a column name may contain a comma.
+    for part in re.split(rf",(?=\s*(?:{any_field})\s*=)", text) if text.strip() else ():
         field, _, name = part.partition("=")
         field, name = field.strip(), name.strip()
         if field not in COLUMNS or not name or field in given:
@@ -86,7 +87,7 @@ def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
         if index is None:
             return columns
         columns[field] = index
-    for table, is_match in ((NAMES, _equals), (NAME_SUBSTRINGS, _has)):
+    for table, is_match in ((NAMES, _equals), (NAME_SUBSTRINGS, _contains)):
         for field in COLUMNS:
             if field in columns:
                 continue
@@ -96,6 +97,7 @@ def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
                     for index, name in enumerate(normalised)
                     if index not in columns.values() and is_match(name, word)
                 ]
+                # A substring must match exactly one column. Of several equal names, the first is used.
                 if len(matches) == 1 or (matches and is_match is _equals):
                     columns[field] = matches[0]
                     break
@@ -117,7 +119,7 @@ def _equals(name: str, word: str) -> bool:
     return name == word
 
 
-def _has(name: str, word: str) -> bool:
+def _contains(name: str, word: str) -> bool:
     return word in name
 
 

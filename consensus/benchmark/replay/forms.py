@@ -41,8 +41,8 @@ class OwnForm:
 
     def __init__(self, table: Table, numbers: Numbers) -> None:
         self._columns = table.columns
-        self._numbers = numbers
-        self._point = "." if table.separator == "," else ","
+        self._number_parser = numbers
+        self._time_decimal_mark = "." if table.separator == "," else ","
 
     def read(self, block: Block, most: int) -> NDArray[Any]:
         """Parse the first ``most`` transfers of a block, as :data:`.sorted_runs.RECORD`.
@@ -52,13 +52,15 @@ class OwnForm:
         """
         cells = {field: block.column(index) for field, index in self._columns.items()}
         records = np.zeros(block.rows, RECORD)
-        times, powers, valid = block.numbers(cells["time"], self._point)
-        records["at_s"] = times * 10.0**powers
+        time_digits, powers, valid = block.numbers(cells["time"], self._time_decimal_mark)
+        records["at_s"] = time_digits * 10.0**powers
         for field, name in (("from", "payer"), ("to", "payee")):
-            numbers, parsed = block.whole(cells[field])
+            numbers, parsed = block.whole(cells[field])  # whole numbers
             valid &= parsed & (numbers >= 1) & (numbers <= ACCOUNTS_MAX)
             records[name] = np.where(valid, numbers, 0)
-        digits, powers, parsed = block.numbers(cells["amount"], self._numbers.mark, NOISE_DIGITS[0] - 1)
+        # A longer fraction may end in a floating-point rounding error, so it is left to the loop below.
+        digits_max = min(NOISE_DIGITS) - 1
+        digits, powers, parsed = block.numbers(cells["amount"], self._number_parser.mark, digits_max)
         valid &= parsed & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
         records["amount"], records["power"] = digits, powers
         valid &= (
@@ -66,10 +68,11 @@ class OwnForm:
             & (records["at_s"] >= 0)
             & (records["at_s"] < OWN_TIME_MAX_S)
         )
+        # Rows that the array operations could not parse are parsed one by one.
         keep = np.ones(block.rows, np.bool_)
         for row in np.flatnonzero(~valid).tolist():
             texts = block.row(row)
-            keep[row] = not is_nothing(texts, max(self._columns.values()))
+            keep[row] = not is_blank_or_comment(texts, max(self._columns.values()))
             if keep[row]:
                 records[row] = self._parse_unusual(texts, int(cells["time"].starts[row]))
         return records[keep][:most]
@@ -81,35 +84,37 @@ class OwnForm:
             RowError: the row is not a transfer.
         """
         try:
-            return self._transfer(row)
+            return self._parse_transfer(row)
         except (RowError, ValueError) as error:
             fatal = RowError(str(error), stops=True)
             fatal.place = place
             raise fatal from error
 
-    def _transfer(self, row: Sequence[str]) -> tuple[float, int, int, int, int]:
+    def _parse_transfer(self, row: Sequence[str]) -> tuple[float, int, int, int, int]:
         if len(row) <= max(self._columns.values()):
             raise RowError(f"has {len(row)} cells; time, from, to and amount are needed")
         when, payer, payee, amount = (row[self._columns[field]] for field in COLUMNS)
         try:
-            at_s = float(when.replace(self._point, "."))
+            at_s = float(when.replace(self._time_decimal_mark, "."))
         except ValueError:
             raise RowError(f"could not convert {shown(when)} to a number of seconds") from None
-        accounts = self._account(payer), self._account(payee)
-        digits, power = self._numbers.split(amount)
+        accounts = self._parse_account(payer), self._parse_account(payee)
+        digits, power = self._number_parser.split(amount)
         if not 0 <= at_s < OWN_TIME_MAX_S:
             raise RowError("needs a time of 0 or more")
+        # transfer_legs only validates here. It takes integers, so 1 stands in for any other positive amount.
+        amount_to_check = digits if power == 0 or digits <= 0 else 1
         try:
-            transfer_legs(*accounts, digits if power == 0 or digits <= 0 else 1, ACCOUNTS_MAX)
+            transfer_legs(*accounts, amount_to_check, ACCOUNTS_MAX)
         except TransferError as error:
             raise RowError(f"needs a transfer: {error}") from error
         return at_s, *accounts, digits, power
 
-    def _account(self, cell: str) -> int:
+    def _parse_account(self, cell: str) -> int:
         try:
             return int(cell)
         except ValueError:
-            number = self._numbers.value(cell)
+            number = self._number_parser.value(cell)
             if number is None or number != int(number):
                 raise ValueError(f"could not convert {shown(cell)} to the number of an account") from None
             return int(number)
@@ -126,9 +131,9 @@ class TraceForm:
 
     def __init__(self, table: Table, numbers: Numbers, times: Times) -> None:
         self._table = table
-        self._numbers = numbers
-        self._times = times
-        self._names = Names()
+        self._number_parser = numbers
+        self._time_parser = times
+        self._name_parser = Names()
         self.accounts = Accounts()
         self.left_out = LeftOut()
         self.reversed = 0
@@ -143,13 +148,14 @@ class TraceForm:
         payer, payee = (block.column(self._table.columns[field]) for field in ("from", "to"))
         digits, powers, is_number = self._amounts(block)
         at_s = self._seconds(block)
+        # Each row gets a code: the reason for skipping it, or FITS if it is valid.
         reasons = np.select(
             [~is_number, digits < 0, digits == 0, ~np.isfinite(at_s)],
             [skipped_rows.NO_AMOUNT, skipped_rows.NEGATIVE, skipped_rows.ZERO, skipped_rows.NO_TIME],
             skipped_rows.FITS,
         )
         rows = np.flatnonzero(reasons == skipped_rows.FITS)
-        payers, payees = (self._names.read(block, cells.of(rows)) for cells in (payer, payee))
+        payers, payees = (self._name_parser.read(block, cells.of(rows)) for cells in (payer, payee))
         reasons[rows] = np.select(
             [payers.keys == NO_ACCOUNT, payees.keys == NO_ACCOUNT, payers.keys == payees.keys],
             [skipped_rows.NO_PAYER, skipped_rows.NO_PAYEE, skipped_rows.SELF],
@@ -158,7 +164,7 @@ class TraceForm:
         usable = np.flatnonzero(reasons[rows] == skipped_rows.FITS)[:most]
         if len(usable) == most:
             reasons = reasons[: rows[usable[-1]] + 1]
-        self._count(block, reasons)
+        self._count_skipped(block, reasons)
         records = np.zeros(len(usable), RECORD)
         rows = rows[usable]
         records["at_s"], records["amount"], records["power"] = at_s[rows], digits[rows], powers[rows]
@@ -167,7 +173,8 @@ class TraceForm:
         numbers = np.stack((payers.numbers[usable], payees.numbers[usable]), 1).ravel()
         indexes = self.accounts.add(keys, numbers)
         if self.accounts.count > ACCOUNTS_MAX:
-            raise too_many(self._transfers_so_far + int(np.argmax(indexes >= ACCOUNTS_MAX)) // 2)
+            transfers_that_fit = int(np.argmax(indexes >= ACCOUNTS_MAX)) // 2  # two indexes per transfer
+            raise too_many(self._transfers_so_far + transfers_that_fit)
         self._transfers_so_far += len(usable)
         records["payer"], records["payee"] = indexes[::2], indexes[1::2]
         self._reverse_deposits(block, rows, records)
@@ -176,19 +183,18 @@ class TraceForm:
     def _amounts(self, block: Block) -> tuple[Places, Places, Flags]:
         """Parse the amounts as (digits, powers of ten, validity). Without that column, every amount is 1."""
         if "amount" in self._table.columns:
-            return amounts(block, block.column(self._table.columns["amount"]), self._numbers)
-        ones = np.ones(block.rows, np.int64)
-        return ones, ones - 1, ones > 0
+            return amounts(block, block.column(self._table.columns["amount"]), self._number_parser)
+        return np.ones(block.rows, np.int64), np.zeros(block.rows, np.int64), np.ones(block.rows, np.bool_)
 
     def _seconds(self, block: Block) -> Seconds:
-        at_s = seconds(block, block.column(self._table.columns["time"]), self._times)
-        if self._table.clock is not None:
+        at_s = seconds(block, block.column(self._table.columns["time"]), self._time_parser)
+        if self._table.clock is not None:  # a separate column has the time of day
             at_s = at_s + times_of_day(block, block.column(self._table.clock))
         return at_s
 
     def _reverse_deposits(self, block: Block, rows: Places, records: NDArray[Any]) -> None:
         """Swap payer and payee where cash was paid in."""
-        if self._table.kind is None:
+        if self._table.kind is None:  # no column has the type of transaction
             return
         paid_in = np.isin(block.heads(block.column(self._table.kind).of(rows)), PAID_IN)
         records["payer"], records["payee"] = (
@@ -197,23 +203,23 @@ class TraceForm:
         )
         self.reversed += int(np.count_nonzero(paid_in))
 
-    def _count(self, block: Block, reasons: Places) -> None:
+    def _count_skipped(self, block: Block, reasons: Places) -> None:
         """Count the rows that are not transfers, and record why the first one was skipped."""
-        for row in np.flatnonzero(
-            (reasons == skipped_rows.NO_AMOUNT) | (reasons == skipped_rows.NO_TIME)
-        ).tolist():
-            if self._is_nothing(block.row(row)):
+        maybe_blank = (reasons == skipped_rows.NO_AMOUNT) | (reasons == skipped_rows.NO_TIME)
+        for row in np.flatnonzero(maybe_blank).tolist():
+            if self._is_blank_or_comment(block.row(row)):
                 reasons[row] = skipped_rows.NOTHING
         self.left_out.add(reasons)
         if not self.left_out.first and self.left_out.rows:
+            # The codes above NOTHING are those of the rows that count as skipped.
             row = int(np.argmax(reasons > skipped_rows.NOTHING))
             place = int(block.column(0).starts[row])
             self.left_out.first = (
                 f"line {block.line(place)}: {self._skip_reason(int(reasons[row]), block.row(row))}"
             )
 
-    def _is_nothing(self, row: list[str]) -> bool:
-        return is_nothing(row, max(self._table.columns.values()))
+    def _is_blank_or_comment(self, row: list[str]) -> bool:
+        return is_blank_or_comment(row, max(self._table.columns.values()))
 
     def _skip_reason(self, reason: int, row: list[str]) -> str:
         if len(row) <= max(self._table.columns.values()):
@@ -224,14 +230,14 @@ class TraceForm:
             skipped_rows.NO_AMOUNT: f"{amount} is not a number",
             skipped_rows.NEGATIVE: f"the amount {amount} is negative",
             skipped_rows.ZERO: f"the amount {amount} is zero",
-            skipped_rows.NO_TIME: f"the time {when} is {self._times.expected}",
+            skipped_rows.NO_TIME: f"the time {when} is {self._time_parser.expected}",
             skipped_rows.NO_PAYER: f"{payer} is not a valid payer",
             skipped_rows.NO_PAYEE: f"{payee} is not a valid payee",
             skipped_rows.SELF: f"{payer} pays itself",
         }[reason]
 
 
-def is_nothing(row: Sequence[str], last: int) -> bool:
+def is_blank_or_comment(row: Sequence[str], last: int) -> bool:
     """Whether a row should be ignored because it is blank or a comment.
 
     ``last`` is the index of the last column in use. A row that reaches that column is never a comment.
@@ -244,15 +250,16 @@ def is_own(table: Table, row: Sequence[str]) -> bool:
     if any(table.names[index].lower() != field for field, index in table.columns.items()):
         return False
     cells = {field: row[index] for field, index in table.columns.items() if index < len(row)}
-    when = cells.get("time", "").strip()
-    is_unix_ms = when.isdecimal() and int(when[:40]) >= OWN_TIME_MAX_S
+    time_text = cells.get("time", "").strip()
+    is_unix_ms = time_text.isdecimal() and int(time_text[:40]) >= OWN_TIME_MAX_S
+    # An "e" may be the exponent of a number, as in 1e3.
     has_account_names = any(
         letter.isalpha() and letter not in "eE" for letter in cells.get("from", "") + cells.get("to", "")
     )
     return not (
         has_account_names
         or is_unix_ms
-        or is_date(when)
+        or is_date(time_text)
         or table.clock is not None
         or "amount" not in table.columns
     )
