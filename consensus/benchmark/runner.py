@@ -66,10 +66,10 @@ async def run_bench(
     """
     options.check()
     if engine is not None:
-        measuring = _in_this_process(topology, secret, options, progress, engine.dial)
+        measuring = _measure_in_this_process(topology, secret, options, progress, engine.dial)
         metrics, windows = await _run_unless_engine_fails(measuring, engine.ended)
     else:
-        measure = _in_this_process if options.generators == 1 else _in_processes
+        measure = _measure_in_this_process if options.generators == 1 else _measure_in_processes
         metrics, windows = await measure(topology, secret, options, progress)
     duration_s = max(window.ended_s for window in windows) - min(window.began_s for window in windows)
     if progress is not None:
@@ -103,23 +103,23 @@ def machine_busy(windows: Sequence[Window]) -> float:
 
 
 async def _run_unless_engine_fails(
-    work: Coroutine[Any, Any, Result], ended: asyncio.Future[None] | None
+    work: Coroutine[Any, Any, Result], engine_failure: asyncio.Future[None] | None
 ) -> Result:
-    """Await ``work``; if ``ended`` fails first, cancel ``work`` and raise that exception."""
-    if ended is None:
+    """Await ``work``; if ``engine_failure`` fails first, cancel ``work`` and raise that exception."""
+    if engine_failure is None:
         return await work
-    working = asyncio.create_task(work)
+    task = asyncio.create_task(work)
     try:
-        await asyncio.wait((working, ended), return_when=asyncio.FIRST_COMPLETED)
-        if ended.done():
-            ended.result()
-        return await working
+        await asyncio.wait((task, engine_failure), return_when=asyncio.FIRST_COMPLETED)
+        if engine_failure.done():
+            engine_failure.result()  # raises the engine's exception
+        return await task
     finally:
-        working.cancel()
-        await asyncio.wait((working,))
+        task.cancel()
+        await asyncio.wait((task,))
 
 
-async def _in_this_process(
+async def _measure_in_this_process(
     topology: Topology,
     secret: str,
     options: BenchOptions,
@@ -142,7 +142,7 @@ async def _in_this_process(
     return load.tally, [window]
 
 
-async def _in_processes(
+async def _measure_in_processes(
     topology: Topology, secret: str, options: BenchOptions, progress: Progress | None
 ) -> tuple[RunMetrics, list[Window]]:
     progress_task = None

@@ -48,52 +48,53 @@ class SmallBank:
     """
 
     def __init__(self, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str) -> None:
-        self._own = everywhere[cluster]
-        self._others = [branch for other, branch in everywhere.items() if other != cluster]
+        self._own_branch = everywhere[cluster]
+        self._other_branches = [branch for other, branch in everywhere.items() if other != cluster]
         self._random = random.Random(f"{seed}/{cluster}").random
         self._cross_share = mix.cross_pct / 100
         self._amount_max = mix.amount_max
         self._cumulative_shares = list(accumulate(SHARES.values()))
-        self._kinds = (
+        # In the order of SHARES.
+        self._generators = (
             self._balance, self._deposit, self._savings, self._amalgamate, self._cheque, self._payment,
         )  # fmt: skip
 
     def operation(self) -> Operation:
         """The next operation."""
-        at = bisect_right(self._cumulative_shares, self._random() * self._cumulative_shares[-1])
-        return self._kinds[at]()
+        index = bisect_right(self._cumulative_shares, self._random() * self._cumulative_shares[-1])
+        return self._generators[index]()
 
     def _balance(self) -> Operation:
-        checking = self._checking(self._own)
+        checking = self._checking(self._own_branch)
         return Operation("balance", (checking, checking + 1))
 
     def _deposit(self) -> Operation:
         amount = self._amount()
-        checking = self._checking(self._own)
+        checking = self._checking(self._own_branch)
         return Operation("deposit_checking", legs=(self._vault(), -amount, checking, amount))
 
     def _savings(self) -> Operation:
         amount = self._amount()
-        savings = self._checking(self._own) + 1
+        savings = self._checking(self._own_branch) + 1
         vault = self._vault()
         deposited = self._random() < 0.5
         legs = (vault, -amount, savings, amount) if deposited else (savings, -amount, vault, amount)
         return Operation("transact_savings", legs=legs)
 
     def _amalgamate(self) -> Operation:
-        checking, other = self._two_customers()
+        checking, payee = self._two_customers()
         accounts = (checking, checking + 1)
 
         def decide(seen: Sequence[Seen]) -> Write:
-            (_, current), (_, saved) = seen
-            legs = (checking, -current, checking + 1, -saved, other, current + saved)
+            (_, in_checking), (_, in_savings) = seen
+            legs = (checking, -in_checking, checking + 1, -in_savings, payee, in_checking + in_savings)
             return Write(legs, unchanged(accounts, seen))
 
         return Operation("amalgamate", accounts, decide=decide)
 
     def _cheque(self) -> Operation:
         amount = self._amount()
-        checking = self._checking(self._own)
+        checking = self._checking(self._own_branch)
         vault = self._vault()
 
         def decide(seen: Sequence[Seen]) -> Write:
@@ -106,28 +107,31 @@ class SmallBank:
         payer, payee = self._two_customers()
         return Operation("send_payment", legs=(payer, -amount, payee, amount))
 
-    # --- drawing -----------------------------------------------------------------------
+    # --- random values -----------------------------------------------------------------
 
     def _amount(self) -> int:
         return 1 + int(self._random() * self._amount_max)
 
     def _vault(self) -> AccountId:
-        return self._own.vault + int(self._random() * self._own.vaults)
+        return self._own_branch.vault + int(self._random() * self._own_branch.vaults)
 
     def _checking(self, branch: Branch) -> AccountId:
         return branch.first + WIDTH * branch.pick(self._random)
 
     def _two_customers(self) -> tuple[AccountId, AccountId]:
         """Checking accounts of two different customers."""
-        first = self._checking(self._own)
+        first = self._checking(self._own_branch)
         if self._cross_share and self._random() < self._cross_share:
-            return first, self._checking(self._others[int(self._random() * len(self._others))])
+            return first, self._checking(
+                self._other_branches[int(self._random() * len(self._other_branches))]
+            )
         for _ in range(REDRAWS_MAX):
-            second = self._checking(self._own)
+            second = self._checking(self._own_branch)
             if second != first:
                 return first, second
-        index = (first - self._own.first) // WIDTH
-        return first, self._own.first + WIDTH * ((index + 1) % self._own.customers)
+        # Every draw gave the first customer again, so take the next one.
+        index = (first - self._own_branch.first) // WIDTH
+        return first, self._own_branch.first + WIDTH * ((index + 1) % self._own_branch.customers)
 
 
 def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[Seen]) -> Write:
@@ -136,8 +140,8 @@ def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[Se
     If the amount exceeds both balances together, only ``PENALTY`` is charged. If the customer has no money at
     all, the transaction aborts with ``insufficient_funds``, and the log records it.
     """
-    (_, current), (_, saved) = seen
-    due = amount if current + saved >= amount else PENALTY
-    rest = min(max(due - current, 0), saved)
-    legs = (checking, rest - due, checking + 1, -rest, vault, due)
+    (_, in_checking), (_, in_savings) = seen
+    charged = amount if in_checking + in_savings >= amount else PENALTY
+    from_savings = min(max(charged - in_checking, 0), in_savings)
+    legs = (checking, from_savings - charged, checking + 1, -from_savings, vault, charged)
     return Write(legs, unchanged((checking, checking + 1), seen))

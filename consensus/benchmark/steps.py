@@ -35,7 +35,7 @@ class StepClient(Client):
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
         assert legs is None, "a replay has transfers only"
-        self._meant_s = meant_s
+        self._scheduled_s = meant_s
         self._operation = self._operations.operation()
         self._attempts = 1
         self._age_us = 0
@@ -91,6 +91,6 @@ class StepClient(Client):
     def _read_done(self, values: ReadValues) -> None:
         run = self._stream.run
         if run.measuring:
-            latency_ms = (time.monotonic() - self._meant_s) * 1e3
+            latency_ms = (time.monotonic() - self._scheduled_s) * 1e3
             run.tally.operation(self._operation.kind, values.outcome == "ok", latency_ms)
         super()._read_done(values)

@@ -91,7 +91,7 @@ class Stream:
         self.retries = retries
         self.level = level
         self.bound_ms = bound_ms
-        self.pauses = random.Random(seed)
+        self.jitter_rng = random.Random(seed)
         self.pace: Pace | None = None
         """Set for an open loop, before :meth:`begin`."""
         self.clients = [new_client(self) for _ in range(clients)]
@@ -174,8 +174,8 @@ class Client:
         stalled_s: the longest time without success in the measured window, excluding idle time.
     """
 
-    __slots__ = ("_age_us", "_attempts", "_generator", "_legs", "_meant_s", "_on_read", "_on_transfer",
-                 "_stream", "progress_s", "stalled_s")  # fmt: skip
+    __slots__ = ("_age_us", "_attempts", "_generator", "_legs", "_on_read", "_on_transfer",
+                 "_scheduled_s", "_stream", "progress_s", "stalled_s")  # fmt: skip
 
     retried = RETRIED
     """Abort reasons that cause a retry."""
@@ -185,8 +185,9 @@ class Client:
         self._generator = generator
         self._on_transfer = self._transfer_done
         self._on_read = self._read_done
+        """The callbacks are bound once, so that no operation allocates a bound method."""
         self._legs: tuple[int, int, int, int] = (0, 0, 0, 0)
-        self._meant_s = 0.0
+        self._scheduled_s = 0.0
         """The scheduled start of the current operation, from which its latency is measured."""
         self._age_us = 0
         self._attempts = 0
@@ -199,14 +200,13 @@ class Client:
         ``meant_s`` is on the monotonic clock. The latency is measured from it, not from the actual start.
         """
         stream = self._stream
-        self._meant_s = meant_s
+        self._scheduled_s = meant_s
         if legs is None:
             generator = self._generator
             assert generator is not None
             if generator.is_read():
                 account = generator.account()
-                version = stream.versions.get(account, 0) if stream.level == Level.RYW else 0
-                versions = (version,) if stream.level == Level.RYW else ()
+                versions = (stream.versions.get(account, 0),) if stream.level == Level.RYW else ()
                 stream.client.read_nowait((account,), self._on_read, stream.level, stream.bound_ms, versions)
                 return
             legs = generator.legs()
@@ -226,11 +226,12 @@ class Client:
             return
         now_s = time.monotonic()
         if run.measuring:
-            self._count_transfer(result, (now_s - self._meant_s) * 1e3)
+            self._count_transfer(result, (now_s - self._scheduled_s) * 1e3)
             if result.outcome == COMMITTED:
                 self.progress(now_s)
             run.count()
         if stream.level == Level.RYW and result.stored is not None:
+            # Both hold flat pairs: (account, delta) in the request, (version, balance) in the result.
             stream.versions.update(zip(result.legs[::2], result.stored.legs[::2], strict=False))
         stream.free(self, now_s)
 
@@ -240,10 +241,11 @@ class Client:
     def _schedule_retry(self, result: TxResult) -> None:
         stream = self._stream
         if not self._age_us:
+            # The "age" is a timestamp: the time at which the first attempt was sent.
             self._age_us = age_now_us() - int(result.latency_ms * 1e3)
         pause_s = min(RETRY_PAUSE_S * (1 << min(self._attempts - 1, 8)), RETRY_PAUSE_MAX_S)
         # Jitter prevents the same transfers from colliding again.
-        asyncio.get_running_loop().call_later(pause_s * stream.pauses.uniform(0.5, 1.5), self._retry)
+        asyncio.get_running_loop().call_later(pause_s * stream.jitter_rng.uniform(0.5, 1.5), self._retry)
 
     def _retry(self) -> None:
         stream = self._stream
@@ -261,7 +263,7 @@ class Client:
         run = self._stream.run
         now_s = time.monotonic()
         if run.measuring:
-            run.tally.read(values, (now_s - self._meant_s) * 1e3)
+            run.tally.read(values, (now_s - self._scheduled_s) * 1e3)
             if values.outcome == "ok":
                 self.progress(now_s)
             run.count()

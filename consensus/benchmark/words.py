@@ -9,15 +9,18 @@ from consensus.benchmark.parameters import PARAMETERS
 
 FIGURES: Final = {
     **{
-        one.field or one.name: one.label
-        for one in PARAMETERS
-        if one.field or (one.at_site and one.group != "file")
+        parameter.field or parameter.name: parameter.label
+        for parameter in PARAMETERS
+        if parameter.field or (parameter.at_site and parameter.group != "file")
     },
     "replay": "File of transfers",
     "population": "Who pays whom",
 }
 """The label of each parameter, in display order. The keys are the parameter names used in results."""
-ZERO: Final = {"replay": "none", **{one.field: one.zero for one in PARAMETERS if one.zero and one.field}}
+ZERO_MEANINGS: Final = {
+    "replay": "none",
+    **{parameter.field: parameter.zero for parameter in PARAMETERS if parameter.zero and parameter.field},
+}
 """The text to show for each parameter whose value 0 (or empty) has a special meaning."""
 
 
@@ -30,8 +33,8 @@ def meaning(name: str, value: Any) -> str:
     """The value of a parameter in words."""
     if name == "engine":
         return TITLES.get(value, str(value))
-    if value in (None, "", 0) and name in ZERO:
-        return ZERO[name]
+    if value in (None, "", 0) and name in ZERO_MEANINGS:
+        return ZERO_MEANINGS[name]
     if value in (None, ""):
         return "–"
     return f"{value:,g}" if isinstance(value, int | float) else str(value)

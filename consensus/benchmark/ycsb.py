@@ -19,6 +19,7 @@ from consensus.protocol.types import AccountId, ClusterId
 WIDTH: Final = 1
 """The number of accounts per customer."""
 SKEWNESS: Final = 0.99
+"""The Zipf exponent."""
 READ_SHARE: Final = {"ycsb-a": 0.5, "ycsb-b": 0.95, "ycsb-c": 1.0, "ycsb-f": 0.5}
 """The share of reads in each workload; the rest are updates (read-modify-writes in F)."""
 MODIFIES: Final = frozenset(("ycsb-f",))
@@ -42,8 +43,8 @@ class Ycsb:
     def __init__(
         self, name: str, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str
     ) -> None:
-        self._own = everywhere[cluster]
-        self._others = [branch for other, branch in everywhere.items() if other != cluster]
+        self._own_branch = everywhere[cluster]
+        self._other_branches = [branch for other, branch in everywhere.items() if other != cluster]
         self._random = random.Random(f"{seed}/{cluster}").random
         self._read_share = READ_SHARE.get(name, mix.read_pct / 100)
         self._modify_share = mix.modify_pct / 100 if name == ANY else float(name in MODIFIES)
@@ -52,15 +53,16 @@ class Ycsb:
 
     def operation(self) -> Operation:
         """The next operation."""
-        account = self._own.first + self._own.pick(self._random)
+        account = self._own_branch.first + self._own_branch.pick(self._random)
         if self._random() < self._read_share:
             return Operation("read", (account,))
         amount = 1 + int(self._random() * self._amount_max)
         vault = self._vault()
-        share = self._modify_share
-        if not share or (share < 1 and self._random() >= share):
-            paid_in = self._random() < 0.5
-            legs = (vault, -amount, account, amount) if paid_in else (account, -amount, vault, amount)
+        modify_share = self._modify_share
+        # Choose between a plain update and a read-modify-write. Shares of 0 and 1 need no random number.
+        if not modify_share or (modify_share < 1 and self._random() >= modify_share):
+            is_deposit = self._random() < 0.5
+            legs = (vault, -amount, account, amount) if is_deposit else (account, -amount, vault, amount)
             return Operation("update", legs=legs)
 
         def decide(seen: Sequence[Seen]) -> Write:
@@ -72,7 +74,7 @@ class Ycsb:
         return Operation("read_modify_write", (account,), decide=decide)
 
     def _vault(self) -> AccountId:
-        branch = self._own
+        branch = self._own_branch
         if self._cross_share and self._random() < self._cross_share:
-            branch = self._others[int(self._random() * len(self._others))]
+            branch = self._other_branches[int(self._random() * len(self._other_branches))]
         return branch.vault + int(self._random() * branch.vaults)

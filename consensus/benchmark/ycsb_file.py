@@ -15,7 +15,7 @@ from consensus.benchmark.ycsb import ANY, SKEWNESS
 from consensus.spreadsheets import printable
 
 FILE_CHARS_MAX: Final = 1 << 20
-NUMBERS: Final = {
+NUMERIC_OPTIONS: Final = {
     "recordcount": "accounts",
     "operationcount": "transactions",
     "maxexecutiontime": "duration",
@@ -32,14 +32,14 @@ SHARES: Final = {
     "insertproportion": 0.0,
 }
 """Kinds of operation, and their default shares in YCSB."""
-IMPOSSIBLE: Final = {
+UNSUPPORTED_OPERATIONS: Final = {
     "insertproportion": "the accounts of a bank are fixed",
     "scanproportion": "the bank has no scans",
 }
 """Kinds of operation that a bank does not have, and why."""
 IDENTIFYING_PROPERTIES: Final = ("recordcount", "operationcount")
 """A text is recognised as a YCSB property file if it has one of these properties or one from ``SHARES``."""
-DISTRIBUTION: Final = "requestdistribution"
+DISTRIBUTION_PROPERTY: Final = "requestdistribution"
 _LINE: Final = re.compile(r"\s*([^\s:=#!]+)\s*(?:[=:]\s*|\s)(.*)")
 
 
@@ -76,7 +76,7 @@ def read_workload(path: str) -> dict[str, Any]:
         LoadError: the file cannot be read, or needs an operation that the bank lacks; the message names
             the property.
     """
-    workload = _opened(path)
+    workload = _read_file(path)
     if workload.impossible:
         raise LoadError(f"workload: {path}: {refusal(workload)}")
     return workload.options
@@ -87,7 +87,7 @@ def refusal(found: PropertyFile) -> str:
     return f"{'; '.join(found.impossible)}; change that to run the rest"
 
 
-def _opened(path: str) -> PropertyFile:
+def _read_file(path: str) -> PropertyFile:
     with open_text(path) as file:
         try:
             return parse_workload(file.read(FILE_CHARS_MAX + 1))
@@ -111,48 +111,55 @@ def parse_workload(text: str) -> PropertyFile:
     if len(text) > FILE_CHARS_MAX:
         raise LoadError(f"it is longer than {FILE_CHARS_MAX:,} characters, which is the limit")
     properties = _properties(text)
-    if not properties.keys() & {*NUMBERS, *SHARES}:
+    if not properties.keys() & {*NUMERIC_OPTIONS, *SHARES}:
         raise LoadError("it has no YCSB property such as recordcount=1000 or readproportion=0.5")
-    ignored = [name for name in properties if name not in {*NUMBERS, *SHARES, DISTRIBUTION, "workload"}]
+    ignored = [
+        name
+        for name in properties
+        if name not in {*NUMERIC_OPTIONS, *SHARES, DISTRIBUTION_PROPERTY, "workload"}
+    ]
     options: dict[str, Any] = {"mix": ANY}
-    for name, option in NUMBERS.items():
+    for name, option in NUMERIC_OPTIONS.items():
         if value := _number(properties, name, 0.0):
             options[option] = value if option in ("duration", "rate") else int(value)
     if "transactions" in options and options.pop("duration", None):
         ignored.append("maxexecutiontime")
-    impossible = _shares(properties, options)
-    wanted = properties.get(DISTRIBUTION, "uniform").lower()
+    impossible = _add_shares(properties, options)
+    wanted = properties.get(DISTRIBUTION_PROPERTY, "uniform").lower()
     if wanted not in DISTRIBUTIONS:
-        impossible.append(f"{DISTRIBUTION}={wanted:.40}: must be one of {', '.join(DISTRIBUTIONS)}")
+        impossible.append(f"{DISTRIBUTION_PROPERTY}={wanted:.40}: must be one of {', '.join(DISTRIBUTIONS)}")
     options["distribution"] = DISTRIBUTIONS.get(wanted, ZIPF)
     if options["distribution"] == ZIPF:
         options["skewness"] = SKEWNESS
     return PropertyFile(options, impossible, ignored)
 
 
-def _shares(properties: dict[str, str], options: dict[str, Any]) -> list[str]:
+def _add_shares(properties: dict[str, str], options: dict[str, Any]) -> list[str]:
     """Add the share of each kind of operation to ``options``; returns the kinds that a bank does not have."""
     shares = {name: _number(properties, name, default) for name, default in SHARES.items()}
     if not sum(shares.values()):
         raise LoadError("all proportions are 0")
     impossible = []
-    for name, reason in IMPOSSIBLE.items():
+    for name, reason in UNSUPPORTED_OPERATIONS.items():
         if share := shares.pop(name):
             impossible.append(f"{name}={share:g}: {reason}")
     total = sum(shares.values())
     if not total:
         raise LoadError(f"{'; '.join(impossible)}; nothing else is left to run")
-    changes = total - shares["readproportion"]
+    write_total = total - shares["readproportion"]
     options["read_only"] = 100 * shares["readproportion"] / total
-    options["read_modify_write"] = 100 * shares["readmodifywriteproportion"] / changes if changes else 0.0
+    options["read_modify_write"] = (
+        100 * shares["readmodifywriteproportion"] / write_total if write_total else 0.0
+    )
     return impossible
 
 
 def _properties(text: str) -> dict[str, str]:
     """Parse a Java property file into a dict with lower-case keys."""
+    # A backslash at the end of a line continues that line.
     text = re.sub(r"\\(\r\n|\r|\n)\s*", "", printable(text))
-    lines = [match for line in text.splitlines() if (match := _LINE.fullmatch(line))]
-    return {line[1].lower(): line[2].strip() for line in lines}
+    matches = [match for line in text.splitlines() if (match := _LINE.fullmatch(line))]
+    return {match[1].lower(): match[2].strip() for match in matches}
 
 
 def _number(properties: dict[str, str], name: str, default: float) -> float:
@@ -163,6 +170,6 @@ def _number(properties: dict[str, str], name: str, default: float) -> float:
         value = Numbers(".").value(text)
     except RowError:
         value = None
-    if value is None or value < 0 or (name in NUMBERS and value != int(value)):
+    if value is None or value < 0 or (name in NUMERIC_OPTIONS and value != int(value)):
         raise LoadError(f"{name}={shown(text)}: must be a number, 0 or more")
     return float(value)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import partial
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from consensus.benchmark.floor import FloorOptions, FloorResult, run_floor
@@ -66,9 +67,9 @@ def load_like(load: Load) -> Load:
 
     If there is no such entry, return ``load`` itself.
     """
-    # Fields 1 to 6 are clients, cross_pct, read_pct, clusters, nodes and connections.
-    shape = load[1:7]
-    return next((row for row in LOADS if row[1:7] == shape and not load.connections), load)
+    parameters = attrgetter("clients", "cross_pct", "read_pct", "clusters", "nodes", "connections")
+    matches = (entry for entry in LOADS if parameters(entry) == parameters(load) and not load.connections)
+    return next(matches, load)
 
 
 async def against_floor(
@@ -87,17 +88,17 @@ async def against_floor(
     """
     report = Report()
     for load in loads:
-        bank = partial(_bank, load, accounts, balance, duration_s, site)
+        measure_bank = partial(_measure_bank, load, accounts, balance, duration_s, site)
         group = Group(
             f"{load.name}, {load.clients:,} clients",
-            {"floor": partial(_floor, load, duration_s), "bank": bank},
+            {"floor": partial(_measure_floor, load, duration_s), "bank": measure_bank},
             partial(_figures, load),
         )
         await report.measure(group, rounds)
     return report
 
 
-async def _floor(load: Load, duration_s: float, round_number: int) -> FloorResult:
+async def _measure_floor(load: Load, duration_s: float, round_number: int) -> FloorResult:
     return await run_floor(
         FloorOptions(
             clients=load.clients,
@@ -112,7 +113,7 @@ async def _floor(load: Load, duration_s: float, round_number: int) -> FloorResul
     )
 
 
-async def _bank(
+async def _measure_bank(
     load: Load, accounts: int, balance: int, duration_s: float, site: bool, round_number: int
 ) -> dict[str, Any]:
     topology = topology_of(load.clusters, load.nodes, accounts, balance)
@@ -143,7 +144,7 @@ def _figures(load: Load, results: Mapping[str, Any]) -> Iterator[Figure]:
         ("p99", floor.p99_ms, load.p99_times),
     ):
         bank_ms = bank["latency_ms"][name] or 0.0
-        times = bank_ms / floor_ms if floor_ms else 0.0
+        ratio = bank_ms / floor_ms if floor_ms else 0.0
         yield Figure(
-            f"{name} over the floor's", times, target, details={"bank ms": bank_ms, "floor": floor_ms}
+            f"{name} over the floor's", ratio, target, details={"bank ms": bank_ms, "floor": floor_ms}
         )

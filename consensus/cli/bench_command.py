@@ -55,16 +55,16 @@ SWEEP_CLIENT_FACTOR: Final = 4
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    length = parser.add_mutually_exclusive_group()
+    run_length_group = parser.add_mutually_exclusive_group()
     for parameter in PARAMETERS:
         if parameter.group != BANK:
             if parameter.name == "engine":
                 parameter = parameter._replace(choices=bench_engines.CHOICES)
             is_length = parameter.name in ("transactions", "duration")
-            add_parameter(length if is_length else parser, parameter)
+            add_parameter(run_length_group if is_length else parser, parameter)
     parser.set_defaults(engine=PAXOS)
     add_sizes(parser, balance=SIZES["balance"])
-    _add_files(parser)
+    _add_file_options(parser)
     parser.add_argument(
         "--bank", metavar="DIR", default="", help="measure the bank that runs in this data folder"
     )
@@ -78,10 +78,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="then measure again at rising rates, up to the throughput reached",
     )
-    _add_floor(parser)
+    _add_floor_options(parser)
 
 
-def _add_files(parser: argparse.ArgumentParser) -> None:
+def _add_file_options(parser: argparse.ArgumentParser) -> None:
     """Options that name a file to read or to write."""
     parser.add_argument(
         "--replay", metavar="FILE", default="", help="replay the transfers of a file at their recorded times"
@@ -96,7 +96,7 @@ def _add_files(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_floor(parser: argparse.ArgumentParser) -> None:
+def _add_floor_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--against-floor",
         action="store_true",
@@ -132,7 +132,8 @@ async def _main(options: dict[str, Any]) -> int:
     if options["site"]:
         return await _measure_via_site(options)
     running = running_bank(options["bank"]) if options["bank"] else None
-    with bench_replay.prepared(options, running[0].accounts if running else options["accounts"]) as trace:
+    accounts = running[0].accounts if running else options["accounts"]
+    with bench_replay.prepared(options, accounts) as trace:
         return await _measure_locally(options, bench, trace, running)
 
 
@@ -154,8 +155,8 @@ async def _measure_locally(
         async with claimed(Path(options["bank"]), lock_info, to_stderr):
             result = await measured(topology, secret, load, on_progress, options["sweep"])
     else:
-        shape = {**{name: options[name] for name in SIZES}, **bench_replay.sizes(options, trace)}
-        topology = topology_of(**bench_engines.shape(options["engine"], shape))
+        requested_sizes = {**{name: options[name] for name in SIZES}, **bench_replay.sizes(options, trace)}
+        topology = topology_of(**bench_engines.shape(options["engine"], requested_sizes))
         result = await _start_and_measure(options, topology, load, on_progress)
     sizes = {
         "clusters": len(topology.clusters),
@@ -203,8 +204,9 @@ def delivered(options: dict[str, Any], result: dict[str, Any]) -> int:
         print_json(result)
     else:
         show_result(table_console(), result)
-    checked = (result["conserved"], result["replicas_agree"], result.get("balances_right"))
-    return EXIT_FAILED if False in checked else 0
+    # A check that was skipped is None, and does not fail the run.
+    checks = (result["conserved"], result["replicas_agree"], result.get("balances_right"))
+    return EXIT_FAILED if False in checks else 0
 
 
 def with_workload(options: dict[str, Any]) -> dict[str, Any]:
@@ -219,10 +221,10 @@ def with_workload(options: dict[str, Any]) -> dict[str, Any]:
     for name in ("preset", "mix", "replay"):
         if options[name]:
             raise UsageError(f"--workload: the file decides the load; leave out --{name}")
-    workload = PropertyFile(read_workload(options["workload"]), [], [])
+    workload = PropertyFile(read_workload(options["workload"]), impossible=[], ignored=[])
     given = {name: value for name, value in options.items() if value is not None}
     if given["accounts"] == SIZES["accounts"]:
-        del given["accounts"]
+        del given["accounts"]  # the default must not override the file's recordcount
     return {**options, **workload.under(given)}
 
 
@@ -292,34 +294,39 @@ async def measured(
     """
     if sweep and (bench.rate or bench.replay):
         raise UsageError("--sweep: derives its rates from the first run; leave out --rate and --replay")
-    steps = 1 + len(SWEEP_SHARES)
+    step_count = 1 + len(SWEEP_SHARES)
     if sweep:
-        next_step(on_progress, 1, steps, 0.0)
+        next_step(on_progress, 1, step_count, 0.0)
     result = await run_bench(topology, secret, bench, on_progress, engine)
     if not sweep:
         return result
     rows = []
     for step_number, share in enumerate(SWEEP_SHARES, 2):
         rate = max(1.0, round(share * result["throughput_tps"]))
-        next_step(on_progress, step_number, steps, rate)
+        next_step(on_progress, step_number, step_count, rate)
         paced = msgspec.structs.replace(
             bench, rate=rate, transactions=0, clients=bench.clients * SWEEP_CLIENT_FACTOR
         )
-        step = await run_bench(topology, secret, paced, on_progress, engine)
-        latency = step["latency_ms"]
+        step_result = await run_bench(topology, secret, paced, on_progress, engine)
+        latency = step_result["latency_ms"]
         rows.append(
             {
                 "rate": rate,
-                "throughput_tps": step["throughput_tps"],
+                "throughput_tps": step_result["throughput_tps"],
                 **{name: latency[name] for name in ("p50", "p95", "p99")},
             }
         )
-        for name in {"conserved", "replicas_agree", "balances_right"} & step.keys():
-            both = (result[name], step[name])
+        for name in {"conserved", "replicas_agree", "balances_right"} & step_result.keys():
+            verdicts = (result[name], step_result[name])
             # A check fails if it failed in any run, and is unknown (None) if any run skipped it.
-            result[name] = False if False in both else None if None in both else True
-        if "notes" in step:
-            result["notes"] = list(dict.fromkeys([*result["notes"], *step["notes"]]))
+            if False in verdicts:
+                result[name] = False
+            elif None in verdicts:
+                result[name] = None
+            else:
+                result[name] = True
+        if "notes" in step_result:
+            result["notes"] = list(dict.fromkeys([*result["notes"], *step_result["notes"]]))
     return {**result, "sweep": rows}
 
 
@@ -365,9 +372,10 @@ def floor_loads(options: dict[str, Any]) -> tuple[floor.Load, ...]:
         raise UsageError(
             "--against-floor: the floor supports neither --replay nor reads other than linearizable"
         )
-    shape = ("clients", "cross_shard", "read_only")
+    load_options = ("clients", "cross_shard", "read_only")
     sizes = (options["clusters"], options["nodes"], options["connections"] or 0)
-    if all(options[name] is None for name in shape) and sizes == (3, 3, 0):
+    has_default_sizes = sizes == (3, 3, 0)
+    if all(options[name] is None for name in load_options) and has_default_sizes:
         return floor.LOADS
     load = floor.Load(
         "as asked",

@@ -14,11 +14,11 @@ from consensus.benchmark.ycsb import ANY, MODIFIES
 from consensus.cli.command import UsageError
 from consensus.protocol.topology import Topology
 
-CONDITIONAL: Final = frozenset((SMALLBANK, *MODIFIES))
+CONDITIONAL_MIXES: Final = frozenset((SMALLBANK, *MODIFIES))
 """Mixes with conditional transfers, which the protocol for external programs does not support."""
 
 
-class Engines(tuple[str, ...]):
+class EngineChoices(tuple[str, ...]):
     """The ``choices`` of ``--engine``. It also accepts any value that starts with ``command:``."""
 
     __slots__ = ()
@@ -27,7 +27,7 @@ class Engines(tuple[str, ...]):
         return super().__contains__(name) or (isinstance(name, str) and name.startswith(COMMAND))
 
 
-CHOICES: Final = Engines((*ENGINES, f"{COMMAND}PROGRAM"))
+CHOICES: Final = EngineChoices((*ENGINES, f"{COMMAND}PROGRAM"))
 
 
 def check(options: dict[str, Any], bench: BenchOptions) -> None:
@@ -59,7 +59,7 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
     from consensus.cli.judged_program import command_of
     from consensus.course.judge.load_requests import OUTSTANDING_MAX
 
-    with_program = f"--engine {COMMAND}…"
+    engine_option = f"--engine {COMMAND}…"
     if bench.clients > OUTSTANDING_MAX:
         raise UsageError(
             f"--clients: a program is sent at most {OUTSTANDING_MAX} requests at a time, "
@@ -67,10 +67,10 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
         )
     for name in ("connections", "consistency", "max_age_ms"):
         if options[name]:
-            raise UsageError(f"--{name.replace('_', '-')}: {with_program} has no such choice; leave it out")
-    if bench.mix in CONDITIONAL or (bench.mix == ANY and bench.modify_pct):
+            raise UsageError(f"--{name.replace('_', '-')}: {engine_option} has no such choice; leave it out")
+    if bench.mix in CONDITIONAL_MIXES or (bench.mix == ANY and bench.modify_pct):
         raise UsageError(
-            f"--mix: {bench.mix} needs conditional transfers, which {with_program} does not support; "
+            f"--mix: {bench.mix} needs conditional transfers, which {engine_option} does not support; "
             f"use --mix {TRANSFERS}, ycsb-a, ycsb-b or ycsb-c"
         )
     try:
@@ -86,7 +86,9 @@ def shape(engine: str, sizes: dict[str, int]) -> dict[str, int]:
     """
     if not engine.startswith(COMMAND):
         return sizes
-    return {**sizes, "accounts": sizes["accounts"] + -sizes["accounts"] % max(1, sizes["clusters"])}
+    accounts, clusters = sizes["accounts"], max(1, sizes["clusters"])
+    padding = -accounts % clusters
+    return {**sizes, "accounts": accounts + padding}
 
 
 def connections(engine: str, topology: Topology, bench: BenchOptions) -> int:
@@ -110,8 +112,9 @@ async def running(engine: str, topology: Topology, bench: BenchOptions) -> Async
         async with program_engine(command, topology, memory_limit_gb()) as program:
             yield program
         return
+    start_system = _postgres(topology, bench) if engine == POSTGRES else _etcd(topology)
     try:
-        async with _postgres(topology, bench) if engine == POSTGRES else _etcd(topology) as system:
+        async with start_system as system:
             yield system
     except MissingError as error:
         raise UsageError(f"--engine {engine}: {error}") from error

@@ -9,11 +9,11 @@ from consensus.benchmark.runner import Progress
 from consensus.supervisor.temporary_bank import to_stderr
 
 
-def print_progress(seconds: float, tally: RunMetrics, of: int) -> None:
-    """Print a line of progress. ``of`` is the planned number of operations, or 0 for a timed run."""
-    share = f" of {of:,}" if of else ""
+def print_progress(seconds: float, tally: RunMetrics, planned: int) -> None:
+    """Print a line of progress. ``planned`` is the total number of operations, or 0 for a timed run."""
+    of_planned = f" of {planned:,}" if planned else ""
     rate = tally.ended / max(seconds, 1e-9)
-    to_stderr(f"  {seconds:5.1f} s: {tally.ended:,}{share} operations, {rate:,.0f} per second")
+    to_stderr(f"  {seconds:5.1f} s: {tally.ended:,}{of_planned} operations, {rate:,.0f} per second")
 
 
 class Documents:
@@ -33,7 +33,12 @@ class Documents:
         if latencies.count < sum(self._previous_counts.values()):
             self._previous_counts = {}  # another run began: the next step of a sweep
         recent = Latencies()
-        recent.merge({us: n - self._previous_counts.get(us, 0) for us, n in latencies.counts.items()})
+        recent.merge(
+            {
+                latency_us: count - self._previous_counts.get(latency_us, 0)
+                for latency_us, count in latencies.counts.items()
+            }
+        )
         self._previous_counts = dict(latencies.counts)
         document = {
             "seconds": round(seconds, 2),

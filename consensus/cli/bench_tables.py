@@ -23,12 +23,12 @@ def show_result(console: Console, result: dict[str, Any]) -> None:
     table = Table(
         "kind", "per second", "mean ms", "p50", "p95", "p99", "p99.9", "max", box=None, header_style="bold"
     )
-    kinds = {"all": {"throughput_tps": result["throughput_tps"], "latency_ms": result["latency_ms"]}}
-    for name, kind in {**kinds, **result["by_kind"], **result.get("by_operation", {})}.items():
-        latency = kind["latency_ms"]
+    overall = {"all": {"throughput_tps": result["throughput_tps"], "latency_ms": result["latency_ms"]}}
+    for name, metrics in {**overall, **result["by_kind"], **result.get("by_operation", {})}.items():
+        latency = metrics["latency_ms"]
         if latency["mean"] is not None:
             values = [f"{latency[key]:.2f}" for key in ("mean", "p50", "p95", "p99", "p999", "max")]
-            table.add_row(name, f"{kind['throughput_tps']:,.0f}", *values)
+            table.add_row(name, f"{metrics['throughput_tps']:,.0f}", *values)
     console.print(table)
     if pool := result.get("generators"):
         busy = ", ".join(f"{share:.0%}" for share in pool["processor_share"])
@@ -38,11 +38,11 @@ def show_result(console: Console, result: dict[str, Any]) -> None:
             + (", try more with --generators" if pool["bottleneck"] and "engine" not in result else "")
         )
     if result.get("sweep"):
-        curve = Table("rate", "per second", "p50 ms", "p95", "p99", box=None, header_style="bold")
+        sweep_table = Table("rate", "per second", "p50 ms", "p95", "p99", box=None, header_style="bold")
         for row in result["sweep"]:
             values = ["–" if row[name] is None else f"{row[name]:.2f}" for name in ("p50", "p95", "p99")]
-            curve.add_row(f"{row['rate']:,.0f}", f"{row['throughput_tps']:,.0f}", *values)
-        console.print(curve)
+            sweep_table.add_row(f"{row['rate']:,.0f}", f"{row['throughput_tps']:,.0f}", *values)
+        console.print(sweep_table)
     aborted, refused = sum(result["aborted"].values()), sum(result["refused"].values())
     console.print(
         f"committed {result['committed']:,}, reads {result['reads']:,}, aborted {aborted:,}, "
@@ -58,7 +58,9 @@ def show_result(console: Console, result: dict[str, Any]) -> None:
         ("tried again", result["retried"]),
     ):
         if counts:
-            console.print(f"{label}: " + ", ".join(f"{reason} {n:,}" for reason, n in sorted(counts.items())))
+            console.print(
+                f"{label}: " + ", ".join(f"{reason} {count:,}" for reason, count in sorted(counts.items()))
+            )
     console.print(
         f"transfers {result['transfers']:,} in {result['attempts']:,} attempts; longest time of a client "
         f"without success {result['longest_without_success_ms']:,.0f} ms"

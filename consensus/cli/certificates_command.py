@@ -56,14 +56,13 @@ def main(options: dict[str, Any]) -> int:
         return EXIT_FAILED
     nodes = nodes_by_host(topology)
     for folder in folders:
-        numbers = ", ".join(map(str, nodes.get(folder.name, [])))
-        purpose = (
-            "for programs"
-            if folder.name == certificates.CLIENT
-            else f"nodes {numbers}"
-            if numbers
-            else "site"
-        )
+        node_ids = ", ".join(map(str, nodes.get(folder.name, [])))
+        if folder.name == certificates.CLIENT:
+            purpose = "for programs"
+        elif node_ids:
+            purpose = f"nodes {node_ids}"
+        else:
+            purpose = "site"
         sys.stdout.write(f"{folder}: {purpose}\n")
     sys.stdout.write(f"keep {output / certificates.AUTHORITY} to yourself: its key signs certificates\n")
     return 0

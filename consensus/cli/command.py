@@ -38,18 +38,18 @@ class UsageError(Exception):
 def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, default: Any = None) -> None:
     """Add a benchmark parameter as an option. ``default`` is its value if the user omits it."""
     effective_default = parameter.default if default is None else default
-    default_text = (
-        parameter.zero or "0"
-        if effective_default in (0, "")
-        else f"{effective_default:g}"
-        if parameter.kind is float
-        else effective_default
-    )
+    if effective_default in (0, ""):
+        default_text = parameter.zero or "0"
+    elif parameter.kind is float:
+        default_text = f"{effective_default:g}"
+    else:
+        default_text = effective_default
+    metavar = "N" if parameter.is_number else "MAP"
     parser.add_argument(
         parameter.flag,
         type=parameter.kind,
         choices=parameter.choices or None,
-        metavar=None if parameter.choices else "N" if parameter.is_number else "MAP",
+        metavar=None if parameter.choices else metavar,
         default=default,
         help=parameter.hint if default_text is None else f"{parameter.hint} ({default_text})",
     )

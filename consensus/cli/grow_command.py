@@ -56,12 +56,13 @@ def grown(topology: Topology, hosts: Sequence[str]) -> Topology:
     Raises:
         TopologyError: a host is invalid.
     """
-    first = max(topology.nodes) + 1
-    port = 1 + max(node.port for node in topology.nodes.values())
+    first_id = max(topology.nodes) + 1
+    first_port = 1 + max(node.port for node in topology.nodes.values())
     template = next(iter(topology.nodes.values()))
     listen = template.listen if template.listen != template.host else ""
     nodes = [
-        Node(first + index, host, port + index, listen, template.tls) for index, host in enumerate(hosts)
+        Node(first_id + index, host, first_port + index, listen, template.tls)
+        for index, host in enumerate(hosts)
     ]
     # With this flag, the new nodes wait for ``paxos-bank init`` to form their cluster, even if the bank was
     # first started with --bootstrap. Nodes that already have data ignore the flag.

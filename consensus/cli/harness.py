@@ -22,7 +22,7 @@ from consensus.supervisor.temporary_bank import to_stderr
 ROUNDS_MAX: Final = 100
 MORE: Final = 5
 """If a median is too close to its target to call, a group runs up to this multiple of its planned rounds."""
-MEDIAN_ERROR: Final = math.sqrt(math.pi / 2)
+MEDIAN_ERROR_FACTOR: Final = math.sqrt(math.pi / 2)
 """Ratio of the median's standard error to the mean's, for normally distributed values."""
 STANDARD_ERRORS_95: Final = 2.0
 """The margin of error of a median at 95 % confidence, in standard errors."""
@@ -66,15 +66,15 @@ class Row:
         self.value = median(self.values)
         self.details = {name: median(figure.details[name] for figure in rounds) for name in details}
         spread = stdev(self.values) if len(rounds) > 1 else 0.0
-        self.error = MEDIAN_ERROR * spread / math.sqrt(len(rounds))
+        self.error = MEDIAN_ERROR_FACTOR * spread / math.sqrt(len(rounds))
 
     @property
     def met(self) -> bool | None:
         """Whether the median meets the target; None if there is no target."""
         if self.target is None:
             return None
-        is_beyond = self.value > self.target if self.least else self.value < self.target
-        return is_beyond or math.isclose(self.value, self.target)
+        is_better = self.value > self.target if self.least else self.value < self.target
+        return is_better or math.isclose(self.value, self.target)
 
     @property
     def is_open(self) -> bool:
@@ -112,19 +112,19 @@ class Report:
             len(figures_by_round) < max_rounds and any(row.is_open for row in rows)
         ):
             round_number = len(figures_by_round) + 1
-            total = (
+            total_text = (
                 f"{rounds}" if round_number <= rounds else f"at most {max_rounds}, as the targets are close"
             )
             results = {}
             for name, measurement in group.measurements.items():
-                to_stderr(f"{group.name}: {name}, round {round_number} of {total}")
+                to_stderr(f"{group.name}: {name}, round {round_number} of {total_text}")
                 results[name] = await measurement(round_number)
-                self._check(results[name])
+                self._record_audit(results[name])
             figures_by_round.append(list(group.figures(results)))
             rows = [Row(group.name, list(figures)) for figures in zip(*figures_by_round, strict=True)]
         self.rows += rows
 
-    def _check(self, result: Any) -> None:
+    def _record_audit(self, result: Any) -> None:
         if isinstance(result, Mapping):
             self.conserved &= result.get("conserved", True)
             self.replicas_agree &= result.get("replicas_agree", True)
@@ -147,8 +147,8 @@ class Report:
     def show(self) -> None:
         """Print the table."""
         table = Table(box=None, header_style="bold")
-        for head in ("figure", "value", "±", "target", "ratio", "met", "rounds", "details"):
-            table.add_column(head, justify="left" if head in ("figure", "met", "details") else "right")
+        for heading in ("figure", "value", "±", "target", "ratio", "met", "rounds", "details"):
+            table.add_column(heading, justify="left" if heading in ("figure", "met", "details") else "right")
         group = None
         for row in self.rows:
             if row.group != group:
@@ -229,8 +229,10 @@ def check_rounds(rounds: int) -> None:
 
 def number(value: float) -> str:
     """Format a value with at least three digits. Whole numbers get no decimals."""
-    size = abs(value)
-    return f"{value:,.0f}" if size >= 100 or value == int(value) else f"{value:.{1 if size >= 10 else 2}f}"
+    magnitude = abs(value)
+    if magnitude >= 100 or value == int(value):
+        return f"{value:,.0f}"
+    return f"{value:.1f}" if magnitude >= 10 else f"{value:.2f}"
 
 
 def _verdict(row: Row) -> str:

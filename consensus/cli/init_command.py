@@ -16,7 +16,7 @@ from consensus.protocol.topology import Topology
 
 NAME: Final = "init"
 HELP: Final = "Bootstrap a multi-host bank. Run it once, when every node is running and has no data."
-LEADERS_S: Final = 30.0
+LEADER_WAIT_S: Final = 30.0
 """How long to wait for every cluster to elect a leader."""
 
 
@@ -51,9 +51,9 @@ async def _run(path: Path) -> int:
 async def _wait_for_leaders(topology: Topology, secret: str) -> None:
     async with AdminClient(topology, secret) as admin:
         try:
-            await admin.wait_leaders(topology.cluster_by_id, topology.nodes, LEADERS_S)
+            await admin.wait_leaders(topology.cluster_by_id, topology.nodes, LEADER_WAIT_S)
         except TimeoutError:
             raise TimeoutError(
-                f"the bank is formed, but a cluster has had no leader for {LEADERS_S:g} s; "
+                f"the bank is formed, but a cluster has had no leader for {LEADER_WAIT_S:g} s; "
                 "the nodes' logs have the reason"
             ) from None

@@ -92,40 +92,45 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     folder = Path(options["program"])
     is_folder = bool(options["program"].strip()) and folder.is_dir()
-    entries = submissions(folder) if is_folder else [Submission(options["program"], None)]
-    if not entries:
+    to_judge = submissions(folder) if is_folder else [Submission(options["program"], None)]
+    if not to_judge:
         raise UsageError(f"{folder}: the folder holds no executable file and no folder with one")
     plan, results_path = _plan(options), options["results"]
     if options.get("save") is not None:
         saver = Saver(options["save"], folder if is_folder else None, write_page)
         plan = msgspec.structs.replace(plan, save=saver.save)
-    if results_path is not None and not (results_path if is_folder else results_path.parent).is_dir():
-        raise UsageError(
-            f"--results: there is no folder {results_path if is_folder else results_path.parent}"
-        )
+    if results_path is not None:
+        results_folder = results_path if is_folder else results_path.parent
+        if not results_folder.is_dir():
+            raise UsageError(f"--results: there is no folder {results_folder}")
     isolation_error = why_not() if is_folder or options["isolate"] else ""
     if isolation_error and options["isolate"]:
         raise UsageError(f"--isolate: {isolation_error}")
     if isolation_error:
         to_stderr(f"the programs run as you, with your network: {isolation_error}")
     judged = []
-    for entry in entries:
-        if entry.fault:
-            judged.append(Judged(entry.name, remarks=[entry.fault]))
+    for submission in to_judge:
+        if submission.fault:
+            judged.append(Judged(submission.name, remarks=[submission.fault]))
             continue
-        command = [str(entry.program.absolute())] if entry.program else command_of(entry.name)
+        command = [str(submission.program.absolute())] if submission.program else command_of(submission.name)
         if (is_folder or options["isolate"]) and not isolation_error:
-            command = isolated(command, *_isolation_paths(entry, folder))
-        judged.append(await _judge(str(entry.program or entry.name), command, plan, options["lines"]))
+            command = isolated(command, *_isolation_paths(submission, folder))
+        judged.append(
+            await _judge(str(submission.program or submission.name), command, plan, options["lines"])
+        )
         if results_path is not None:
-            path = results_path / f"{entry.name}.json" if is_folder else results_path
+            path = results_path / f"{submission.name}.json" if is_folder else results_path
             path.write_bytes(msgspec.json.format(msgspec.json.encode(results(judged[-1]))))
     if options["json"]:
-        documents = [_document(entry) for entry in judged]
+        documents = [_document(program) for program in judged]
         print_json({"programs": documents} if is_folder else documents[0])
+    elif is_folder:
+        show_all(table_console(), judged)
     else:
-        (show_all(table_console(), judged) if is_folder else show(table_console(), judged[0]))
-    return 0 if all(entry.sets and entry.marks == entry.of for entry in judged) else EXIT_FAILED
+        show(table_console(), judged[0])
+    has_full_marks = all(program.sets and program.marks == program.of for program in judged)
+    return 0 if has_full_marks else EXIT_FAILED
 
 
 def _isolation_paths(submission: Submission, folder: Path) -> tuple[Path, Path | None]:
@@ -150,17 +155,17 @@ def _plan(options: dict[str, Any]) -> Plan:
     size = BankSize(options["clusters"], options["nodes"])
     bank = Bank(size, options["accounts"], options["balance"])
 
-    def again(program: str, test_set: TestSet) -> str:
+    def rerun_hint(program: str, test_set: TestSet) -> str:
         return _rerun_command(options, program, test_set.number)
 
-    return Plan(_sets(options, bank), bank, again, memory_gb, options["minutes"])
+    return Plan(_sets(options, bank), bank, rerun_hint, memory_gb, options["minutes"])
 
 
-async def _judge(name: str, command: list[str], plan: Plan, lines: bool) -> Judged:
+async def _judge(name: str, command: list[str], plan: Plan, print_lines: bool) -> Judged:
     """Judge a program, with a line of progress for each set."""
 
     def on_line(direction: str, line: str) -> None:
-        if lines:
+        if print_lines:
             to_stderr(f"{direction} {line}")
 
     def on_set(marks: SetMarks) -> None:
@@ -193,7 +198,8 @@ def _rerun_command(options: dict[str, Any], program: str, number: int) -> str:
     script = Path(sys.argv[0]).name
     arguments = ["python", script] if script.endswith(".py") else [script]
     arguments += ["judge", program, "--sets", str(number), "--lines"]
-    if options["seed"] is not None and number >= FIRST_NUMBER:
+    is_generated_set = number >= FIRST_NUMBER
+    if options["seed"] is not None and is_generated_set:
         arguments += ["--seed", str(options["seed"])]
     if options["file"] != SHIPPED:
         arguments += ["--file", str(options["file"])]

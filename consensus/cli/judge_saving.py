@@ -34,7 +34,7 @@ class Saver:
         except OSError as error:
             raise UsageError(f"--save: {folder} cannot be a folder: {error.strerror}") from error
         self._folder = folder
-        self._programs = programs
+        self._programs_folder = programs
         self._write_page = write_page
 
     def save(self, program: str, marks: SetMarks, recording: SetRecording) -> str:
@@ -44,8 +44,9 @@ class Saver:
             OSError: a file cannot be written.
         """
         name = f"set-{marks.number}"
-        if self._programs is not None:
-            name = f"{Path(program).relative_to(self._programs).parts[0]}-{name}"
+        if self._programs_folder is not None:
+            submission = Path(program).relative_to(self._programs_folder).parts[0]
+            name = f"{submission}-{name}"
         path = self._folder / f"{name}{SEGMENT_SUFFIX}"
         recording.write(path)
         if self._write_page is None:

@@ -40,11 +40,14 @@ def _balances(marks: SetMarks) -> Table:
 
 def show_all(console: Console, programs: Sequence[Judged]) -> None:
     """Print a row for each program, with a column for each set."""
-    numbers = [marks.number for marks in max(programs, key=lambda judged: len(judged.sets)).sets]
-    table = Table("program", *(f"set {number}" for number in numbers), "marks", box=None, header_style="bold")
+    with_most_sets = max(programs, key=lambda judged: len(judged.sets))
+    set_numbers = [set_marks.number for set_marks in with_most_sets.sets]
+    table = Table(
+        "program", *(f"set {number}" for number in set_numbers), "marks", box=None, header_style="bold"
+    )
     for judged in programs:
-        marks = [str(set_marks.marks) for set_marks in judged.sets] or ["–"] * len(numbers)
-        table.add_row(escape(judged.program), *marks, f"{judged.marks} of {judged.of}")
+        cells = [str(set_marks.marks) for set_marks in judged.sets] or ["–"] * len(set_numbers)
+        table.add_row(escape(judged.program), *cells, f"{judged.marks} of {judged.of}")
     console.print(table)
     for judged in programs:
         for remark in judged.remarks:

@@ -45,7 +45,7 @@ ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 SETTLE_S: Final = 5.0
 """Delay before measuring, so that a bank and its site can finish their start-up work."""
-PAGE_S: Final = 30.0
+PAGE_TIMEOUT_S: Final = 30.0
 """The timeout for loading a page."""
 TIMED_IMPORTS: Final = 3
 """The number of timed imports in the ``import`` row."""
@@ -53,27 +53,26 @@ RATE: Final = 100.0
 """Transfers per second in the ``transfer`` row."""
 KILLS: Final = 9
 """The number of leaders that the ``failover`` row kills."""
-FAILOVER_S: Final = 10.0
+FAILOVER_TIMEOUT_S: Final = 10.0
 SOCKETS: Final = 100
 """The number of websocket readers in the ``watchers`` row."""
 CLIENTS: Final = 100
-READER_S: Final = 20.0
 
-Take = Callable[[float], Awaitable[list[Figure]]]
+Measurement = Callable[[float], Awaitable[list[Figure]]]
 
 
 class Row(NamedTuple):
     """One measurement of the report.
 
     Attributes:
-        words: its label in progress messages.
+        label: its label in progress messages.
         seconds: its default duration, or 0 if it runs to completion.
-        take: takes the measurement, given the duration.
+        run: takes the measurement, given the duration.
     """
 
-    words: str
+    label: str
     seconds: float
-    take: Take
+    run: Measurement
 
 
 def _nine_nodes() -> Topology:
@@ -98,7 +97,7 @@ async def _run(*command: str, env: dict[str, str]) -> None:
 
 def _read_page(url: str) -> None:
     """Fetch the first page as a browser does, with cookies. Raises OSError on failure."""
-    with build_opener(HTTPCookieProcessor()).open(url, timeout=PAGE_S) as answer:
+    with build_opener(HTTPCookieProcessor()).open(url, timeout=PAGE_TIMEOUT_S) as answer:
         answer.read()
 
 
@@ -112,20 +111,24 @@ async def _start(seconds: float) -> list[Figure]:
         try:
             await background("start", str(folder.path), *options)
             await background("stop", str(folder.path))
-            ended_s, began_s = ended_children_s(), time.monotonic()
+            children_cpu_before_s, began_s = ended_children_s(), time.monotonic()
             await background("start", str(folder.path), *options)
-            started_s = time.monotonic() - began_s
+            ready_after_s = time.monotonic() - began_s
             await asyncio.to_thread(_read_page, folder.url_path.read_text(encoding="ascii").strip())
-            took_s = time.monotonic() - began_s
+            page_after_s = time.monotonic() - began_s
             pid = folder.running_pid()
             assert pid is not None
             processes = Processes.below(pid)
-            nodes_s, others_s = processes.nodes().seconds, processes.others().seconds
-            others_s += ended_children_s() - ended_s
+            nodes_cpu_s, others_cpu_s = processes.nodes().seconds, processes.others().seconds
+            others_cpu_s += ended_children_s() - children_cpu_before_s
         finally:
             await background("stop", str(folder.path))
-    details = {"processor s": nodes_s + others_s, "of it nodes": nodes_s, "ready after s": started_s}
-    return [Figure("make start, to a page that answers, s", took_s, 5.0, details=details)]
+    details = {
+        "processor s": nodes_cpu_s + others_cpu_s,
+        "of it nodes": nodes_cpu_s,
+        "ready after s": ready_after_s,
+    }
+    return [Figure("make start, to a page that answers, s", page_after_s, target=5.0, details=details)]
 
 
 async def _import(seconds: float) -> list[Figure]:
@@ -134,12 +137,12 @@ async def _import(seconds: float) -> list[Figure]:
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as home:
         env = {**clean_environment(), "PAXOS_BANK_DATA": home}
         for _ in range(TIMED_IMPORTS + 1):  # the first import creates the folder and the bytecode
-            ended_s, began_s = ended_children_s(), time.monotonic()
+            children_cpu_before_s, began_s = ended_children_s(), time.monotonic()
             await _run("-c", "import bankweb.asgi", env=env)
-            cpu_s.append(ended_children_s() - ended_s)
+            cpu_s.append(ended_children_s() - children_cpu_before_s)
             wall_s.append(time.monotonic() - began_s)
     details = {"wall s": median(wall_s[1:])}
-    return [Figure("import bankweb.asgi, processor s", median(cpu_s[1:]), 2.0, details=details)]
+    return [Figure("import bankweb.asgi, processor s", median(cpu_s[1:]), target=2.0, details=details)]
 
 
 # --- nodes -----------------------------------------------------------------------------------------
@@ -149,12 +152,12 @@ async def _idle(seconds: float) -> list[Figure]:
     async with served_bank(_nine_nodes()) as bank:
         await asyncio.sleep(SETTLE_S)
         processes, began_s = Processes.below(bank.pid), time.monotonic()
-        nodes, others = processes.nodes(), processes.others()
+        nodes_before, others_before = processes.nodes(), processes.others()
         await asyncio.sleep(seconds)
-        nodes, others = processes.nodes() - nodes, processes.others() - others
+        nodes, others = processes.nodes() - nodes_before, processes.others() - others_before
         took_s = time.monotonic() - began_s
     details = {"site and parent %": 100 * others.seconds / took_s, "wakes a second": nodes.wakes / took_s}
-    return [Figure("nine idle nodes, % of a core", 100 * nodes.seconds / took_s, 5.0, details=details)]
+    return [Figure("nine idle nodes, % of a core", 100 * nodes.seconds / took_s, target=5.0, details=details)]
 
 
 async def _send(client: BankClient, accounts: int, seconds: float) -> int:
@@ -198,7 +201,7 @@ async def _transfer(seconds: float) -> list[Figure]:
         "committed": committed,
     }
     name = f"a transfer at {RATE:g} a second, processor ms of three nodes"
-    return [Figure(name, 1e3 * loaded.seconds / committed, 1.5, details=details)]
+    return [Figure(name, 1e3 * loaded.seconds / committed, target=1.5, details=details)]
 
 
 async def _failover(seconds: float) -> list[Figure]:
@@ -215,12 +218,14 @@ async def _failover(seconds: float) -> list[Figure]:
             others = [node for node in cluster.members if node != leader]
             began_s = time.monotonic()
             bank.kill(leader)
-            await admin.wait_leaders([cluster.id], others, FAILOVER_S)
+            await admin.wait_leaders([cluster.id], others, FAILOVER_TIMEOUT_S)
             failover_ms.append(1e3 * (time.monotonic() - began_s))
             bank.restart(leader)
             await bank.wait_ready()
     details = {"median": median(failover_ms), "kills": len(failover_ms)}
-    return [Figure("a killed leader is replaced, ms at most", max(failover_ms), 300.0, details=details)]
+    return [
+        Figure("a killed leader is replaced, ms at most", max(failover_ms), target=300.0, details=details)
+    ]
 
 
 # --- site ------------------------------------------------------------------------------------------
@@ -239,12 +244,12 @@ async def _open_page(url: str) -> AsyncIterator[list[int]]:
     process.stdin.write(f"{url}\n".encode())
     frame_count: list[int] = []
     try:
-        async with asyncio.timeout(2 * PAGE_S):
+        async with asyncio.timeout(2 * PAGE_TIMEOUT_S):
             if await process.stdout.readline() != b"live\n":
                 raise UsageError("the page did not open; this row needs make setup, a checkout and Chromium")
         yield frame_count
         process.stdin.close()
-        async with asyncio.timeout(PAGE_S):
+        async with asyncio.timeout(PAGE_TIMEOUT_S):
             frame_count.append(int(await process.stdout.readline()))
             await process.wait()
     finally:
@@ -255,7 +260,9 @@ async def _open_page(url: str) -> AsyncIterator[list[int]]:
 
 async def _elections(admin: AdminClient) -> tuple[int, int]:
     """Elections started and won since the nodes started."""
-    node_counters = [status["counters"] for status in (await admin.statuses(timeout_s=FAILOVER_S)).values()]
+    node_counters = [
+        status["counters"] for status in (await admin.statuses(timeout_s=FAILOVER_TIMEOUT_S)).values()
+    ]
     started, won = (
         sum(counters[f"elections_{name}"] for counters in node_counters) for name in ("started", "won")
     )
@@ -270,19 +277,24 @@ async def _browser(seconds: float) -> list[Figure]:
     ):
         processes = Processes.below(bank.pid)
         async with _open_page(bank.url) as frame_count:
-            started, won = await _elections(admin)
-            before, began_s = processes.nodes().seconds, time.monotonic()
+            started_before, won_before = await _elections(admin)
+            cpu_before_s, began_s = processes.nodes().seconds, time.monotonic()
             await asyncio.sleep(seconds)
-            after, took_s = processes.nodes().seconds, time.monotonic() - began_s
+            cpu_after_s, took_s = processes.nodes().seconds, time.monotonic() - began_s
             started_after, won_after = await _elections(admin)
     details = {
         "in s": took_s,
-        "campaigns": started_after - started,
-        "nodes, % of a core": 100 * (after - before) / took_s,
+        "campaigns": started_after - started_before,
+        "nodes, % of a core": 100 * (cpu_after_s - cpu_before_s) / took_s,
         "frames drawn a second": frame_count[0] / took_s,
     }
     return [
-        Figure("leader changes while a browser draws the Cluster page", won_after - won, 0.0, details=details)
+        Figure(
+            "leader changes while a browser draws the Cluster page",
+            won_after - won_before,
+            target=0.0,
+            details=details,
+        )
     ]
 
 
@@ -292,18 +304,18 @@ async def _rest(seconds: float) -> list[Figure]:
     async with served_bank(topology) as bank:
         await asyncio.sleep(SETTLE_S)
         processes = Processes.below(bank.pid)
-        nodes, others = processes.nodes(), processes.others()
+        nodes_before, others_before = processes.nodes(), processes.others()
         site, transfers = Site.at(bank.url), rest_bench.Transfers(topology, seed=1)
         load = await rest_bench.open_loop(site, transfers, rest_bench.RATE, seconds)
-        nodes, others = processes.nodes() - nodes, processes.others() - others
+        nodes, others = processes.nodes() - nodes_before, processes.others() - others_before
     # The CPU times include the warm-up.
     sent = rest_bench.RATE * (seconds + min(rest_bench.WARMUP_S, seconds))
-    parts = {"nodes": 1e3 * nodes.seconds / sent, "site": 1e3 * others.seconds / sent}
-    rate = f"REST, single transfers at {rest_bench.RATE:g} a second"
+    cpu_ms = {"nodes": 1e3 * nodes.seconds / sent, "site": 1e3 * others.seconds / sent}
+    title = f"REST, single transfers at {rest_bench.RATE:g} a second"
     latency = {"p50": load.latency["p50"] or 0.0, "per second": load.tps, "failed": load.failed}
     return [
-        Figure(f"{rate}: p95 ms", load.latency["p95"] or 0.0, 25.0, details=latency),
-        Figure("processor ms of one", sum(parts.values()), 2.5, details=parts),
+        Figure(f"{title}: p95 ms", load.latency["p95"] or 0.0, target=25.0, details=latency),
+        Figure("processor ms of one", sum(cpu_ms.values()), target=2.5, details=cpu_ms),
     ]
 
 
@@ -312,21 +324,26 @@ async def _watchers(seconds: float) -> list[Figure]:
     bench = BenchOptions(clients=CLIENTS, duration_s=seconds)
     async with served_bank(topology) as bank:
         await run_bench(topology, bank.secret, bench)  # warms the bank
-        before = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-        async with reader(bank.url, 1, SOCKETS) as counts:
-            watched = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-        after = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-    unwatched = (before + after) / 2
-    frames, size, age_ms = counts
-    details = {"alone, per second": unwatched, "watched": watched, "frames": frames, "MB": size / 1e6}
+        tps_before = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
+        async with reader(bank.url, level=1, sockets=SOCKETS) as counts:
+            tps_watched = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
+        tps_after = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
+    tps_unwatched = (tps_before + tps_after) / 2
+    frames, byte_count, age_ms = counts
+    details = {
+        "alone, per second": tps_unwatched,
+        "watched": tps_watched,
+        "frames": frames,
+        "MB": byte_count / 1e6,
+    }
     return [
         Figure(
             f"{SOCKETS} watch the Cluster page, cost in %",
-            100 * (1 - watched / unwatched),
-            10.0,
+            100 * (1 - tps_watched / tps_unwatched),
+            target=10.0,
             details=details,
         ),
-        Figure("age of what they see, s", age_ms / 1e3, 1.0),
+        Figure("age of what they see, s", age_ms / 1e3, target=1.0),
     ]
 
 
@@ -345,9 +362,9 @@ ROWS: Final[dict[str, Row]] = {
 async def measure(report: Report, names: list[str], rounds: int, seconds: float | None = None) -> None:
     """Measure the rows in ``names``. ``seconds`` overrides each row's default duration."""
 
-    async def take(row: Row, turn: int) -> list[Figure]:
+    async def run_row(row: Row, round_number: int) -> list[Figure]:
         before_ms = calculation_ms()
-        figures = await row.take(row.seconds if seconds is None else seconds)
+        figures = await row.run(row.seconds if seconds is None else seconds)
         speed = {"calculation ms": (before_ms + calculation_ms()) / 2}
         return [figure._replace(details={**figure.details, **speed}) for figure in figures]
 
@@ -357,7 +374,7 @@ async def measure(report: Report, names: list[str], rounds: int, seconds: float 
 
     for name in names:
         row = ROWS[name]
-        await report.measure(Group(name, {row.words: partial(take, row)}, figures), rounds)
+        await report.measure(Group(name, {row.label: partial(run_row, row)}, figures), rounds)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

@@ -30,7 +30,8 @@ ALONE: Final = "without a reader"
 LEVELS: Final = {"a page is open": 1, "a page shows single messages": 2}
 """The level of detail that each kind of reader subscribes to."""
 START_S: Final = 20.0
-STOP_S: Final = 10.0
+"""The timeout for the reader process to connect."""
+STOP_TIMEOUT_S: Final = 10.0
 
 
 @asynccontextmanager
@@ -57,7 +58,7 @@ async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[i
         yield counts
     finally:
         process.stdin.close()
-        async with asyncio.timeout(STOP_S):
+        async with asyncio.timeout(STOP_TIMEOUT_S):
             line = await process.stdout.readline()
             await process.wait()
         counts += map(int, line.split())
@@ -68,13 +69,14 @@ async def measure(report: Report, topology: Topology, bench: BenchOptions, round
     bench.check()
     async with served_bank(topology) as bank:
 
-        async def alone(turn: int) -> dict[str, Any]:
+        async def alone(round_number: int) -> dict[str, Any]:
             return await run_bench(topology, bank.secret, bench)
 
         async def watched(level: int) -> dict[str, Any]:
             async with reader(bank.url, level) as counts:
                 result = await run_bench(topology, bank.secret, bench)
-            return {**result, "frames": counts[0], "mb": counts[1] / 1e6}
+            frames, byte_count = counts[:2]
+            return {**result, "frames": frames, "mb": byte_count / 1e6}
 
         await alone(0)  # a warm-up
         readers = {name: lambda _, level=level: watched(level) for name, level in LEVELS.items()}
@@ -82,14 +84,14 @@ async def measure(report: Report, topology: Topology, bench: BenchOptions, round
 
 
 def _figures(results: Mapping[str, Any]) -> Iterator[Figure]:
-    before = results[ALONE]["throughput_tps"]
-    yield Figure(f"{ALONE}, transfers per second", before)
+    tps_alone = results[ALONE]["throughput_tps"]
+    yield Figure(f"{ALONE}, transfers per second", tps_alone)
     for name, level in LEVELS.items():
         result = results[name]
         tps = result["throughput_tps"]
         details = {"per second": tps, "frames": result["frames"], "MB": result["mb"]}
         target = TARGET_PCT if level == 1 else None
-        yield Figure(f"{name}, cost in %", 100 * (1 - tps / before), target, details=details)
+        yield Figure(f"{name}, cost in %", 100 * (1 - tps / tps_alone), target, details=details)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

@@ -43,9 +43,9 @@ class Counts:
     def __init__(self) -> None:
         self.frames = 0
         self.bytes = 0
-        self._ages: list[float] = []
+        self._ages_ms: list[float] = []
         self._decoder = msgspec.json.Decoder(_Frame)
-        self._frame_timestamps: dict[int, float] = {}
+        self._frame_timestamps_us: dict[int, float] = {}
         """Median event timestamp by frame number; all connections receive the same frames."""
 
     def add(self, data: bytes) -> int:
@@ -57,17 +57,17 @@ class Counts:
         if not rest:
             return -1
         number = int(rest.split(b",", 1)[0])
-        if number not in self._frame_timestamps:
+        if number not in self._frame_timestamps_us:
             events = self._decoder.decode(data).events
-            self._frame_timestamps[number] = median(event.ts for event in events) if events else 0.0
-        if self._frame_timestamps[number]:
-            self._ages.append(time.time_ns() / 1e6 - self._frame_timestamps[number] / 1e3)
+            self._frame_timestamps_us[number] = median(event.ts for event in events) if events else 0.0
+        if self._frame_timestamps_us[number]:
+            self._ages_ms.append(time.time_ns() / 1e6 - self._frame_timestamps_us[number] / 1e3)
         return number
 
     @property
     def age_ms(self) -> float:
         """The 95th percentile of the age of events when they were read; 0 if there were none."""
-        ages = sorted(self._ages)
+        ages = sorted(self._ages_ms)
         return ages[int(0.95 * len(ages))] if ages else 0.0
 
 
@@ -78,7 +78,7 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
     counts = Counts()
     opening = asyncio.Semaphore(OPENING_MAX)
 
-    async def one(opened: asyncio.Event) -> None:
+    async def read_socket(opened: asyncio.Event) -> None:
         async with opening:
             socket = await connect(
                 f"ws://{site.netloc}{PATH}",
@@ -94,10 +94,10 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
             await _receive_frames(socket, counts)
 
     async with asyncio.TaskGroup() as group:
-        events = [asyncio.Event() for _ in range(sockets)]
-        readers = [group.create_task(one(event)) for event in events]
-        for event in events:
-            await event.wait()
+        opened_signals = [asyncio.Event() for _ in range(sockets)]
+        readers = [group.create_task(read_socket(signal)) for signal in opened_signals]
+        for signal in opened_signals:
+            await signal.wait()
         print("reading", flush=True)  # noqa: T201  (the parent waits for this line)
         await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
         for reader in readers:

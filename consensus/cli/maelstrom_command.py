@@ -126,8 +126,9 @@ async def _main(options: dict[str, Any], data: Path, write_page: WritePage) -> i
     files: list[Path] = []
     if recording is not None:
         files = _save_paths(options["save"])
-        await asyncio.to_thread(recording.write, files[0])
-        await asyncio.to_thread(write_page, *files)
+        recording_path, page_path = files
+        await asyncio.to_thread(recording.write, recording_path)
+        await asyncio.to_thread(write_page, recording_path, page_path)
     if options["json"]:
         print_json({"ok": result.ok, **msgspec.to_builtins(result), "files": [str(file) for file in files]})
     else:
@@ -140,7 +141,8 @@ async def _main(options: dict[str, Any], data: Path, write_page: WritePage) -> i
 
 def _show(result: Result, files: list[Path]) -> None:
     console = table_console()
-    verdict, nodes = "ok" if result.ok else "failed", f"{result.nodes} node{'s' if result.nodes > 1 else ''}"
+    verdict = "ok" if result.ok else "failed"
+    nodes = f"{result.nodes} node{'s' if result.nodes > 1 else ''}"
     console.print(f"{verdict}: {result.workload} on {nodes}", markup=False)
     for kind, counts in result.counts.items():
         summary = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
@@ -153,9 +155,10 @@ def _show(result: Result, files: list[Path]) -> None:
         console.print(f"  saved: {file}", markup=False)
     if result.failure:
         console.print(result.failure, markup=False)
-    counts = dict(result.found)
+    anomaly_counts = dict(result.found)
     for anomaly in result.anomalies:
-        count = counts.pop(anomaly.kind, 0)
+        # Only the first anomaly of each kind shows the count.
+        count = anomaly_counts.pop(anomaly.kind, 0)
         times = f" ({count:,} of this kind)" if count > 1 else ""
         console.print(f"{anomaly.kind}: {anomaly.text}{times}", markup=False)
         for line in anomaly.evidence:
@@ -174,7 +177,7 @@ def _plan(options: dict[str, Any], data: Path) -> Plan:
     Raises:
         UsageError: an option is out of range.
     """
-    nodes = _within("--node-count", options["node_count"], 1, NODES_MAX)
+    nodes = _checked_range("--node-count", options["node_count"], 1, NODES_MAX)
     if options["nemesis"] and nodes < 2:
         raise UsageError("--nemesis partition: needs at least 2 nodes")
     if options["save"] is not None and not options["save"].parent.is_dir():
@@ -183,24 +186,24 @@ def _plan(options: dict[str, Any], data: Path) -> Plan:
     if memory_gb is None:
         memory_gb = memory_limit_gb()
     conditions = Conditions(
-        _within("--latency", options["latency"], 0, 60_000),
+        _checked_range("--latency", options["latency"], 0, 60_000),
         options["latency_dist"],
-        _within("--loss", options["loss"], 0, 1),
+        _checked_range("--loss", options["loss"], 0, 1),
     )
-    interval_s = _within("--nemesis-interval", options["nemesis_interval"], 0.1, 86_400)
+    interval_s = _checked_range("--nemesis-interval", options["nemesis_interval"], 0.1, 86_400)
     return Plan(
         workload=options["workload"],
         command=_command(options),
         logs=options["logs"] or data / "logs" / "maelstrom",
         nodes=nodes,
         clients=_clients(options["concurrency"], nodes),
-        seconds=_within("--time-limit", options["time_limit"], 0.1, 86_400),
-        rate=_within("--rate", options["rate"], 0, 100_000),
+        seconds=_checked_range("--time-limit", options["time_limit"], 0.1, 86_400),
+        rate=_checked_range("--rate", options["rate"], 0, 100_000),
         conditions=conditions,
         partition_s=interval_s if options["nemesis"] else 0.0,
         topology=options["topology"],
         availability=_availability(options["availability"]),
-        memory_gb=_within("--memory", memory_gb, 0.01, 1e6),
+        memory_gb=_checked_range("--memory", memory_gb, 0.01, 1e6),
         recorded=options["save"] is not None,
     )
 
@@ -215,9 +218,9 @@ def _command(options: dict[str, Any]) -> list[str]:
     return isolated(command, Path.cwd())
 
 
-def _within(name: str, value: Any, least: float, most: float) -> Any:
-    if not least <= value <= most:
-        raise UsageError(f"{name}: must be from {least:g} to {most:g}, not {value:g}")
+def _checked_range(name: str, value: Any, minimum: float, maximum: float) -> Any:
+    if not minimum <= value <= maximum:
+        raise UsageError(f"{name}: must be from {minimum:g} to {maximum:g}, not {value:g}")
     return value
 
 
@@ -225,7 +228,8 @@ def _clients(text: str, nodes: int) -> int:
     match = _CONCURRENCY.fullmatch(text)
     if match is None:
         raise UsageError(f"--concurrency: {text} is neither a number nor a per-node count such as 2n")
-    clients: int = _within("--concurrency", int(match[1]) * (nodes if match[2] else 1), 1, CLIENTS_MAX)
+    count, per_node = int(match[1]), bool(match[2])
+    clients: int = _checked_range("--concurrency", count * nodes if per_node else count, 1, CLIENTS_MAX)
     return clients
 
 
@@ -233,7 +237,7 @@ def _availability(text: str | None) -> float | None:
     if text is None:
         return None
     try:
-        share: float = _within("--availability", 1.0 if text == "total" else float(text), 0, 1)
+        share: float = _checked_range("--availability", 1.0 if text == "total" else float(text), 0, 1)
     except ValueError:
         raise UsageError(f"--availability: {text} is neither a number nor total") from None
     return share

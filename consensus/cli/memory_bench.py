@@ -24,13 +24,15 @@ from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
 ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
-GROWTH_PCT: Final = 5.0
+GROWTH_MAX_PCT: Final = 5.0
 """Maximum memory growth during the second half of the run."""
 EVERY_S: Final = 5.0
-WORKER: Final = "consensus.node"
+"""The interval between two samples of the memory."""
+WORKER_MODULE: Final = "consensus.node"
 """The command line of every node worker contains this."""
 MB: Final = 1e6
 LOAD: Final = "bank under load"
+"""The name of the only measurement."""
 
 
 def resident(pid: int) -> dict[str, float]:
@@ -39,7 +41,7 @@ def resident(pid: int) -> dict[str, float]:
     parent = psutil.Process(pid)
     for process in (parent, *parent.children(recursive=True)):
         try:
-            name = "nodes" if WORKER in " ".join(process.cmdline()) else "site"
+            name = "nodes" if WORKER_MODULE in " ".join(process.cmdline()) else "site"
             memory_mb[name] += process.memory_info().rss / MB
         except psutil.NoSuchProcess:
             to_stderr(f"process {process.pid} is gone")
@@ -75,22 +77,27 @@ async def measured(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
 def figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     result = results[LOAD]
     samples = result["seen"]
-    half = min(samples, key=lambda sample: abs(sample["s"] - result["duration_s"] / 2))
+    midpoint = min(samples, key=lambda sample: abs(sample["s"] - result["duration_s"] / 2))
     for name in ("nodes", "site"):
         peak = max(sample[name] for sample in samples)
-        details = {"begin MB": samples[0][name], "half": half[name], "end": samples[-1][name], "most": peak}
-        growth_pct = 100 * (samples[-1][name] / half[name] - 1)
-        yield Figure(f"{name}, growth in the second half in %", growth_pct, GROWTH_PCT, details=details)
+        details = {
+            "begin MB": samples[0][name],
+            "half": midpoint[name],
+            "end": samples[-1][name],
+            "most": peak,
+        }
+        growth_pct = 100 * (samples[-1][name] / midpoint[name] - 1)
+        yield Figure(f"{name}, growth in the second half in %", growth_pct, GROWTH_MAX_PCT, details=details)
     yield Figure("transfers per second", result["throughput_tps"], details={"committed": result["committed"]})
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=options.cross)
 
-    async def take(turn: int) -> dict[str, Any]:
+    async def run_load(round_number: int) -> dict[str, Any]:
         return await measured(topology_of(3, 3, ACCOUNTS, BALANCE), bench)
 
-    await report.measure(Group("Memory", {LOAD: take}, figures), options.rounds)
+    await report.measure(Group("Memory", {LOAD: run_load}, figures), options.rounds)
 
 
 def main(argv: list[str] | None = None) -> int:

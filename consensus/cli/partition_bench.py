@@ -39,9 +39,11 @@ NETLIST_EPSILON: Final = 0.04
 """The imbalance allowed for a netlist (a circuit's hypergraph). Published best 2-way cuts use this value."""
 ACCOUNTS: Final = 9_000
 TRANSFERS: Final = 50_000
+EPSILON: Final = 0.03
+"""The imbalance allowed for the bank's workloads."""
 SEEDS: Final = 3
 ENGINE_TIMEOUT_S: Final = 600
-RSS_BYTES: Final = 1 if sys.platform == "darwin" else 1_024
+RSS_UNIT_BYTES: Final = 1 if sys.platform == "darwin" else 1_024
 """Unit of ``ru_maxrss``."""
 
 
@@ -56,12 +58,12 @@ def ranges(accounts: int, k: int) -> Ids:
     return (np.arange(accounts, dtype=np.int64) * k // accounts).astype(np.int32)
 
 
-def placement_after(current: Ids, made: Plan) -> Ids:
+def placement_after(current: Ids, new_plan: Plan) -> Ids:
     """The placement after a plan."""
-    part = current.copy()
-    for move in made.moves:
-        part[move.account] = move.target
-    return part
+    placement = current.copy()
+    for move in new_plan.moves:
+        placement[move.account] = move.target
+    return placement
 
 
 def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -> list[int] | None:
@@ -73,7 +75,7 @@ def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -
         python = sys.executable
     weights = graph.vertex_weight.copy()
     if not by_load:
-        weights[:, 1] = weights[:, 0]
+        weights[:, 1] = weights[:, 0]  # the file holds only the load (column 1), so copy the count there
     weighted = Hypergraph(
         graph.net_start, graph.pins, graph.net_weight, weights, graph.vertex_start, graph.nets
     )
@@ -87,7 +89,8 @@ def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -
                 [python, "-m", "consensus.redistribution.partitioner.mtkahypar_engine", *arguments],
                 check=True, cwd=ROOT, stdout=subprocess.DEVNULL, timeout=ENGINE_TIMEOUT_S,
             )  # fmt: skip
-            results.append(costs(graph, hmetis.read_partition(output, graph.vertices, k), k)[0])
+            km1, _ = costs(graph, hmetis.read_partition(output, graph.vertices, k), k)
+            results.append(km1)
     return results
 
 
@@ -97,7 +100,7 @@ def own_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool, start: 
     Raises:
         RuntimeError: a result exceeds the imbalance limit.
     """
-    limit = limits(graph, k, None if by_load else epsilon, epsilon if by_load else None)
+    limit = limits(graph, k, None, load_epsilon=epsilon) if by_load else limits(graph, k, epsilon)
     results = []
     for seed in range(SEEDS):
         result = partition(graph, k, limit, seed, current=start)
@@ -107,7 +110,7 @@ def own_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool, start: 
     return results
 
 
-def compared(name: str, mine: list[int], theirs: list[int] | None, target: float) -> Figure:
+def comparison_figure(name: str, mine: list[int], theirs: list[int] | None, target: float) -> Figure:
     """A figure for the mean of ``mine`` relative to the mean of Mt-KaHyPar's results, ``theirs``.
 
     If Mt-KaHyPar is not installed (``theirs`` is None), the figure is the plain mean.
@@ -122,15 +125,15 @@ def quality() -> Iterator[Figure]:
     """Compare km1 with Mt-KaHyPar's on bank workloads."""
     ratios = []
     for kind in ("planted", "planted-zipf", "lfr", "multi"):
-        graph = hypergraph(draw(Traffic(kind, ACCOUNTS, 1), TRANSFERS))
+        graph = hypergraph(draw(Traffic(kind, ACCOUNTS, seed=1), TRANSFERS))
         for k in (2, 3, 4, 8):
-            theirs = mtkahypar_km1(graph, k, 0.03, by_load=False)
-            mine = own_km1(graph, k, 0.03, by_load=False, start=ranges(ACCOUNTS, k))
-            yield compared(f"km1 {kind} k={k}", mine, theirs, 1.06)
+            theirs = mtkahypar_km1(graph, k, EPSILON, by_load=False)
+            mine = own_km1(graph, k, EPSILON, by_load=False, start=ranges(ACCOUNTS, k))
+            yield comparison_figure(f"km1 {kind} k={k}", mine, theirs, target=1.06)
             if theirs is not None:
                 ratios.append(float(np.mean(mine) / np.mean(theirs)))
     if ratios:
-        yield Figure("km1 over mtkahypar, geometric mean", float(np.exp(np.mean(np.log(ratios)))), 1.0)
+        yield Figure("km1 over mtkahypar, geometric mean", float(np.exp(np.mean(np.log(ratios)))), target=1.0)
 
 
 def netlist(path: Path, best: int | None) -> Iterator[Figure]:
@@ -140,62 +143,64 @@ def netlist(path: Path, best: int | None) -> Iterator[Figure]:
     cuts = [partition(graph, 2, limit, seed).cut for seed in range(NETLIST_RUNS)]
     yield Figure(f"{path.name} 2-way cut, best of {NETLIST_RUNS}", float(min(cuts)))
     if best:
-        yield Figure(f"{path.name} the same over the best known", min(cuts) / best, 1.04)
+        yield Figure(f"{path.name} the same over the best known", min(cuts) / best, target=1.04)
     theirs = mtkahypar_km1(graph, 2, NETLIST_EPSILON, by_load=False)
-    yield compared(f"{path.name} 2-way cut, mean", cuts, theirs, 1.05)
+    yield comparison_figure(f"{path.name} 2-way cut, mean", cuts, theirs, target=1.05)
 
 
 def hubs() -> Iterator[Figure]:
     """Compare km1 on Zipf traffic, with balanced load."""
     for k in (2, 3, 4, 8):
-        graph = hypergraph(draw(Traffic("zipf", ACCOUNTS, 1), TRANSFERS))
-        theirs = mtkahypar_km1(graph, k, 0.03, by_load=True)
-        mine = own_km1(graph, k, 0.03, by_load=True, start=ranges(ACCOUNTS, k))
-        yield compared(f"km1 hub graph k={k}, load balanced", mine, theirs, 1.02)
+        graph = hypergraph(draw(Traffic("zipf", ACCOUNTS, seed=1), TRANSFERS))
+        theirs = mtkahypar_km1(graph, k, EPSILON, by_load=True)
+        mine = own_km1(graph, k, EPSILON, by_load=True, start=ranges(ACCOUNTS, k))
+        yield comparison_figure(f"km1 hub graph k={k}, load balanced", mine, theirs, target=1.02)
 
 
 def plans() -> Iterator[Figure]:
     """Compare the predicted and observed effects of plans; check that a useless plan moves nothing."""
     current = ranges(ACCOUNTS, 3)
     for kind, target in (("planted", 7.1), ("lfr", 11.6)):
-        traffic = Traffic(kind, ACCOUNTS, 1)
+        traffic = Traffic(kind, ACCOUNTS, seed=1)
         new_plan = plan(draw(traffic, TRANSFERS), current, Options(3))
-        observed = cross_shard_pct(draw(traffic, TRANSFERS), placement_after(current, new_plan))
+        observed_pct = cross_shard_pct(draw(traffic, TRANSFERS), placement_after(current, new_plan))
         yield Figure(f"{kind} 50k: % across before", new_plan.before.cross_shard_pct)
-        yield Figure(f"{kind} 50k: % across on the next 50k", observed, target)
+        yield Figure(f"{kind} 50k: % across on the next 50k", observed_pct, target)
         yield Figure(
-            f"{kind} 50k: points from the prediction", abs(observed - new_plan.predicted.cross_shard_pct), 1.0
+            f"{kind} 50k: points from the prediction",
+            abs(observed_pct - new_plan.predicted.cross_shard_pct),
+            target=1.0,
         )
         worst = max(new_plan.predicted.load_imbalance_pct, new_plan.predicted.account_imbalance_pct)
-        yield Figure(f"{kind} 50k: worse imbalance, %", worst, 3.0)
+        yield Figure(f"{kind} 50k: worse imbalance, %", worst, target=3.0)
     for kind, count in (("uniform", TRANSFERS), ("planted", 5_000)):
-        new_plan = plan(draw(Traffic(kind, ACCOUNTS, 1), count), current, Options(3))
-        yield Figure(f"{kind} {count}: moves ({new_plan.status})", float(len(new_plan.moves)), 0)
+        new_plan = plan(draw(Traffic(kind, ACCOUNTS, seed=1), count), current, Options(3))
+        yield Figure(f"{kind} {count}: moves ({new_plan.status})", float(len(new_plan.moves)), target=0)
 
 
 def drift() -> Iterator[Figure]:
     """Measure a series of plans, first with 5 % of accounts changing community each time, then with none."""
-    traffic = Traffic("planted", ACCOUNTS, 1)
+    traffic = Traffic("planted", ACCOUNTS, seed=1)
     first = plan(draw(traffic, TRANSFERS), ranges(ACCOUNTS, 3), Options(3))
     settled = placement_after(ranges(ACCOUNTS, 3), first)
-    part, shares, excess_pct = settled, [], []
+    placement, moved_pct, excess_pct = settled, [], []
     for epoch in range(6):
         traffic.drift(0.05)
-        observed = draw(traffic, TRANSFERS)
-        flat_plan = plan(observed, part, Options(3, flat_only=True, seed=epoch))
-        full_plan = plan(observed, part, Options(3, price=0, seed=epoch))
-        after = draw(traffic, TRANSFERS)
-        full_pct = cross_shard_pct(after, placement_after(part, full_plan))
-        part = placement_after(part, flat_plan)
-        shares.append(100 * len(flat_plan.moves) / ACCOUNTS)
-        excess_pct.append(cross_shard_pct(after, part) - full_pct)
-    yield Figure("drift 5 %: % of accounts moved per epoch", float(np.mean(shares)), 3.5)
-    yield Figure("drift 5 %: points above full repartition", float(np.mean(excess_pct)), 0.8)
-    stationary, total, part = Traffic("planted", ACCOUNTS, 1), 0, settled
+        recent = draw(traffic, TRANSFERS)
+        flat_plan = plan(recent, placement, Options(3, flat_only=True, seed=epoch))
+        full_plan = plan(recent, placement, Options(3, price=0, seed=epoch))
+        upcoming = draw(traffic, TRANSFERS)
+        full_pct = cross_shard_pct(upcoming, placement_after(placement, full_plan))
+        placement = placement_after(placement, flat_plan)
+        moved_pct.append(100 * len(flat_plan.moves) / ACCOUNTS)
+        excess_pct.append(cross_shard_pct(upcoming, placement) - full_pct)
+    yield Figure("drift 5 %: % of accounts moved per epoch", float(np.mean(moved_pct)), target=3.5)
+    yield Figure("drift 5 %: points above full repartition", float(np.mean(excess_pct)), target=0.8)
+    stationary, move_count, placement = Traffic("planted", ACCOUNTS, seed=1), 0, settled
     for epoch in range(10):
-        flat_plan = plan(draw(stationary, TRANSFERS), part, Options(3, flat_only=True, seed=epoch))
-        part, total = placement_after(part, flat_plan), total + len(flat_plan.moves)
-    yield Figure("stationary, ten epochs: % of accounts moved", 100 * total / ACCOUNTS, 0.5)
+        flat_plan = plan(draw(stationary, TRANSFERS), placement, Options(3, flat_only=True, seed=epoch))
+        placement, move_count = placement_after(placement, flat_plan), move_count + len(flat_plan.moves)
+    yield Figure("stationary, ten epochs: % of accounts moved", 100 * move_count / ACCOUNTS, target=0.5)
 
 
 def times() -> Iterator[Figure]:
@@ -206,12 +211,12 @@ def times() -> Iterator[Figure]:
         (100_000, 1_000_000, 4.0),
         (1_000_000, 5_000_000, 30.0),
     ):
-        observed = draw(Traffic("planted", accounts, 1), count)
+        recent = draw(Traffic("planted", accounts, seed=1), count)
         began = time.perf_counter()
-        plan(observed, ranges(accounts, 3), Options(3))
+        plan(recent, ranges(accounts, 3), Options(3))
         yield Figure(f"plan, {accounts} accounts, {count} transfers, s", time.perf_counter() - began, target)
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * RSS_BYTES / 1e9
-    yield Figure("peak memory, GB", peak, 1.5)
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * RSS_UNIT_BYTES / 1e9
+    yield Figure("peak memory, GB", peak, target=1.5)
 
 
 PARTS: Final[dict[str, Callable[[], Iterator[Figure]]]] = {
@@ -226,15 +231,15 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     elif "netlist" in (options.only or ()):
         raise UsageError("--only netlist: name a file in hMETIS format with --hypergraph")
 
-    async def take(part: str, turn: int) -> list[Figure]:
+    async def run_part(part: str, round_number: int) -> list[Figure]:
         return list(parts[part]())
 
     def figures(results: Mapping[str, Any]) -> list[Figure]:
-        return [figure for found in results.values() for figure in found]
+        return [figure for part_figures in results.values() for figure in part_figures]
 
     for part in options.only or parts:
         try:
-            await report.measure(Group(part, {part: partial(take, part)}, figures), options.rounds)
+            await report.measure(Group(part, {part: partial(run_part, part)}, figures), options.rounds)
         except hmetis.HmetisError as error:
             raise UsageError(str(error)) from error
 

@@ -44,16 +44,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def main(options: dict[str, Any]) -> int:
     """Run the command. Exit status 0: the partition is within the allowed imbalance; 1: it is not."""
     if not 0 <= options["epsilon"] <= 10:
-        return _usage(f"--epsilon: must be 0 to 10, not {options['epsilon']:g}")
+        return _usage_error(f"--epsilon: must be 0 to 10, not {options['epsilon']:g}")
     if not 0 <= options["seed"] < 2**31:
-        return _usage(f"--seed: must be 0 to {2**31 - 1}, not {options['seed']}")
+        return _usage_error(f"--seed: must be 0 to {2**31 - 1}, not {options['seed']}")
     k = options["k"]
     if not 2 <= k <= K_MAX:
-        return _usage(f"--k: must be 2 to {K_MAX}, not {k}")
+        return _usage_error(f"--k: must be 2 to {K_MAX}, not {k}")
     try:
         graph = hmetis.read(options["file"])
         if graph.vertices < k:
-            return _usage(f"--k: {graph.vertices} vertices cannot fill {k} blocks")
+            return _usage_error(f"--k: {graph.vertices} vertices cannot fill {k} blocks")
         start = None
         if options["start"] is not None:
             start = hmetis.read_partition(options["start"], graph.vertices, k)
@@ -63,9 +63,9 @@ def main(options: dict[str, Any]) -> int:
         if options["output"] is not None:
             hmetis.write_partition(options["output"], part)
     except hmetis.HmetisError as error:
-        return _usage(str(error))
+        return _usage_error(str(error))
     except OSError as error:
-        return _usage(f"{error.filename}: {error.strerror}")
+        return _usage_error(f"{error.filename}: {error.strerror}")
     except mtkahypar_engine.EngineMissingError as error:
         sys.stderr.write(f"partition: {error}\n")
         return EXIT_FAILED
@@ -85,20 +85,21 @@ def _partition(graph: Hypergraph, options: dict[str, Any], start: Ids | None) ->
 class _Progress:
     """Prints the number of completed searches and the lowest km1 so far."""
 
-    def __init__(self, graph: Hypergraph, improves: bool) -> None:
-        self._of = sum(rounds(graph)) + improves
+    def __init__(self, graph: Hypergraph, has_initial_partition: bool) -> None:
+        # Improving the initial partition counts as one more search.
+        self._total = sum(rounds(graph)) + has_initial_partition
         self._done = 0
-        self._km1 = 0
+        self._best_km1 = 0
         self._print()
 
     def __call__(self, event: dict[str, Any]) -> None:
         if event["k"] == "hg.quality" and not event["final"]:
-            self._km1 = min(event["km1"], self._km1 if self._done else event["km1"])
+            self._best_km1 = min(event["km1"], self._best_km1) if self._done else event["km1"]
             self._done += 1
             self._print()
 
     def _print(self) -> None:
-        progress = {"done": self._done, "of": self._of, "km1": self._km1 if self._done else None}
+        progress = {"done": self._done, "of": self._total, "km1": self._best_km1 if self._done else None}
         sys.stderr.write(json.dumps({"progress": progress}) + "\n")
         sys.stderr.flush()
 
@@ -106,24 +107,26 @@ class _Progress:
 def _report(graph: Hypergraph, part: Ids, options: dict[str, Any], seconds: float) -> int:
     k = options["k"]
     km1, cut = costs(graph, part, k)
+    # Each vertex has two weights: a count of 1, and its weight from the file. Only the second is balanced.
     imbalance = imbalances(graph, part, k)[1]
-    counts, sizes = block_weights(graph, part, k).T.tolist()
+    vertex_counts, sizes = block_weights(graph, part, k).T.tolist()
     document = {
-        "cut": cut, "km1": km1, "imbalance": round(imbalance, 6), "seconds": round(seconds, 3), "sizes":
-        sizes, "k": k, "epsilon": options["epsilon"], "seed": options["seed"], "engine": options["engine"],
-        "vertices": counts,
+        "cut": cut, "km1": km1, "imbalance": round(imbalance, 6), "seconds": round(seconds, 3),
+        "sizes": sizes, "k": k, "epsilon": options["epsilon"], "seed": options["seed"],
+        "engine": options["engine"], "vertices": vertex_counts,
     }  # fmt: skip
     if options["json"]:
         print_json(document)
     else:
         for name in ("cut", "km1", "imbalance", "seconds", "sizes"):
             sys.stdout.write(f"{name:<10}{document[name]}\n")
-    if max(sizes) > limits(graph, k, None, options["epsilon"])[1]:
+    size_limit = limits(graph, k, None, options["epsilon"])[1]
+    if max(sizes) > size_limit:
         sys.stderr.write(f"partition: the imbalance {imbalance:.4f} is above {options['epsilon']:g}\n")
         return EXIT_FAILED
     return 0
 
 
-def _usage(text: str) -> int:
+def _usage_error(text: str) -> int:
     sys.stderr.write(f"partition: {text}\n")
     return EXIT_USAGE

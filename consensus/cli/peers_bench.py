@@ -28,31 +28,32 @@ BALANCE: Final = 100_000
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
-    engines = [PAXOS, *_installed()]
+    peers = _installed_peers()
+    engines = [PAXOS, *peers]
     for cross_pct in CROSS_PCTS:
         bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=cross_pct)
         bench.check()
-        measurements = {TITLES[engine]: partial(_measured, engine, bench) for engine in engines}
+        measurements = {TITLES[engine]: partial(_measure, engine, bench) for engine in engines}
         name = f"{cross_pct:g} % across clusters, {options.clients} clients"
-        await report.measure(Group(name, measurements, partial(_figures, engines[1:])), options.rounds)
+        await report.measure(Group(name, measurements, partial(_figures, peers)), options.rounds)
 
 
-def _installed() -> list[str]:
+def _installed_peers() -> list[str]:
     """The other systems that are installed here.
 
     Raises:
         UsageError: there is none.
     """
-    lacking = missing()
-    for text in lacking.values():
-        to_stderr(text)
-    installed = [name for name in ENGINES if name != PAXOS and name not in lacking]
+    install_hints = missing()
+    for hint in install_hints.values():
+        to_stderr(hint)
+    installed = [name for name in ENGINES if name != PAXOS and name not in install_hints]
     if not installed:
         raise UsageError("no other system is installed; the lines above say how to install one")
     return installed
 
 
-async def _measured(engine: str, bench: BenchOptions, round_number: int) -> dict[str, Any]:
+async def _measure(engine: str, bench: BenchOptions, round_number: int) -> dict[str, Any]:
     topology = topology_of(3, 3, ACCOUNTS, BALANCE)
     if engine == PAXOS:
         async with private_bank(topology, lambda _: None) as bank:

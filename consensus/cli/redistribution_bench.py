@@ -37,15 +37,17 @@ BEFORE_S: Final = 15.0
 """How long the load runs before the plan is made."""
 AFTER_S: Final = 12.0
 """How long throughput is measured after the moves."""
-MOVES_S: Final = 60.0
+MOVES_TIMEOUT_S: Final = 60.0
 """The timeout for the moves. The load always runs this long for them, even if they finish sooner."""
 SETTLE_S: Final = 2.0
+"""The pause between the end of the moves and the measurement after them."""
 COMPARISON_ROUNDS: Final = 3
 """Rounds of the comparison between the redistributed bank and the fresh one."""
 COMPARISON_S: Final = 5.0
 COMPARISON_WARMUP_S: Final = 5.0
 """The warm-up of each comparison round, in which clients learn the new owners of moved accounts."""
 HALF_LIFE_S: Final = 60.0
+"""Traffic of this age counts half as much in the plan."""
 LOAD: Final = "transfers among communities"
 MOVED: Final = "redistributed bank"
 FRESH: Final = "fresh bank"
@@ -88,23 +90,25 @@ async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
         await asyncio.sleep(BEFORE_S)
         for node in topology.nodes:
             await gather(traffic, node, admin.ask_one)
-        begun = time.monotonic()
+        planning_began_s = time.monotonic()
         plan, _ = await make_plan(traffic.window(time.time() * 1e3, HALF_LIFE_S), placement, {})
-        planned_s = time.monotonic() - begun
+        planned_s = time.monotonic() - planning_began_s
         to_stderr(f"planned in {planned_s:.1f} s: {plan['status']}, {len(plan['moves'])} moves")
         batches: list[MoveBatch] = []
 
         async def save(batch: MoveBatch) -> None:
-            if batch.phase:
+            if batch.phase:  # empty while the batch is in progress
                 batches.append(batch)
 
-        steps = [AccountMove(move[0], move[1], move[2]) for move in plan["moves"]]
-        mover = Mover(topology, secrets.token_hex(16), steps, admin.ask_one, save)
+        moves = [AccountMove(move[0], move[1], move[2]) for move in plan["moves"]]
+        mover = Mover(topology, secrets.token_hex(16), moves, admin.ask_one, save)
         moves_begun_s = clock.now_s()
-        async with asyncio.timeout(MOVES_S):
+        async with asyncio.timeout(MOVES_TIMEOUT_S):
             await mover.run()
-        marks = Marks(moves_begun_s, clock.now_s())
-        to_stderr(f"moved {len(mover.moved)} of {len(steps)} in {marks.over_s - marks.begun_s:.1f} s")
+        move_period = Marks(moves_begun_s, clock.now_s())
+        to_stderr(
+            f"moved {len(mover.moved)} of {len(moves)} in {move_period.over_s - move_period.begun_s:.1f} s"
+        )
         await asyncio.sleep(SETTLE_S + AFTER_S)
         for node in topology.nodes:
             await gather(traffic, node, admin.ask_one)
@@ -113,29 +117,29 @@ async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
         return {
             "plan": plan,
             "planned_s": planned_s,
-            "marks": marks,
-            "parts": batches,
+            "move_period": move_period,
+            "batches": batches,
             "given_up": len(mover.given_up),
             "observed_pct": recent_traffic.cross_shard_pct(placement.blocks),
         }
 
 
 def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figure]:
-    """The metrics of the load, and of the moves during it."""
+    """The metrics of the load and of the moves. ``moved`` is the result of :func:`redistribution`."""
     result = results[LOAD]
     bins = np.array(result["timeline"]["succeeded"], dtype=float)
-    per_s = 1_000 / result["timeline"]["bin_ms"]
-    marks: Marks = moved["marks"]
+    bins_per_s = 1_000 / result["timeline"]["bin_ms"]
+    move_period: Marks = moved["move_period"]
 
     def rate(first_s: float, last_s: float) -> float:
-        chosen = bins[int(first_s * per_s) : int(last_s * per_s)]
-        return float(chosen.mean() * per_s) if len(chosen) else 0.0
+        chosen = bins[int(first_s * bins_per_s) : int(last_s * bins_per_s)]
+        return float(chosen.mean() * bins_per_s) if len(chosen) else 0.0
 
     before = rate(1.0, BEFORE_S)
-    after = rate(marks.over_s + SETTLE_S, marks.over_s + SETTLE_S + AFTER_S)
-    seconds = range(int(marks.begun_s), max(int(marks.begun_s) + 1, int(marks.over_s)))
+    after = rate(move_period.over_s + SETTLE_S, move_period.over_s + SETTLE_S + AFTER_S)
+    seconds = range(int(move_period.begun_s), max(int(move_period.begun_s) + 1, int(move_period.over_s)))
     during = [rate(second, second + 1) for second in seconds]
-    unavailable_ms = [part.took_ms for part in moved["parts"] for _ in part.moved]
+    unavailable_ms = [batch.took_ms for batch in moved["batches"] for _ in batch.moved]
     other_failures = sum(
         count for reason, count in result["aborted"].items() if reason != "insufficient_funds"
     ) + sum(result["refused"].values())
@@ -143,40 +147,57 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
     predicted = plan["predicted"]["cross_shard_pct"]
     shares = {"% before": plan["before"]["cross_shard_pct"], "% predicted": predicted, "% observed": observed}
     rates = {"per second before": before, "after": after}
-    yield Figure("throughput after, over before", after / before, 1.5, least=True, details=rates)
-    yield Figure("mean during the moves, over before", float(np.mean(during)) / before, 0.85, least=True)
-    yield Figure("worst second of the moves, over before", min(during) / before, 0.65, least=True)
+    yield Figure("throughput after, over before", after / before, target=1.5, least=True, details=rates)
     yield Figure(
-        "share across clusters, points from the prediction", abs(observed - predicted), 1.0, details=shares
+        "mean during the moves, over before", float(np.mean(during)) / before, target=0.85, least=True
+    )
+    yield Figure("worst second of the moves, over before", min(during) / before, target=0.65, least=True)
+    yield Figure(
+        "share across clusters, points from the prediction",
+        abs(observed - predicted),
+        target=1.0,
+        details=shares,
     )
     p99_ms = float(np.percentile(unavailable_ms, 99)) if unavailable_ms else 0.0
     yield Figure(
-        "unavailability of an account, p99 ms", p99_ms, 60.0, details={"accounts moved": len(unavailable_ms)}
+        "unavailability of an account, p99 ms",
+        p99_ms,
+        target=60.0,
+        details={"accounts moved": len(unavailable_ms)},
     )
-    yield Figure("unavailability of an account, greatest ms", max(unavailable_ms, default=0.0), 400.0)
+    yield Figure("unavailability of an account, greatest ms", max(unavailable_ms, default=0.0), target=400.0)
     yield Figure(
-        "outcomes besides committed and insufficient_funds", float(other_failures + result["unknown"]), 0.0
+        "outcomes besides committed and insufficient_funds",
+        float(other_failures + result["unknown"]),
+        target=0.0,
     )
-    yield Figure("accounts that could not be moved", float(moved["given_up"]), 0.0)
+    yield Figure("accounts that could not be moved", float(moved["given_up"]), target=0.0)
     yield Figure("planning in s", moved["planned_s"])
 
 
-async def beside_fresh(report: Report, moved: LocalBank, communities: BenchOptions, pct: float) -> None:
-    """Compare the redistributed bank with a new one that has ``pct`` of its transfers across clusters."""
-    topology = _topology(moved.topology.accounts)
-    uniform = msgspec.structs.replace(communities, population="anybody", cross_pct=pct)
+async def compare_with_fresh(
+    report: Report, redistributed: LocalBank, communities: BenchOptions, cross_pct: float
+) -> None:
+    """Compare the redistributed bank with a new one whose cross-cluster share is ``cross_pct``."""
+    topology = _topology(redistributed.topology.accounts)
+    uniform = msgspec.structs.replace(communities, population="anybody", cross_pct=cross_pct)
 
-    async def take(bank: LocalBank, load: BenchOptions, turn: int) -> dict[str, Any]:
+    async def run_load(bank: LocalBank, load: BenchOptions, round_number: int) -> dict[str, Any]:
         return await run_bench(bank.topology, bank.secret, load)
 
-    def compared(results: Mapping[str, Any]) -> Iterator[Figure]:
+    def comparison_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
         after, fresh = (results[name]["throughput_tps"] for name in (MOVED, FRESH))
         rates = {"per second": after, "fresh": fresh}
-        yield Figure("throughput over a fresh bank's", after / fresh, 0.9, least=True, details=rates)
+        yield Figure("throughput over a fresh bank's", after / fresh, target=0.9, least=True, details=rates)
 
     async with private_bank(topology) as bank:
-        measurements = {MOVED: partial(take, moved, communities), FRESH: partial(take, bank, uniform)}
-        await report.measure(Group("After the redistribution", measurements, compared), COMPARISON_ROUNDS)
+        measurements = {
+            MOVED: partial(run_load, redistributed, communities),
+            FRESH: partial(run_load, bank, uniform),
+        }
+        await report.measure(
+            Group("After the redistribution", measurements, comparison_figures), COMPARISON_ROUNDS
+        )
 
 
 def _topology(accounts: int) -> Topology:
@@ -186,25 +207,28 @@ def _topology(accounts: int) -> Topology:
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     await compile_first(to_stderr)
     for _ in range(options.rounds):
-        await _once(report, options)
+        await _run_round(report, options)
 
 
-async def _once(report: Report, options: argparse.Namespace) -> None:
+async def _run_round(report: Report, options: argparse.Namespace) -> None:
     topology = _topology(options.accounts)
-    span_s = BEFORE_S + MOVES_S + SETTLE_S + AFTER_S + options.plan_s
+    span_s = BEFORE_S + MOVES_TIMEOUT_S + SETTLE_S + AFTER_S + options.plan_s
     load = BenchOptions(clients=CLIENTS, duration_s=span_s, population="communities", seed=options.seed)
-    moved: dict[str, Any] = {}
+    outcome: dict[str, Any] = {}
     async with private_bank(topology) as bank:
 
-        async def take(round_number: int) -> dict[str, Any]:
+        async def load_and_redistribute(round_number: int) -> dict[str, Any]:
             clock = _Clock()
             running = asyncio.create_task(run_bench(topology, bank.secret, load, clock.on_progress))
-            moved.update(await redistribution(bank, clock))
+            outcome.update(await redistribution(bank, clock))
             return await running
 
-        await report.measure(Group("During the redistribution", {LOAD: take}, partial(figures, moved)), 1)
+        await report.measure(
+            Group("During the redistribution", {LOAD: load_and_redistribute}, partial(figures, outcome)),
+            rounds=1,
+        )
         comparison_load = msgspec.structs.replace(load, duration_s=COMPARISON_S, warmup_s=COMPARISON_WARMUP_S)
-        await beside_fresh(report, bank, comparison_load, moved["observed_pct"])
+        await compare_with_fresh(report, bank, comparison_load, outcome["observed_pct"])
 
 
 def main(argv: list[str] | None = None) -> int:

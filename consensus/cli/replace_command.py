@@ -75,6 +75,6 @@ def replaced(topology: Topology, node: NodeId, host: str = "", port: int = 0) ->
         )
         for cluster in topology.clusters
     )
-    changed = msgspec.structs.replace(topology, clusters=clusters)
-    topology_file.validate(changed)
-    return changed
+    new_topology = msgspec.structs.replace(topology, clusters=clusters)
+    topology_file.validate(new_topology)
+    return new_topology

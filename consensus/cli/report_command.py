@@ -61,12 +61,13 @@ async def _main(options: dict[str, Any]) -> int:
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     began = time.monotonic()
-    listener = (Documents if options["progress"] else Lines)(len(cases))
-    filled = await fill(cases, sets, listener, options["accounts"])
+    listener_class = Documents if options["progress"] else TextProgress
+    listener = listener_class(len(cases))
+    results = await fill(cases, sets, listener, options["accounts"])
     document: dict[str, Any] = {
         "file": path.name,
-        "cases": msgspec.to_builtins(filled, str_keys=True),
-        "passed": sum(case_result.ok for case_result in filled),
+        "cases": msgspec.to_builtins(results, str_keys=True),
+        "passed": sum(case_result.ok for case_result in results),
         "seconds": round(time.monotonic() - began, 1),
         "commit": machine.commit(),
         "machine": machine.facts(),
@@ -77,8 +78,8 @@ async def _main(options: dict[str, Any]) -> int:
     if options["json"]:
         print_json(document)
     else:
-        _show(filled)
-    return 0 if document["passed"] == len(filled) else EXIT_FAILED
+        _show(results)
+    return 0 if document["passed"] == len(results) else EXIT_FAILED
 
 
 def _show(filled: list[Filled]) -> None:
@@ -117,7 +118,7 @@ def _chosen_cases(text: str) -> list[Case]:
     return [case for case in CASES if case.number in numbers]
 
 
-class Lines:
+class TextProgress:
     """Prints the progress as text on stderr."""
 
     def __init__(self, count: int) -> None:

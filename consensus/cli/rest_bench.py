@@ -28,8 +28,8 @@ from consensus.protocol.topology import Topology
 from consensus.redistribution.plans import compile_first
 from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
-SINGLES: Final = "/api/transactions/"
-BATCHES: Final = "/api/transactions/batch/"
+SINGLE_PATH: Final = "/api/transactions/"
+BATCH_PATH: Final = "/api/transactions/batch/"
 RATE: Final = 300.0
 """Single transfers per second in the open loop."""
 COMMITTED_SHARE_MIN: Final = 0.99
@@ -38,7 +38,8 @@ COMMITTED_SHARE_MIN: Final = 0.99
 It is below 1 because waiting for the last replies lengthens the measured time.
 """
 P95_MS: Final = 60.0
-BATCH_TPS: Final = 5_000.0
+"""The target for the 95th percentile of the latency in the open loop."""
+BATCH_TPS_MIN: Final = 5_000.0
 CONNECTIONS: Final = 64
 """Maximum number of requests in flight in the open loop."""
 WARMUP_S: Final = 2.0
@@ -62,7 +63,7 @@ class Transfers:
 
     def __init__(self, topology: Topology, seed: int) -> None:
         self._rng = random.Random(seed)
-        self._ranges = [(c.first_account, c.last_account) for c in topology.clusters]
+        self._ranges = [(cluster.first_account, cluster.last_account) for cluster in topology.clusters]
 
     def next(self) -> dict[str, int]:
         rng = self._rng
@@ -81,24 +82,24 @@ class Transfers:
 
 async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: float) -> Measured:
     """Send single transfers evenly, ``rate`` per second; latency is measured from the scheduled time."""
-    due = arrivals(rate, CONSTANT, "rest")
+    schedule = arrivals(rate, CONSTANT, "rest")
     warmup_s = min(WARMUP_S, duration_s)
     latencies, failed, committed = Latencies(), 0, 0
     start_s = time.monotonic() + 0.1
 
-    async def one(connection: Connection) -> None:
+    async def send_requests(connection: Connection) -> None:
         nonlocal failed, committed
-        while (at_s := next(due).at_s) < warmup_s + duration_s:
+        while (at_s := next(schedule).at_s) < warmup_s + duration_s:
             await asyncio.sleep(max(0.0, start_s + at_s - time.monotonic()))
-            status, answer = await connection.post(SINGLES, msgspec.json.encode(transfers.next()))
+            status, answer = await connection.post(SINGLE_PATH, msgspec.json.encode(transfers.next()))
             if at_s >= warmup_s:
                 latencies.add((time.monotonic() - start_s - at_s) * 1e3)
                 failed += status != OK
                 committed += b'"outcome":"committed"' in answer
 
-    began_s = start_s + warmup_s
-    await _on_connections(site, CONNECTIONS, one)
-    seconds = max(duration_s, time.monotonic() - began_s)
+    measuring_from_s = start_s + warmup_s
+    await _on_connections(site, CONNECTIONS, send_requests)
+    seconds = max(duration_s, time.monotonic() - measuring_from_s)
     return Measured(committed / seconds, latencies.report(), failed)
 
 
@@ -107,23 +108,23 @@ async def closed_loop(
 ) -> Measured:
     """Keep ``clients`` requests of ``batch`` transfers in flight; ``batch`` 1 sends single transfers."""
     latencies, failed, committed = Latencies(), 0, 0
-    begin_s = time.monotonic() + min(WARMUP_S, duration_s)
-    end_s = begin_s + duration_s
+    measuring_from_s = time.monotonic() + min(WARMUP_S, duration_s)
+    measuring_until_s = measuring_from_s + duration_s
 
-    async def one(connection: Connection) -> None:
+    async def send_requests(connection: Connection) -> None:
         nonlocal failed, committed
-        path = SINGLES if batch == 1 else BATCHES
-        while time.monotonic() < end_s:
+        path = SINGLE_PATH if batch == 1 else BATCH_PATH
+        while time.monotonic() < measuring_until_s:
             body: Any = transfers.next() if batch == 1 else [transfers.next() for _ in range(batch)]
-            begun_s = time.monotonic()
+            sent_s = time.monotonic()
             status, answer = await connection.post(path, msgspec.json.encode(body))
             now_s = time.monotonic()
-            if begin_s <= now_s < end_s:
-                latencies.add((now_s - begun_s) * 1e3)
+            if measuring_from_s <= now_s < measuring_until_s:
+                latencies.add((now_s - sent_s) * 1e3)
                 failed += status != OK
                 committed += answer.count(b'"outcome":"committed"')
 
-    await _on_connections(site, clients, one)
+    await _on_connections(site, clients, send_requests)
     return Measured(committed / duration_s, latencies.report(), failed)
 
 
@@ -146,20 +147,20 @@ async def measure(report: Report, topology: Topology, rounds: int, duration_s: f
     async with served_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
         site = Site.at(bank.url)
 
-        async def take(clients: int, batch: int, turn: int) -> Measured:
+        async def run_closed(clients: int, batch: int, round_number: int) -> Measured:
             return await closed_loop(site, transfers, clients, batch, duration_s)
 
-        async def paced(turn: int) -> Measured:
+        async def run_open(round_number: int) -> Measured:
             return await open_loop(site, transfers, RATE, duration_s)
 
-        async def audited(turn: int) -> dict[str, Any]:
+        async def run_audit(round_number: int) -> dict[str, Any]:
             return await audit(admin)
 
         await report.measure(
-            Group("Single transfers at a rate", {"open loop": paced}, _paced_figures), rounds
+            Group("Single transfers at a rate", {"open loop": run_open}, _open_loop_figures), rounds
         )
-        loops = {_load_label(clients, batch): partial(take, clients, batch) for clients, batch in LOADS}
-        group = Group("Requests one after the other", {**loops, "audit": audited}, _closed_figures)
+        loops = {_load_label(clients, batch): partial(run_closed, clients, batch) for clients, batch in LOADS}
+        group = Group("Requests one after the other", {**loops, "audit": run_audit}, _closed_loop_figures)
         await report.measure(group, rounds)
 
 
@@ -172,7 +173,7 @@ def _details(load: Measured) -> dict[str, float]:
     return {**latency, "failed": load.failed}
 
 
-def _paced_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
+def _open_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     load = results["open loop"]
     details = {"per second": load.tps, **_details(load)}
     share = load.tps / RATE
@@ -182,12 +183,12 @@ def _paced_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     yield Figure(f"p95 at {RATE:g} a second, ms", load.latency["p95"], P95_MS)
 
 
-def _closed_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
+def _closed_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     for clients, batch in LOADS:
         load = results[_load_label(clients, batch)]
         yield Figure(f"{_load_label(clients, batch)}, per second", load.tps, details=_details(load))
     best = max(results[_load_label(clients, batch)].tps for clients, batch in LOADS if batch > 1)
-    yield Figure("best of the batches, per second", best, BATCH_TPS, least=True)
+    yield Figure("best of the batches, per second", best, BATCH_TPS_MIN, least=True)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

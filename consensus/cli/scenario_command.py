@@ -112,7 +112,9 @@ def _read_scenario_file(path: Path, known: list[str]) -> Scenario:
 def _guide(options: dict[str, Any]) -> Guide | None:
     if not options["steps"]:
         return None
-    lines = Lines(None if math.isinf(options["steps"]) else options["steps"], options["pause"])
+    # The value of --steps is the timeout for each line of input; it is infinite if the option has no value.
+    timeout_s = None if math.isinf(options["steps"]) else options["steps"]
+    lines = Lines(timeout_s, options["pause"])
     return ProgressGuide(lines) if options["progress"] else TerminalGuide(lines)
 
 
@@ -121,8 +123,8 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
         if options["progress"]:
             to_stderr(json.dumps({"step": msgspec.to_builtins(done)}))
         elif not options["json"]:
-            mark = " " if done.ok else "!"
-            to_stderr(f"{mark} {done.caption}\n    {done.told}")
+            prefix = " " if done.ok else "!"
+            to_stderr(f"{prefix} {done.caption}\n    {done.told}")
             if done.why:
                 to_stderr(f"    {done.why}")
 
@@ -173,16 +175,16 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
         path = Path(options["trace"])
         async with BankRecording(bank.topology, bank.secret, path, f"scenario-{name}") as recording:
 
-            def mark_begin(step: Step, at_us: int) -> None:
+            def record_begin(step: Step, at_us: int) -> None:
                 recording.add_event("mark", n=0, text=step.caption)
                 on_begin(step, at_us)
 
-            def mark_done(done: Done) -> None:
+            def record_done(done: Done) -> None:
                 recording.add_event("mark", n=0, text=f"{RESULT}{done.told}")
                 on_done(done)
 
             return await play(
-                name, scenario, target, mark_done, mark_begin, options["pause"], guide, on_progress
+                name, scenario, target, record_done, record_begin, options["pause"], guide, on_progress
             )
 
 
@@ -205,7 +207,14 @@ async def _run_via_site(name: str, options: dict[str, Any]) -> Report:
 def _list(as_json: bool) -> None:
     known = scenarios()
     if as_json:
-        print_json({"scenarios": [{"name": n, "title": s.title, "about": s.about} for n, s in known.items()]})
+        print_json(
+            {
+                "scenarios": [
+                    {"name": scenario_name, "title": entry.title, "about": entry.about}
+                    for scenario_name, entry in known.items()
+                ]
+            }
+        )
         return
     console = table_console()
     for name, scenario in known.items():

@@ -47,32 +47,32 @@ class Lines:
             await asyncio.sleep(self._pause_s)
             return ""
         loop = asyncio.get_running_loop()
-        read: asyncio.Future[bytes | None] = loop.create_future()
+        line_future: asyncio.Future[bytes | None] = loop.create_future()
         # A daemon thread, so that a blocked read does not keep the process from exiting.
-        threading.Thread(target=self._read, args=(loop, read), daemon=True).start()
+        threading.Thread(target=self._read, args=(loop, line_future), daemon=True).start()
         try:
-            line = await asyncio.wait_for(read, self._timeout_s)
+            line = await asyncio.wait_for(line_future, self._timeout_s)
         except TimeoutError:
             line = None
         self._input_ended = line is None
         return (line or b"").decode("utf-8", "replace").strip()
 
-    def _read(self, loop: asyncio.AbstractEventLoop, read: asyncio.Future[bytes | None]) -> None:
-        chunk = b"-"
+    def _read(self, loop: asyncio.AbstractEventLoop, line_future: asyncio.Future[bytes | None]) -> None:
+        chunk = b"-"  # any non-empty value; an empty chunk means end of input
         while chunk and b"\n" not in self._buffer and len(self._buffer) < LINE_BYTES_MAX:
             try:
                 chunk = os.read(self._source, CHUNK_BYTES)
             except OSError:
                 chunk = b""
             self._buffer += chunk
-        line, end, self._buffer = self._buffer.partition(b"\n")
+        line, newline, self._buffer = self._buffer.partition(b"\n")
         with contextlib.suppress(RuntimeError):  # the event loop has already been closed
-            loop.call_soon_threadsafe(_resolve, read, line if end or line else None)
+            loop.call_soon_threadsafe(_resolve, line_future, line if newline or line else None)
 
 
-def _resolve(read: asyncio.Future[bytes | None], line: bytes | None) -> None:
-    if not read.done():
-        read.set_result(line)
+def _resolve(line_future: asyncio.Future[bytes | None], line: bytes | None) -> None:
+    if not line_future.done():
+        line_future.set_result(line)
 
 
 class ProgressGuide:

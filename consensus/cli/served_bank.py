@@ -85,14 +85,14 @@ async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIter
 
 async def _wait_until_ready(child: Child, folder: DataFolder) -> str:
     """Wait until each cluster has a leader with a majority; returns the URL."""
-    # No timeout is needed: runbank exits if it fails to start.
+    # The wait for the URL file needs no timeout: runbank exits if it fails to start.
     while child.running and not folder.url_path.exists():  # noqa: ASYNC110  (a file sends no event)
         await asyncio.sleep(_POLL_S)
     try:
         url = folder.url_path.read_text(encoding="ascii").strip() if child.running else ""
         async with asyncio.timeout(START_TIMEOUT_S):
             while child.running:
-                if await asyncio.to_thread(_ready, url):
+                if await asyncio.to_thread(_is_ready, url):
                     return url
                 await asyncio.sleep(_POLL_S)
     except TimeoutError as error:
@@ -100,7 +100,7 @@ async def _wait_until_ready(child: Child, folder: DataFolder) -> str:
     raise StartError(f"runbank {child.describe_end()}:\n{child.tail()}")
 
 
-def _ready(url: str) -> bool:
+def _is_ready(url: str) -> bool:
     site = urlsplit(url)
     try:
         with urlopen(f"{site.scheme}://{site.netloc}{READY_PATH}", timeout=_REQUEST_TIMEOUT_S) as answer:

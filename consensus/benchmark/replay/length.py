@@ -29,10 +29,10 @@ def proposal(seconds: float) -> str:
 
 def lasting(seconds: float) -> str:
     """Format a duration in the largest unit that gives a value of at least 1."""
-    for unit, size in UNITS:
+    for unit, unit_s in UNITS:
         # Rounded first, so that 59.9 min is shown as 1 h.
-        if round(seconds / size, 1) >= 1 or unit == "s":
-            value = seconds / size
+        if round(seconds / unit_s, 1) >= 1 or unit == "s":
+            value = seconds / unit_s
             number = f"{value:,.0f}" if value >= 10 else f"{round(value, 1):g}"
             return f"{number} {'day' if unit == 'days' and number == '1' else unit}"
     raise AssertionError("seconds are the last unit")

@@ -17,21 +17,23 @@ from consensus.benchmark.replay.rows import DIVIDER, RowError, shown
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
 """Cell values, in lower case, that mean "no account"."""
-_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
+_SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
 """The errors that spreadsheets show for a value that they cannot compute."""
-_WHOLE: Final = re.compile(r"(\d+)\.0+")
+_ZERO_FRACTION: Final = re.compile(r"(\d+)\.0+")
 _SCIENTIFIC: Final = re.compile(r"(\d)(?:[.,](\d+))?[eE]\+(\d\d)")
 TRUNCATED_FROM_POWER: Final = 11
 """Spreadsheets drop the last digits of numbers that are at least 10 to this power."""
 NO_ACCOUNT: Final = np.uint64(0)
 """The key of a cell without the name of an account."""
-_LOWER: Final = np.uint64(0x2020202020202020)
+_LOWER_CASE_BITS: Final = np.uint64(0x2020202020202020)
 """OR-ing these bits converts letters to lower case; digits and punctuation already have them set."""
-_MISSING: Final = np.array([packed(word) for word in MISSING if word.isascii()], np.uint64) | _LOWER
-_LONGEST: Final = max(map(len, MISSING))
+_MISSING_PACKED: Final = (
+    np.array([packed(word) for word in MISSING if word.isascii()], np.uint64) | _LOWER_CASE_BITS
+)
+_MISSING_CHARS_MAX: Final = max(map(len, MISSING))
 
 
-class Named(NamedTuple):
+class ParsedNames(NamedTuple):
     """The accounts in some cells.
 
     Attributes:
@@ -47,44 +49,47 @@ class Names:
     """Parses the names of one file."""
 
     def __init__(self) -> None:
-        self._numeric = True
+        self._all_numeric = True
         self._spellings: dict[str, tuple[int, int]] = {}
         """Caches an account's key and number for each unusual spelling of its name."""
 
-    def read(self, block: Block, cells: Cells) -> Named:
+    def read(self, block: Block, cells: Cells) -> ParsedNames:
         """Parse the names in ``cells``.
 
         Raises:
             RowError: a spreadsheet has shortened a name.
         """
         keys = block.keys(cells)
+        # A real name must not hash to the reserved key.
         keys[keys == NO_ACCOUNT] = 1
-        short = np.flatnonzero(cells.lengths <= _LONGEST)
-        keys[short[np.isin(block.heads(cells.of(short)) | _LOWER, _MISSING)]] = NO_ACCOUNT
+        short = np.flatnonzero(cells.lengths <= _MISSING_CHARS_MAX)
+        lower_case = block.heads(cells.of(short)) | _LOWER_CASE_BITS
+        keys[short[np.isin(lower_case, _MISSING_PACKED)]] = NO_ACCOUNT
         numbers = self._numbers(block, cells)
         unusual = np.flatnonzero(block.unusual(cells) & (keys != NO_ACCOUNT))
         if len(unusual):
-            parsed, inverse = block.distinct(cells.of(unusual), self._parsed)
+            parsed, inverse = block.distinct(cells.of(unusual), self._key_and_number)
             keys[unusual] = np.array([key for key, _ in parsed], np.uint64)[inverse]
             numbers[unusual] = np.array([number for _, number in parsed])[inverse]
         # If any name is not a number, all accounts will be renumbered, so stop parsing names as numbers.
-        self._numeric = self._numeric and bool(((numbers >= 0) | (keys == NO_ACCOUNT)).all())
-        return Named(keys, numbers)
+        self._all_numeric = self._all_numeric and bool(((numbers >= 0) | (keys == NO_ACCOUNT)).all())
+        return ParsedNames(keys, numbers)
 
     def _numbers(self, block: Block, cells: Cells) -> Places:
-        if not self._numeric:
+        if not self._all_numeric:
             return np.full(len(cells.starts), -1)
-        numbers, good = block.whole(cells)
+        numbers, is_integer = block.whole(cells)
         # 007 and 7 are different accounts.
-        padded = (block.heads(cells) & np.uint64(0xFF) == ord("0")) & (cells.lengths > 1)
-        return np.where(good & ~padded, numbers, -1)
+        has_leading_zero = (block.heads(cells) & np.uint64(0xFF) == ord("0")) & (cells.lengths > 1)
+        return np.where(is_integer & ~has_leading_zero, numbers, -1)
 
-    def _parsed(self, text: str) -> tuple[int, int]:
+    def _key_and_number(self, text: str) -> tuple[int, int]:
         parsed = self._spellings.get(text)
         if parsed is None:
             name = canonical(text)
             is_number = name.isdecimal() and name[0] != "0" and len(name) < 18
-            parsed = _key(name) if name else int(NO_ACCOUNT), int(name) if is_number else -1
+            key = _key(name) if name else int(NO_ACCOUNT)
+            parsed = (key, int(name) if is_number else -1)
             self._spellings[text] = parsed
         return parsed
 
@@ -103,11 +108,11 @@ def canonical(cell: str) -> str:
     name = cell.strip()
     if not name.isascii():
         name = unicodedata.normalize("NFKC", name)
-    if name.casefold() in MISSING or (name[0] == "#" and _ERROR.fullmatch(name)):
+    if name.casefold() in MISSING or (name[0] == "#" and _SPREADSHEET_ERROR.fullmatch(name)):
         return ""
     if name.isalnum():
         return name
-    if whole := _WHOLE.fullmatch(name):
+    if whole := _ZERO_FRACTION.fullmatch(name):
         return whole[1]
     if scientific := _SCIENTIFIC.fullmatch(name):
         first, rest, power = scientific[1], scientific[2] or "", int(scientific[3])

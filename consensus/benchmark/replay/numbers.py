@@ -14,6 +14,7 @@ POINT: Final = "point"
 COMMA: Final = "comma"
 MARKS: Final = {POINT: ".", COMMA: ","}
 POWER_MAX: Final = 60
+"""The largest exponent, positive or negative, that is accepted in scientific notation."""
 DIGITS_MAX: Final = 17
 """The number of significant digits that are kept. The bank's largest amount has 16."""
 CHARS_MAX: Final = 80
@@ -21,14 +22,15 @@ CHARS_MAX: Final = 80
 _NUMBER: Final = re.compile(r"([+-]?)([\d.,]*\d[\d.,]*)(?:[eE]([+-]?\d{1,4}))?")
 _HEXADECIMAL: Final = re.compile(r"0x[0-9a-fA-F]{1,64}")
 """Ethereum nodes write amounts in this form."""
-_CODE: Final = re.compile(r"^[A-Z]{3}(?=[\s\d.+-])|(?<=[\s\d.])[A-Z]{3}$")
+_CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}(?=[\s\d.+-])|(?<=[\s\d.])[A-Z]{3}$")
 """A currency code before or after a number."""
 _GROUPED: Final = {
     ".": re.compile(r"(-?\d{1,3}(?:,\d{3})+)(?:\.(\d+))?"),
     ",": re.compile(r"(-?\d{1,3}(?:\.\d{3})+)(?:,(\d+))?"),
 }
 """Patterns for numbers with thousands separators, keyed by decimal mark."""
-_GROUP: Final = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
+_SPACE_OR_APOSTROPHE: Final = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
+"""A thousands separator as in 1 234 or 1'234."""
 _NOISE: Final = re.compile(r"(\d*?)(?:0{6,}|9{6,})\d{1,2}")
 """A fraction with the rounding error of floating-point sums: 12.300000000000001."""
 NOISE_DIGITS: Final = (15, 18)
@@ -51,7 +53,7 @@ class Numbers:
             if self.mark:
                 return
             try:
-                self.value(cell)
+                self.value(cell)  # sets self.mark if the cell reveals it
             except RowError:
                 continue
 
@@ -88,47 +90,48 @@ class Numbers:
         if match is None:
             return None
         sign, digits, power = match.groups()
-        mark = self._mark(digits, cell, scientific=power is not None)
+        mark = self._decimal_mark(digits, cell, scientific=power is not None)
         whole, _, fraction = digits.rpartition(mark) if mark and mark in digits else (digits, "", "")
-        group = "," if "," in whole else "."
-        if group in whole and not re.fullmatch(rf"\d{{1,3}}(?:\{group}\d{{3}})+", whole):
+        separator = "," if "," in whole else "."
+        if separator in whole and not re.fullmatch(rf"\d{{1,3}}(?:\{separator}\d{{3}})+", whole):
             return None
         if abs(int(power or 0)) > POWER_MAX or (fraction and not fraction.isdecimal()):
             return None
-        whole = whole.replace(group, "") or "0"
+        whole = whole.replace(separator, "") or "0"
         number = Decimal(f"{sign}{whole}.{fraction}E{power or 0}")
         noise = _NOISE.fullmatch(fraction)
-        if noise and NOISE_DIGITS[0] <= len((whole + fraction).lstrip("0")) <= NOISE_DIGITS[1] and not power:
+        digits_min, digits_max = NOISE_DIGITS
+        if noise and digits_min <= len((whole + fraction).lstrip("0")) <= digits_max and not power:
             return round(number, len(noise[1]))
         return number
 
-    def _mark(self, digits: str, cell: str, *, scientific: bool) -> str:
+    def _decimal_mark(self, digits: str, cell: str, *, scientific: bool) -> str:
         """The decimal mark of one number; empty if it has none."""
         marks = [letter for letter in digits if not letter.isdecimal()]
         if not marks:
             return ""
         if len(marks) > 1 and len(set(marks)) == 1:
             return ""  # 1.234.567: a mark that occurs twice is a thousands separator
-        last = marks[-1]
-        before, _, after = digits.rpartition(last)
-        grouped = len(marks) == 1 and len(after) == 3 and 1 <= len(before) <= 3 and before[0] != "0"
-        if scientific or not grouped:
-            self.mark = self.mark or last
-            return last
+        last_mark = marks[-1]
+        before, _, after = digits.rpartition(last_mark)
+        may_be_thousands = len(marks) == 1 and len(after) == 3 and 1 <= len(before) <= 3 and before[0] != "0"
+        if scientific or not may_be_thousands:
+            self.mark = self.mark or last_mark
+            return last_mark
         if not self.mark:
             raise RowError(
                 f"{shown(cell)} may be {before}{after} or {before} and a fraction; "
                 f"say which with --decimal {COMMA} or --decimal {POINT}",
                 stops=True,
             )
-        return last if last == self.mark else ""
+        return last_mark if last_mark == self.mark else ""
 
 
 def _plain(cell: str) -> str:
     """Strip the currency and the spaces between digit groups; write a negative sign as a leading minus."""
     text = unicodedata.normalize("NFKC", cell).replace("−", "-").strip()
-    text = "".join(letter for letter in text if unicodedata.category(letter) != "Sc")
-    text = _GROUP.sub("", _CODE.sub("", text.strip()).strip())
+    text = "".join(letter for letter in text if unicodedata.category(letter) != "Sc")  # currency symbols
+    text = _SPACE_OR_APOSTROPHE.sub("", _CURRENCY_CODE.sub("", text.strip()).strip())
     if text.startswith("(") and text.endswith(")"):
         return f"-{text[1:-1].strip()}"
     if text.endswith("-"):

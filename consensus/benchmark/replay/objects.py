@@ -12,7 +12,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.rows import DIVIDER
 
 
-def is_objects(lines: Sequence[str]) -> bool:
+def is_json_lines(lines: Sequence[str]) -> bool:
     """Whether a file that begins with these lines has JSON objects.
 
     Raises:
@@ -36,8 +36,8 @@ class ObjectRows:
     def __init__(self, lines: Sequence[str], file: Iterable[str]) -> None:
         self._rows = self._read(itertools.chain(lines, file))
 
-    def readline(self, most: int = -1) -> str:
-        """The next row; empty at the end."""
+    def readline(self, size: int = -1) -> str:
+        """The next row; empty at the end. ``size`` is ignored."""
         return next(self._rows, "")
 
     def read(self, size: int) -> str:
@@ -53,20 +53,20 @@ class ObjectRows:
 
     def _read(self, lines: Iterable[str]) -> Iterator[str]:
         decode = msgspec.json.Decoder(dict[str, Any]).decode
-        names: list[str] = []
-        for number, line in enumerate(lines, 1):
+        keys: list[str] = []
+        for line_number, line in enumerate(lines, 1):
             if not line.strip():
-                if names:
+                if keys:
                     yield "\n"  # keeps the line numbers right
                 continue
             try:
                 record = decode(line)
             except (msgspec.DecodeError, UnicodeEncodeError) as error:
-                raise LoadError(f"replay: line {number} is not a JSON object: {error}") from error
-            if not names:
-                names = list(record)
-                yield _row(names)
-            yield _row([record.get(name) for name in names])
+                raise LoadError(f"replay: line {line_number} is not a JSON object: {error}") from error
+            if not keys:
+                keys = list(record)
+                yield _row(keys)
+            yield _row([record.get(key) for key in keys])
 
 
 def _row(cells: Iterable[Any]) -> str:

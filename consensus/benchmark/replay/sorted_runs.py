@@ -45,24 +45,28 @@ class SortedRuns:
         Transfers with the same time are always in the same chunk.
         """
         sampled_times = np.sort(np.concatenate(self._sampled_times))
+        # The times at which one chunk ends and the next begins.
         bounds = np.unique(sampled_times[:: max(1, size // SAMPLE_EVERY)])[1:]
         starts = [0] * len(self._sizes)
         for bound in (*bounds.tolist(), np.inf):
-            ends = [self._end(run, bound) for run in range(len(starts))]
+            ends = [self._count_before(run, bound) for run in range(len(starts))]
             pieces = [
-                self._read(run, a, b) for run, (a, b) in enumerate(zip(starts, ends, strict=True)) if a < b
+                self._read(run, start, end)
+                for run, (start, end) in enumerate(zip(starts, ends, strict=True))
+                if start < end
             ]
-            part = np.concatenate(pieces)
-            yield part[np.argsort(part["at_s"], kind="stable")] if len(pieces) > 1 else part
+            chunk = np.concatenate(pieces)
+            yield chunk[np.argsort(chunk["at_s"], kind="stable")] if len(pieces) > 1 else chunk
             starts = ends
 
-    def _end(self, run: int, bound: float) -> int:
+    def _count_before(self, run: int, bound: float) -> int:
         """The number of transfers of a run before the time ``bound``."""
-        place = int(np.searchsorted(self._sampled_times[run], bound)) * SAMPLE_EVERY
-        if not place:
+        # The samples narrow the answer down to the SAMPLE_EVERY transfers before this index.
+        limit = int(np.searchsorted(self._sampled_times[run], bound)) * SAMPLE_EVERY
+        if not limit:
             return 0
-        start = place - SAMPLE_EVERY
-        window = self._read(run, start, min(place, self._sizes[run]))
+        start = limit - SAMPLE_EVERY
+        window = self._read(run, start, min(limit, self._sizes[run]))
         return start + int(np.searchsorted(window["at_s"], bound))
 
     def _read(self, run: int, start: int, end: int) -> NDArray[Any]:

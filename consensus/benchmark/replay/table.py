@@ -95,20 +95,21 @@ def find_table(path: str, lines: Sequence[str], given: Mapping[str, str]) -> Tab
     # The likeliest header so far: (recognised fields, cells, column names, index of each field).
     best: tuple[int, int, list[str], dict[str, int]] = (0, 0, [], {})
     for separator in SEPARATORS:
-        before = 0
+        previous_line = 0
         for row, line in read_rows(lines[:HEADER_LINES], separator):
             names = columns.named(row)
             indexes = columns.found(names, given)
             if _has_required_columns(indexes, names) and all(names[index] for index in indexes.values()):
                 if _is_number(row[indexes.get("amount", indexes["time"])]):
                     # This row is data, not a header: the user has given the columns by number.
-                    names, line = [str(index + 1) for index in range(len(row))], before
+                    names, line = [str(index + 1) for index in range(len(row))], previous_line
                 return Table(separator, line, names, indexes, kind=columns.kind(names))
             best = max(best, (len(indexes), len(row), names, indexes), key=lambda candidate: candidate[:2])
-            before = line
+            previous_line = line
     if not given and (table := _table_without_header(lines)):
         return table
-    raise _columns_error(path, best[2], best[3], given)
+    _, _, best_names, best_indexes = best
+    raise _columns_error(path, best_names, best_indexes, given)
 
 
 def read_rows(lines: Sequence[str], separator: str) -> Iterator[tuple[list[str], int]]:
@@ -118,18 +119,24 @@ def read_rows(lines: Sequence[str], separator: str) -> Iterator[tuple[list[str],
         yield row, reader.line_num
 
 
-def with_clock(table: Table, rows: Sequence[Sequence[str]]) -> Table:
+def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     """Add the column with the time of day to the table, if ``rows`` have day and time in two columns."""
     cells = rows[0] if rows else ()
-    when = table.columns["time"]
-    cell = cells[when] if when < len(cells) else ""
+    time_index = table.columns["time"]
+    cell = cells[time_index] if time_index < len(cells) else ""
     if is_clock(cell):
-        day = next((index for index, other in enumerate(cells) if is_day(other)), None)
-        return table if day is None else table._replace(columns={**table.columns, "time": day}, clock=when)
+        day_index = next((index for index, other in enumerate(cells) if is_day(other)), None)
+        return (
+            table
+            if day_index is None
+            else table._replace(columns={**table.columns, "time": day_index}, clock=time_index)
+        )
     if not is_day(cell):
         return table
-    named = [index for index, name in enumerate(table.names) if columns.is_clock(name) and index < len(cells)]
-    return table._replace(clock=next((index for index in named if is_clock(cells[index])), None))
+    candidates = [
+        index for index, name in enumerate(table.names) if columns.is_clock(name) and index < len(cells)
+    ]
+    return table._replace(clock=next((index for index in candidates if is_clock(cells[index])), None))
 
 
 def _has_required_columns(found: Mapping[str, int], names: Sequence[str]) -> bool:
@@ -144,23 +151,24 @@ def _table_without_header(lines: Sequence[str]) -> Table | None:
     """The table of a file without a header, if its rows show clearly which column is which."""
     for separator in SEPARATORS:
         numbered_rows = [(row, line) for row, line in read_rows(lines, separator) if not is_remark(row)]
-        sizes = {len(row) for row, _ in numbered_rows}
-        if len(sizes) != 1 or not 3 <= (size := sizes.pop()) <= len(PAYSIM):
+        widths = {len(row) for row, _ in numbered_rows}
+        if len(widths) != 1 or not 3 <= (width := widths.pop()) <= len(PAYSIM):
             continue
         rows = [row for row, _ in numbered_rows]
-        names = [str(index + 1) for index in range(size)]
-        if size == len(PAYSIM) and all(row[1].strip() in PAYSIM_TYPES for row in rows):
-            return Table(separator, numbered_rows[0][1] - 1, list(PAYSIM), columns.found(PAYSIM, {}), kind=1)
-        if size > 4 or not all(map(_is_number, rows[0])):
+        lines_before = numbered_rows[0][1] - 1
+        names = [str(index + 1) for index in range(width)]
+        if width == len(PAYSIM) and all(row[1].strip() in PAYSIM_TYPES for row in rows):
+            return Table(separator, lines_before, list(PAYSIM), columns.found(PAYSIM, {}), kind=1)
+        if width > 4 or not all(map(_is_number, rows[0])):
             continue
         # The networks of the Stanford SNAP collection have source, target, an optional rating, and time.
         # Accept the last column as the time if it rises or looks like UNIX seconds (1e8 to 1e11).
         times = [float(row[-1]) for row in rows if row[-1].replace(".", "", 1).isdecimal()]
-        rising = size == 3 and len(times) > 2 and times == sorted(times) and times[0] < times[-1]
+        rising = width == 3 and len(times) > 2 and times == sorted(times) and times[0] < times[-1]
         if len(times) == len(rows) and (rising or 1e8 <= times[0] < 1e11):
-            order = ("from", "to", "time") if size == 3 else ("from", "to", "amount", "time")
+            order = ("from", "to", "time") if width == 3 else ("from", "to", "amount", "time")
             return Table(
-                separator, numbered_rows[0][1] - 1, names, {name: at for at, name in enumerate(order)}
+                separator, lines_before, names, {name: position for position, name in enumerate(order)}
             )
     return None
 
@@ -174,19 +182,21 @@ def _is_number(cell: str) -> bool:
     try:
         return Numbers(".").value(cell) is not None
     except RowError:
-        return True
+        return True  # a number with an ambiguous decimal mark
 
 
 def _columns_error(
     path: str, names: list[str], found: Mapping[str, int], given: Mapping[str, str]
 ) -> ColumnsError:
-    known = [printable(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
-    listed = ", ".join(known)
+    printable_names = [printable(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
+    listed = ", ".join(printable_names)
 
     def error(text: str) -> ColumnsError:
-        return ColumnsError(text, known, {field: printable(names[index]) for field, index in found.items()})
+        return ColumnsError(
+            text, printable_names, {field: printable(names[index]) for field, index in found.items()}
+        )
 
-    if not known:
+    if not printable_names:
         return error(f"replay: {path} is empty")
     for field, name in given.items():
         if field not in found:

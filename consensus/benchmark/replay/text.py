@@ -27,7 +27,7 @@ def open_text(path: str) -> TextIO:
         raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
 
-def check_lines(path: str) -> None:
+def check_line_count(path: str) -> None:
     """Reject a file that has too many lines to replay. Reading stops as soon as the answer is clear.
 
     Raises:
@@ -38,7 +38,7 @@ def check_lines(path: str) -> None:
         with Path(path).open("rb") as file:
             while block := file.read(BLOCK_BYTES):
                 lines += block.count(b"\n")
-                # Extrapolate the number of lines from the part that has been read.
+                # The estimate for the whole file is lines * size / bytes read. Is it below half the limit?
                 if lines * Path(path).stat().st_size < file.tell() * due.REPLAY_ROWS_MAX / 2:
                     return  # clearly below the limit, unless the first lines are much longer than the others
                 if lines > due.REPLAY_ROWS_MAX + 1:

@@ -27,7 +27,12 @@ DATES: Final = "dates"
 DAY_FIRST: Final = "day-first"
 MONTH_FIRST: Final = "month-first"
 FORMATS: Final = (*SECONDS, DATES, DAY_FIRST, MONTH_FIRST)
-UNIX_FROM: Final = (("nanoseconds", 1e17), ("microseconds", 1e14), ("milliseconds", 1e11), ("seconds", 1e8))
+UNIX_TIME_MINIMUMS: Final = (
+    ("nanoseconds", 1e17),
+    ("microseconds", 1e14),
+    ("milliseconds", 1e11),
+    ("seconds", 1e8),
+)
 """Pairs of (unit, minimum): a number of at least this size is read as a UNIX timestamp in this unit."""
 YYYYMMDD_RANGE: Final = (19_000_101, 21_001_231)
 """Numbers in this range, such as 20170131, are dates if the column name contains "date"."""
@@ -38,9 +43,9 @@ _DATE: Final = re.compile(
     r"(?:[T ,]+(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,]\d+)?)?)?\s*([AaPp][Mm])?\s*(?:UTC|GMT|Z)?"
 )
 
-_CLOCK: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d(?:\.\d+)?))?\s*([AaPp][Mm])?")
+_TIME_OF_DAY: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d(?:\.\d+)?))?\s*([AaPp][Mm])?")
 _MONTH: Final = re.compile(r"(?i)(?<![a-z])(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*")
-_OFFSET: Final = re.compile(r"(?<=\d)\s+(?=[+-]\d\d:?\d\d$)")
+_SPACE_BEFORE_OFFSET: Final = re.compile(r"(?<=\d)\s+(?=[+-]\d\d:?\d\d$)")
 
 
 class Times:
@@ -113,36 +118,38 @@ def is_day(cell: str) -> bool:
 
 def is_clock(cell: str) -> bool:
     """Whether the cell has only a time of day."""
-    return _CLOCK.fullmatch(cell.strip()) is not None
+    return _TIME_OF_DAY.fullmatch(cell.strip()) is not None
 
 
 def clock(cell: str) -> float:
     """Parse a cell like 13:45 or 1:45:07 PM as seconds since midnight; NaN for others."""
-    match = _CLOCK.fullmatch(cell.strip())
+    match = _TIME_OF_DAY.fullmatch(cell.strip())
     if match is None:
         return math.nan
     hour, minute, second, am_pm = match.groups()
-    return _hour(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float(second or 0)
+    return _hour_of_24(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float(second or 0)
 
 
-def _hour(hour: int, am_pm: str | None) -> int:
-    return hour % 12 + (12 if am_pm.lower() == "pm" else 0) if am_pm else hour
+def _hour_of_24(hour: int, am_pm: str | None) -> int:
+    if not am_pm:
+        return hour
+    return hour % 12 + (12 if am_pm.lower() == "pm" else 0)
 
 
-def _unit(column: str, others: Collection[str], value: float) -> str:
+def _unit(column: str, all_columns: Collection[str], value: float) -> str:
     if "date" in column and (
         YYYYMMDD_RANGE[0] <= value <= YYYYMMDD_RANGE[1] or YYMMDD_RANGE[0] <= value <= YYMMDD_RANGE[1]
     ):
         return DATES
-    for unit, least in UNIX_FROM:
-        if value >= least:
+    for unit, minimum in UNIX_TIME_MINIMUMS:
+        if value >= minimum:
             return unit
     # Payment simulators count time in steps. A step is an hour in PaySim, and a day in AMLSim and BankSim.
     # AMLSim files are recognised by their alert columns, and BankSim files by "zipMerchant".
-    daily = any(name in others for name in ("alertid", "issar", "zipmerchant"))
+    steps_are_days = any(name in all_columns for name in ("alertid", "issar", "zipmerchant"))
     if column == "step":
-        return "days" if daily else "hours"
-    if column in ("start", "day", "days") or "date" in column or (daily and column == "timestamp"):
+        return "days" if steps_are_days else "hours"
+    if column in ("start", "day", "days") or "date" in column or (steps_are_days and column == "timestamp"):
         return "days"
     for part, unit in (
         ("hour", "hours"),
@@ -159,10 +166,14 @@ def _date_order(cells: Iterable[str]) -> str:
     """Detect whether the day or the month comes first, from the first value above 12."""
     for cell in cells:
         match = _DATE.match(cell.strip())
-        if match and len(match[1]) < 3 and match[2] != ".":
-            if int(match[1]) > 12:
+        if match is None:
+            continue
+        first, separator, second = match.group(1, 2, 3)
+        # Skip dates that begin with the year, and dates with dots, which are read day first.
+        if len(first) < 3 and separator != ".":
+            if int(first) > 12:
                 return DAY_FIRST
-            if int(match[3]) > 12:
+            if int(second) > 12:
                 return MONTH_FIRST
     return DATES
 
@@ -175,7 +186,9 @@ def _date(cell: str, order: str) -> float:
     """
     text = cell.strip()
     try:
-        parsed = datetime.fromisoformat(_OFFSET.sub("", text.removesuffix(" UTC").removesuffix(" GMT")))
+        parsed = datetime.fromisoformat(
+            _SPACE_BEFORE_OFFSET.sub("", text.removesuffix(" UTC").removesuffix(" GMT"))
+        )
     except ValueError:
         numeric = _numeric_date(text, order)
         if numeric is None:
@@ -188,9 +201,11 @@ def _date_with_month_name(text: str) -> float:
     """Seconds since 1970 of a date like 31 Jan 2024 13:45 +0100 or Jan 31, 2024; NaN for others."""
     if len(text) >= CHARS_MAX or not _MONTH.search(text):
         return math.nan
+    # Shorten the month to three letters, and replace the punctuation around it with spaces.
     words = re.sub(r"[,-](?=\s*[A-Za-z])|(?<=[A-Za-z])[,.-]|(?<=\d),", " ", _MONTH.sub(r"\1", text))
     parts = parsedate_tz(words if ":" in words else f"{words} 00:00:00")
     try:
+        # parts[9] is the offset from UTC, if the date has one.
         return math.nan if parts is None else float(mktime_tz((*parts[:9], parts[9] or 0)))
     except (ValueError, OverflowError):
         return math.nan
@@ -217,7 +232,7 @@ def _numeric_date(text: str, order: str) -> datetime | None:
             )
         if order == MONTH_FIRST:
             month, day = day, month
-    hours = _hour(int(hour or 0), am_pm)
+    hours = _hour_of_24(int(hour or 0), am_pm)
     try:
         return datetime(year, month, day, hours, int(minute or 0), int(seconds or 0), tzinfo=UTC)
     except ValueError:

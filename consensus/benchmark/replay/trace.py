@@ -26,11 +26,11 @@ from consensus.benchmark.replay.accounts import Accounts
 from consensus.benchmark.replay.cells import Block
 from consensus.benchmark.replay.forms import OwnForm, TraceForm, is_own
 from consensus.benchmark.replay.numbers import MARKS, Numbers
-from consensus.benchmark.replay.objects import ObjectRows, is_objects
+from consensus.benchmark.replay.objects import ObjectRows, is_json_lines
 from consensus.benchmark.replay.rows import RowError
 from consensus.benchmark.replay.skipped_rows import LeftOut
-from consensus.benchmark.replay.table import CELL_CHARS_MAX, Table, Text, find_table, sample, with_clock
-from consensus.benchmark.replay.text import check_lines, open_text, too_many
+from consensus.benchmark.replay.table import CELL_CHARS_MAX, Table, Text, find_table, sample, with_time_of_day
+from consensus.benchmark.replay.text import check_line_count, open_text, too_many
 from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Writer
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import printable
@@ -130,13 +130,13 @@ def prepare(
     """
     reading = reading or Reading()
     if not reading.rows:
-        check_lines(path)
+        check_line_count(path)
     given = columns.parsed(reading.columns)
     with open_text(path) as file:
         try:
             lines = sample(file)
             rest: Text = file
-            if is_objects(lines):
+            if is_json_lines(lines):
                 rest = ObjectRows(lines, file)
                 lines = sample(rest)
             plan = _plan(find_table(path, lines, given), lines, reading)
@@ -183,7 +183,7 @@ def _plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
     """Detect the formats of numbers and times from the first lines."""
     reader = csv.reader(lines[table.lines :], delimiter=table.separator, skipinitialspace=True)
     rows = [row for row in reader if any(cell.strip() for cell in row)]
-    table = with_clock(table, rows)
+    table = with_time_of_day(table, rows)
 
     def column(field: str) -> Iterator[str]:
         index = table.columns.get(field, len(table.names))
@@ -193,32 +193,35 @@ def _plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
     numbers.learn(column("amount"))
     if not numbers.mark and table.separator == ",":
         numbers.mark = "."
-    if reading == Reading(rows=reading.rows) and is_own(table, rows[0] if rows else ()):
+    all_auto_detected = reading == Reading(rows=reading.rows)
+    if all_auto_detected and is_own(table, rows[0] if rows else ()):
         return _Plan(table, OwnForm(table, numbers), "seconds")
     names = [columns.plain(name) for name in table.names]
-    unit = reading.times or times.recognised(names[table.columns["time"]], names, column("time"), numbers)
-    return _Plan(table, TraceForm(table, numbers, times.Times(unit, numbers)), unit)
+    time_format = reading.times or times.recognised(
+        names[table.columns["time"]], names, column("time"), numbers
+    )
+    return _Plan(table, TraceForm(table, numbers, times.Times(time_format, numbers)), time_format)
 
 
 def _blocks(table: Table, lines: Sequence[str], file: Text) -> Iterator[Block]:
     """The rows of ``lines`` and of the rest of the file, in blocks."""
-    before = table.lines
-    text = "".join(lines[before:])
+    lines_before = table.lines
+    text = "".join(lines[lines_before:])
     while text:
         for _ in range(QUOTED_LINES_MAX):
             if '"' not in text or text.count('"') % 2 == 0 or not (line := file.readline(CELL_CHARS_MAX)):
                 break
-            text += line  # a quoted cell continues there
-        block = Block(text, table.separator, before)
+            text += line  # an odd number of quotes: a quoted cell continues on this line
+        block = Block(text, table.separator, lines_before)
         yield block
-        before += block.lines
+        lines_before += block.lines
         text = file.read(BLOCK_CHARS) + file.readline(CELL_CHARS_MAX)
 
 
 def _write_transfers(
-    path: str, plan: _Plan, blocks: Iterator[Block], writer: Writer, most: int, on_progress: Progress | None
+    path: str, plan: _Plan, blocks: Iterator[Block], writer: Writer, limit: int, on_progress: Progress | None
 ) -> None:
-    """Write the transfers of all rows, or the first ``most``.
+    """Write the transfers of all rows, or only the first ``limit`` if that is not 0.
 
     Raises:
         LoadError: a row is wrong or ambiguous, or there are too many.
@@ -226,11 +229,11 @@ def _write_transfers(
     reported_s = time.monotonic()
     for block in blocks:
         try:
-            writer.add(plan.form.read(block, (most or sys.maxsize) - writer.count))
+            writer.add(plan.form.read(block, (limit or sys.maxsize) - writer.count))
         except RowError as error:
             where = f", line {block.line(error.place)}" if error.place else ""
             raise LoadError(f"replay: {path}{where}: {error}") from error
-        if writer.count == most:
+        if writer.count == limit:
             break
         if writer.count > due.REPLAY_ROWS_MAX:
             raise too_many(path)
@@ -240,11 +243,11 @@ def _write_transfers(
     writer.flush()
 
 
-def _finish(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: int) -> Trace:
+def _finish(path: str, folder: Path, plan: _Plan, writer: Writer, bank_accounts: int) -> Trace:
     """Number the accounts, choose the unit of amounts, and put the transfers in order."""
     trace_accounts, table, left_out = plan.accounts, plan.table, plan.left_out
-    numbers = None if trace_accounts is None else trace_accounts.numbers(accounts)
-    numbered = trace_accounts is not None and numbers is None
+    numbers = None if trace_accounts is None else trace_accounts.numbers(bank_accounts)
+    renumbered = trace_accounts is not None and numbers is None
     if trace_accounts is not None and numbers is None:
         numbers = np.arange(1, trace_accounts.count + 1)
     highest = writer.highest if numbers is None else int(numbers.max())
@@ -252,11 +255,8 @@ def _finish(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: int)
     power = 0 if trace_accounts is None and writer.decimals <= 0 else writer.power(highest)
     sorted_path = folder / f"trace{SUFFIX}"
     summary = writer.sort(sorted_path, power, numbers)
-    legs = [
-        due.legs
-        for due in itertools.islice(Transfers(str(sorted_path)).dues(), PREVIEW_TRANSFERS)
-        if due.legs
-    ]
+    preview = itertools.islice(Transfers(str(sorted_path)).dues(), PREVIEW_TRANSFERS)
+    legs = [transfer.legs for transfer in preview if transfer.legs]
     return Trace(
         path=str(sorted_path),
         source=path,
@@ -268,7 +268,7 @@ def _finish(path: str, folder: Path, plan: _Plan, writer: Writer, accounts: int)
         first_left_out=left_out.first,
         accounts=trace_accounts.count if trace_accounts else 0,
         highest=highest,
-        numbered=numbered,
+        numbered=renumbered,
         power=power,
         rounded=summary.rounded,
         balance=min(summary.balance, BALANCE_MAX // highest),

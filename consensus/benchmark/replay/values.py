@@ -36,7 +36,9 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[Places, Place
                 raise
             return 0, NOT_A_NUMBER
 
-    digits, powers, valid = block.numbers(cells, numbers.mark, NOISE_DIGITS[0] - 1)
+    # Longer numbers may carry a floating-point rounding error, which only ``split`` removes.
+    plain_digits_max = min(NOISE_DIGITS) - 1
+    digits, powers, valid = block.numbers(cells, numbers.mark, plain_digits_max)
     unparsed = np.flatnonzero(~valid)
     if len(unparsed):
         parsed, inverse = block.distinct(cells.of(unparsed), split)
@@ -57,7 +59,8 @@ def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
     else:
         # A file has few distinct dates but many distinct times of day, so parse each date only once.
         days = Cells(cells.starts, np.minimum(cells.starts + DAY_CHARS, cells.ends))
-        at_s, valid = block.clocks(Cells(days.ends + 1, cells.ends))
+        time_of_day_cells = Cells(days.ends + 1, cells.ends)
+        at_s, valid = block.clocks(time_of_day_cells)
         parsed, inverse = block.distinct(days.of(valid), times.read)
         at_s[valid] += np.array(parsed)[inverse]
     unparsed = np.flatnonzero(~valid)

@@ -62,7 +62,7 @@ COMMANDS: Final[dict[str, Command]] = {
 }
 
 
-PRINTS: Final = ("printbalance", "printdb", "printview", "printlog", "printreshard", "performance")
+PRINT_COMMANDS: Final = ("printbalance", "printdb", "printview", "printlog", "printreshard", "performance")
 """The commands that show the state after a test set, which may have run on a separate bank."""
 
 
@@ -104,10 +104,10 @@ class Shell:
                 name = "quit"
             if name not in COMMANDS:
                 raise ShellError(f"no such command: {words[0][:40]!r}; help lists them")
-            least, most = _argument_range(COMMANDS[name].arguments)
-            if not least <= len(arguments) <= most:
+            minimum, maximum = _argument_range(COMMANDS[name].arguments)
+            if not minimum <= len(arguments) <= maximum:
                 raise ShellError(f"usage: {usage(name)}")
-            text = await self._backend.printed(name, " ".join(arguments)) if name in PRINTS else None
+            text = await self._backend.printed(name, " ".join(arguments)) if name in PRINT_COMMANDS else None
             if text is not None:
                 self._console.print(escape(text))
             else:
@@ -131,8 +131,8 @@ class Shell:
     async def _balance(self, arguments: list[str]) -> None:
         level, bound_ms = _level(arguments[1] if len(arguments) > 1 else "linearizable")
         read = await self._backend.balance(_integer(arguments[0], "ID"), level, bound_ms)
-        at = f"version {read.version}, slot {read.slot}, {read.latency_ms:.1f} ms"
-        self._console.print(f"{read.account}: {read.balance} ({at})")
+        details = f"version {read.version}, slot {read.slot}, {read.latency_ms:.1f} ms"
+        self._console.print(f"{read.account}: {read.balance} ({details})")
 
     async def _printbalance(self, arguments: list[str]) -> None:
         first, dots, last = arguments[0].partition("..")
@@ -144,9 +144,9 @@ class Shell:
         balances = ", ".join(
             f"n{row.node} : {'–' if row.balance is None else row.balance}" for row in replicas
         )
-        others = [f"n{row.node} is {row.state}" for row in replicas if row.state != "up"]
+        not_up = [f"n{row.node} is {row.state}" for row in replicas if row.state != "up"]
         self._console.print(
-            f"PrintBalance({account}) → {balances}{'; ' if others else ''}{', '.join(others)}"
+            f"PrintBalance({account}) → {balances}{'; ' if not_up else ''}{', '.join(not_up)}"
         )
 
     async def _print_range(self, first: int, last: int) -> None:
@@ -185,8 +185,8 @@ class Shell:
             self._console.print(table)
 
     async def _printlog(self, arguments: list[str]) -> None:
-        lines = _integer(arguments[1], "LINES") if len(arguments) > 1 else LOG_LINES
-        if not 1 <= lines <= 500:
+        line_count = _integer(arguments[1], "LINES") if len(arguments) > 1 else LOG_LINES
+        if not 1 <= line_count <= 500:
             raise ShellError("LINES: must be 1 to 500")
         if arguments:
             nodes = [_node(arguments[0])]
@@ -196,7 +196,7 @@ class Shell:
             table = Table(
                 "slot", "ballot", "state", "entries", title=f"n{node}", title_justify="left", box=None
             )
-            for entry in await self._backend.log(node, lines):
+            for entry in await self._backend.log(node, line_count):
                 ballot = f"({entry.ballot[0]},{entry.ballot[1]})"
                 table.add_row(str(entry.slot), ballot, entry.state, escape(entry.summary))
             self._console.print(table)
@@ -234,7 +234,7 @@ class Shell:
             self._console.print("this shell: no answers to transfers yet")
         for row in await self._backend.performance():
             metrics = {name: value for name, value in row.items() if name != "cluster"}
-            self._console.print(f"c{row['cluster']}: {escape(_figures_text(metrics))}")
+            self._console.print(f"c{row['cluster']}: {escape(_metrics_text(metrics))}")
 
     # --- faults -----------------------------------------------------------
 
@@ -341,19 +341,23 @@ def _integer(text: str, name: str) -> int:
         raise ShellError(f"{name}: must be a whole number of at most 18 digits, not {text[:40]!r}") from None
 
 
-def _figures_text(figures: dict[str, Any]) -> str:
+def _metrics_text(metrics: dict[str, Any]) -> str:
     """Format metrics on one line: nested ones in parentheses, floats with two decimals."""
     parts = []
-    for name, value in figures.items():
+    for name, value in metrics.items():
         if isinstance(value, dict):
-            parts.append(f"{name} ({_figures_text(value)})")
+            parts.append(f"{name} ({_metrics_text(value)})")
+        elif value is None:
+            parts.append(f"{name} –")
+        elif isinstance(value, float):
+            parts.append(f"{name} {value:.2f}")
         else:
-            text = "–" if value is None else f"{value:.2f}" if isinstance(value, float) else str(value)
-            parts.append(f"{name} {text}")
+            parts.append(f"{name} {value}")
     return ", ".join(parts)
 
 
 def _node(text: str) -> int:
+    """Parse a node id, written as 3 or n3."""
     return _integer(text[1:] if text[:1] in "nN" and len(text) > 1 else text, "N")
 
 
