@@ -21,7 +21,7 @@ from consensus.redistribution.reshard import Reshard, reshard
 from consensus.supervisor.folder import DataFolder
 
 POLL_S = 0.2
-WAIT_S = 30.0
+READY_TIMEOUT_S = 30.0
 
 
 class SiteTarget:
@@ -38,15 +38,15 @@ class SiteTarget:
         self._site = site
         self._headers = {SCENARIO_HEADER: quote(title)} if title else {}
         self._admin = fleet
-        self._faulty_links: dict[tuple[NodeId, NodeId], None] = {}
+        self._faulty_links: dict[tuple[NodeId, NodeId], None] = {}  # used as an ordered set
         self._killed: set[NodeId] = set()
 
     async def begin(self) -> None:
         """Clear all faults and reset all accounts."""
         await self._site.order("faults/heal/", headers=self._headers)
-        await self.wait_ready(WAIT_S)
+        await self.wait_ready(READY_TIMEOUT_S)
         await self._site.order("reset/", headers=self._headers)
-        await self.wait_ready(WAIT_S)
+        await self.wait_ready(READY_TIMEOUT_S)
 
     async def act(self, node: NodeId, what: str) -> None:
         """Apply the action ``what``, such as ``kill`` or ``restart``, to a node."""
@@ -57,6 +57,7 @@ class SiteTarget:
             self._killed.discard(node)
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
+        """Inject ``fault`` into the link from ``source`` to ``target``."""
         await self._site.order("links/", {"from": source, "to": target, **fault}, self._headers)
         self._faulty_links[source, target] = None
 
@@ -65,7 +66,8 @@ class SiteTarget:
         for source, target in self._faulty_links:
             # A killed process has no faults after its restart, and a call to it would time out.
             if source not in self._killed and await self._admin.ask_one(source, "status") is not None:
-                await self._site.order("links/", {"from": source, "to": target}, self._headers)
+                no_fault = {"from": source, "to": target}
+                await self._site.order("links/", no_fault, self._headers)
         self._faulty_links.clear()
 
     async def wait_ready(self, timeout_s: float) -> None:
@@ -92,6 +94,6 @@ async def site_target(
         FileNotFoundError: no site runs there.
         BackendError: the site refused.
     """
-    url = folder.url_path.read_text(encoding="ascii").strip()
+    url = folder.url_path.read_text(encoding="ascii").strip()  # the URL includes the token
     async with AdminClient(topology, secret) as admin:
-        yield SiteTarget(topology, secret, SiteBackend(url, ""), admin, title)
+        yield SiteTarget(topology, secret, SiteBackend(url, token=""), admin, title)

@@ -20,6 +20,7 @@ from consensus.cli.harness import Figure, Group, Report, run_program
 from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 NODES: Final = 3
+"""Nodes per cluster."""
 BALANCE: Final = 100_000
 MILLION: Final = 1_000_000
 SHARE_OF_SMALL: Final = 0.9
@@ -27,6 +28,7 @@ SHARE_OF_SMALL: Final = 0.9
 START_S: Final = 20.0
 """The longest time that a bank with a million accounts may take to start."""
 RATE_P99_MS: Final = 25.0
+"""The highest acceptable p99 latency when operations are sent at a fixed rate."""
 
 
 class Size(NamedTuple):
@@ -55,7 +57,7 @@ SECTIONS: Final[dict[str, tuple[Size, ...]]] = {
 }
 
 
-async def _measured(size: Size, duration_s: float, round_number: int) -> dict[str, Any]:
+async def _measure_size(size: Size, duration_s: float, round_number: int) -> dict[str, Any]:
     """The result of one run, and the time that its bank took to start."""
     topology = topology_of(size.clusters, NODES, size.accounts, BALANCE)
     limits = msgspec.structs.replace(topology.limits, batch_transactions=size.batch)
@@ -66,35 +68,35 @@ async def _measured(size: Size, duration_s: float, round_number: int) -> dict[st
     bench.check()
     began = time.monotonic()
     async with private_bank(topology, lambda _: None) as bank:
-        started_s = time.monotonic() - began
-        return {**await run_bench(topology, bank.secret, bench), "started_s": started_s}
+        startup_s = time.monotonic() - began
+        return {**await run_bench(topology, bank.secret, bench), "started_s": startup_s}
 
 
 async def measure(report: Report, sections: list[str], rounds: int, duration_s: float) -> None:
     for name in sections:
         sizes = SECTIONS[name]
-        measurements = {size.title: partial(_measured, size, duration_s) for size in sizes}
+        measurements = {size.title: partial(_measure_size, size, duration_s) for size in sizes}
         await report.measure(Group(name, measurements, partial(figures, sizes)), rounds)
 
 
 def figures(sizes: tuple[Size, ...], results: Mapping[str, Any]) -> Iterator[Figure]:
-    first = results[sizes[0].title]["throughput_tps"]
+    first_tps = results[sizes[0].title]["throughput_tps"]
     for size in sizes:
         result = results[size.title]
-        tps, latency, started_s = result["throughput_tps"], result["latency_ms"], result["started_s"]
-        share = tps / first
+        tps, latency, startup_s = result["throughput_tps"], result["latency_ms"], result["started_s"]
+        ratio = tps / first_tps
         details = {
-            "of the first": share,
+            "of the first": ratio,
             "p50 ms": latency["p50"],
             "p99": latency["p99"],
-            "start s": started_s,
+            "start s": startup_s,
         }
         yield Figure(f"{size.title}, per second", tps, details=details)
         if size.rate:
             yield Figure(f"{size.title}, p99 ms", latency["p99"], RATE_P99_MS)
         if size.accounts == MILLION:
-            yield Figure(f"{size.title}, throughput over the first", share, SHARE_OF_SMALL, least=True)
-            yield Figure(f"{size.title}, start in s", started_s, START_S)
+            yield Figure(f"{size.title}, throughput over the first", ratio, SHARE_OF_SMALL, least=True)
+            yield Figure(f"{size.title}, start in s", startup_s, START_S)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

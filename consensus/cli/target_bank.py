@@ -23,14 +23,14 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the options that name the bank."""
-    where = parser.add_mutually_exclusive_group()
-    where.add_argument(
+    location = parser.add_mutually_exclusive_group()
+    location.add_argument(
         "--bank",
         metavar="DIR",
         default=os.environ.get("PAXOS_BANK_DATA") or "var",
         help="the data folder of the bank (var)",
     )
-    where.add_argument(
+    location.add_argument(
         "--topology", type=Path, metavar="FILE", help="the topology of a bank on several hosts"
     )
 
@@ -50,6 +50,7 @@ async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIter
         UsageError: there is no such bank, or no secret.
         TopologyError: the topology is invalid.
     """
+    # With --topology, the bank runs on several hosts; otherwise it is local.
     path = options["topology"]
     if path is not None:
         try:

@@ -23,17 +23,18 @@ class FittingBackend:
     All other methods of :class:`~consensus.cli.shell.backend.Backend` are forwarded to the current bank.
 
     Args:
-        chosen: the size that the user chose. It is used for every set that fits it.
+        chosen_size: the size that the user chose. It is used for every set that fits it.
         accounts, balance: accounts of every bank, and their initial balance.
         deadline_s: the deadline of a test set's commands.
     """
 
-    def __init__(self, chosen: BankSize, accounts: int, balance: int, deadline_s: float) -> None:
-        self._chosen = chosen
-        self._accounts_and_balance = (accounts, balance)
+    def __init__(self, chosen_size: BankSize, accounts: int, balance: int, deadline_s: float) -> None:
+        self._chosen_size = chosen_size
+        self._accounts = accounts
+        self._balance = balance
         self._deadline_s = deadline_s
         self._exit_stack = AsyncExitStack()
-        self._size: BankSize | None = None
+        self._running_size: BankSize | None = None
         self._backend: LocalBackend
 
     async def __aenter__(self) -> Self:
@@ -54,16 +55,16 @@ class FittingBackend:
             TopologyError: the sizes are out of range or do not fit together.
             StartError, PortBusyError, FolderError, OSError: the bank did not start.
         """
-        size, remark = bank_for(test_set, self._chosen)
-        if size != self._size:
-            await self._exit_stack.aclose()
-            self._size = None
-            topology = topology_of(*size, *self._accounts_and_balance)
+        size, remark = bank_for(test_set, self._chosen_size)
+        if size != self._running_size:
+            await self._exit_stack.aclose()  # stops the previous bank
+            self._running_size = None
+            topology = topology_of(size.clusters, size.nodes, self._accounts, self._balance)
             bank = await self._exit_stack.enter_async_context(private_bank(topology))
             self._backend = await self._exit_stack.enter_async_context(
                 local_backend(topology, bank.secret, self._deadline_s)
             )
-            self._size = size
+            self._running_size = size
         return remark
 
     async def run_set(self, test_set: TestSet) -> SetReport:

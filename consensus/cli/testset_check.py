@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from rich.console import Console
 from rich.markup import escape
@@ -10,6 +10,14 @@ from rich.markup import escape
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.runner import nodes_text
+
+_KIND_LABELS: Final = {
+    "transfer": ("transfer", "transfers"),
+    "read": ("read", "reads"),
+    "fail": ("F", "F"),
+    "recover": ("R", "R"),
+}
+"""The singular and plural label of each kind of command. F and R are the notation of the CSV file."""
 
 
 def judged(sets: list[TestSet], chosen: BankSize, accounts: int) -> list[dict[str, Any]]:
@@ -23,14 +31,14 @@ def judged(sets: list[TestSet], chosen: BankSize, accounts: int) -> list[dict[st
                 "live": list(test_set.live),
                 "clusters": size.clusters,
                 "nodes": size.nodes,
-                "commands": [_command(command) for command in test_set.commands],
+                "commands": [_describe_command(command) for command in test_set.commands],
                 "remarks": [text for text in (remark, *_missing_remarks(test_set, size, accounts)) if text],
             }
         )
     return descriptions
 
 
-def _command(command: Command) -> dict[str, Any]:
+def _describe_command(command: Command) -> dict[str, Any]:
     fields: dict[str, Any] = {"line": command.line, "kind": command.kind}
     if command.is_fault:
         return fields | {"node": command.node or "the leader"}
@@ -42,22 +50,24 @@ def _command(command: Command) -> dict[str, Any]:
 
 def _missing_remarks(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
     """Remarks about nodes and accounts of the set that the bank does not have."""
-    nodes = size.clusters * size.nodes
-    named = {*test_set.live, *(command.node for command in test_set.commands)}
-    missing = sorted(node for node in named if node > nodes)
-    unknown = sorted(
+    node_count = size.clusters * size.nodes
+    named_nodes = {*test_set.live, *(command.node for command in test_set.commands)}
+    missing_nodes = sorted(node for node in named_nodes if node > node_count)
+    missing_accounts = sorted(
         {
             account
-            for command_of_set in test_set.commands
-            for account in command_of_set.accounts
+            for command in test_set.commands
+            for account in command.accounts
             if not 1 <= account <= accounts
         }
     )
     remarks = []
-    if missing:
-        remarks.append(f"the bank has no {nodes_text(missing)}")
-    if unknown:
-        names = ", ".join(map(str, unknown[:5])) + ", …" * (len(unknown) > 5)
+    if missing_nodes:
+        remarks.append(f"the bank has no {nodes_text(missing_nodes)}")
+    if missing_accounts:
+        names = ", ".join(map(str, missing_accounts[:5]))
+        if len(missing_accounts) > 5:
+            names += ", …"
         remarks.append(f"the bank has no account {names}; its accounts are 1 to {accounts}")
     return remarks
 
@@ -69,8 +79,8 @@ def show_check(console: Console, name: str, sets: list[dict[str, Any]]) -> None:
     for test_set in sets:
         kinds = [command["kind"] for command in test_set["commands"]]
         counts = [
-            f"{count} {word}{'s' * (count != 1 and len(word) > 1)}"
-            for kind, word in (("transfer", "transfer"), ("read", "read"), ("fail", "F"), ("recover", "R"))
+            f"{count} {singular if count == 1 else plural}"
+            for kind, (singular, plural) in _KIND_LABELS.items()
             if (count := kinds.count(kind))
         ]
         size = BankSize(test_set["clusters"], test_set["nodes"])

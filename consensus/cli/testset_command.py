@@ -71,7 +71,8 @@ async def _main(options: dict[str, Any]) -> int:
             show_check(console, options["file"].name, descriptions)
         return 0
     async with FittingBackend(size, options["accounts"], options["balance"], options["deadline"]) as backend:
-        if not options["all"] and not options["json"] and sys.stdin.isatty() and sys.stdout.isatty():
+        no_prompt = options["all"] or options["json"]
+        if not no_prompt and sys.stdin.isatty() and sys.stdout.isatty():
             await backend.prepare(chosen[0])
             return await _open_shell(chosen, backend, console)
         return await _run_all(chosen, backend, None if options["json"] else console)
@@ -99,9 +100,8 @@ async def _open_shell(sets: list[TestSet], backend: FittingBackend, console: Con
     """Open the shell with these sets loaded, so that the user runs or skips them one by one."""
     shell = Shell(cast(Backend, backend), console)
     shell.use(sets)
-    return await converse(
-        shell, console, "next, skip, printbalance, printdb, printview, printreshard, quit", None
-    )
+    greeting = "next, skip, printbalance, printdb, printview, printreshard, quit"
+    return await converse(shell, console, greeting, history=None)
 
 
 def choose(sets: list[TestSet], wanted: str) -> list[TestSet]:

@@ -15,6 +15,7 @@ from consensus.course.testset.report import CommandResult, SetReport
 
 STYLES = {"committed": "green", "ok": "green", "aborted": "yellow", "refused": "yellow", "unknown": "red"}
 BALANCES_SHOWN = 40
+"""If a set has more accounts than this, those with equal balances share a line."""
 COMMANDS_SHOWN = 40
 """If a set has more commands than this, the table lists only the first ones and those that failed."""
 
@@ -23,7 +24,7 @@ def show_set(console: Console, report: SetReport) -> None:
     """Print one set: commands, balances, views, performance, notes."""
     live = ", ".join(f"n{node}" for node in report.live)
     console.print(f"\n[bold]Set {report.set}[/bold]  live: {live}")
-    console.print(_commands(report.commands))
+    console.print(_command_table(report.commands))
     left_out = len(report.commands) - len(_listed_commands(report.commands))
     if left_out:
         console.print(f"… and {left_out} more that committed")
@@ -44,7 +45,7 @@ def _listed_commands(commands: list[CommandResult]) -> list[CommandResult]:
     ]
 
 
-def _commands(commands: list[CommandResult]) -> Table:
+def _command_table(commands: list[CommandResult]) -> Table:
     table = Table("command", "level", "outcome", "reason", "balance", "ms", box=None, header_style="bold")
     for command in _listed_commands(commands):
         outcome = (
@@ -65,13 +66,13 @@ def _commands(commands: list[CommandResult]) -> Table:
 def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None:
     """Print balances in the course's form. If there are many accounts, equal balances share a line."""
     groups: dict[str, list[str]] = {}
-    for account, values in balances.items():
-        text = ", ".join(f"n{node} : {value}" for node, value in values.items())
+    for account, by_node in balances.items():
+        text = ", ".join(f"n{node} : {balance}" for node, balance in by_node.items())
         key = text if len(balances) > BALANCES_SHOWN else f"{account} {text}"
         groups.setdefault(key, []).append(account)
     for accounts in groups.values():
-        values = balances[accounts[0]]
-        text = ", ".join(f"n{node} : {value}" for node, value in values.items())
+        by_node = balances[accounts[0]]
+        text = ", ".join(f"n{node} : {balance}" for node, balance in by_node.items())
         names = ", ".join(accounts[:5])
         if len(accounts) > 5:
             names += f", … {accounts[-1]}: {len(accounts)} accounts"
@@ -84,11 +85,11 @@ def show_views(console: Console, views: list[dict[str, Any]]) -> None:
         console.print("PrintView: no NEW-VIEW")
     for view in views:
         ballot = view["ballot"]
-        slots = view["slots"] if isinstance(view["slots"], int) else len(view["slots"])
+        slot_count = view["slots"] if isinstance(view["slots"], int) else len(view["slots"])
         console.print(
             f"NEW-VIEW c{view['cluster']} ballot ({ballot[0]},{ballot[1]}) leader n{view['leader']} "
-            f"slot {view.get('slot', '–')}: {slots} slots proposed again above {view.get('watermark', '–')}, "
-            f"checkpoint {view['checkpoint']}"
+            f"slot {view.get('slot', '–')}: {slot_count} slots proposed again "
+            f"above {view.get('watermark', '–')}, checkpoint {view['checkpoint']}"
         )
 
 

@@ -27,12 +27,12 @@ def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:
     return topology
 
 
-def next_steps(path: Path, topology: Topology, further: Iterable[str]) -> str:
-    """A numbered list: how to copy the file to the hosts, then the ``further`` steps."""
-    copying = [f"Copy {path.name} to all hosts, and the secret to new ones."]
+def next_steps(path: Path, topology: Topology, later_steps: Iterable[str]) -> str:
+    """A numbered list: how to copy the file to the hosts, then ``later_steps``."""
+    copy_steps = [f"Copy {path.name} to all hosts, and the secret to new ones."]
     if topology.tls:
-        copying = [
+        copy_steps = [
             f"Write the hosts' folders again: {project.command('certificates')} --topology {path}",
             "Copy each folder to its host.",
         ]
-    return "".join(f"{number}. {step}\n" for number, step in enumerate((*copying, *further), 1))
+    return "".join(f"{number}. {step}\n" for number, step in enumerate((*copy_steps, *later_steps), 1))

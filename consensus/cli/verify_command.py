@@ -74,8 +74,8 @@ async def _main(options: dict[str, Any]) -> int:
         elif fault["phase"] == "begin":
             to_stderr(f"  {fault['at_s']:6.1f} s  {fault['kind']}: {fault['what']}")
 
-    topology = topology_of(3, 3, ACCOUNTS, BALANCE)
-    async with _served(topology) as (bank, site):
+    topology = topology_of(3, 3, ACCOUNTS, BALANCE)  # three clusters of three nodes
+    async with _bank_with_site(topology) as (bank, site):
         outcome = await break_bank(
             bank, kinds, options["duration"], options["clients"], options["seed"], on_fault, site
         )
@@ -93,7 +93,7 @@ async def _main(options: dict[str, Any]) -> int:
 
 
 @asynccontextmanager
-async def _served(topology: Topology) -> AsyncIterator[tuple[LocalBank, SiteProcess]]:
+async def _bank_with_site(topology: Topology) -> AsyncIterator[tuple[LocalBank, SiteProcess]]:
     """Start a temporary bank that accepts disk and clock faults, and its site."""
     (port,) = free_ports(1)
     environment = {**os.environ, NEMESIS_VARIABLE: "1"}
@@ -127,7 +127,7 @@ def judged(
     rest = rest or Paid()
     verdict = judge(collect(enumerate(events, 1)))
     anomalies = verdict.to_json()["anomalies"]
-    worst = max((ms for kind, ms in unavailable_ms.items()), default=0.0)
+    longest_ms = max(unavailable_ms.values(), default=0.0)
     return {
         "verdict": "ok" if verdict.ok and conserved and not rest.unfinished else "violation",
         "operations": verdict.operations,
@@ -136,9 +136,9 @@ def judged(
         "anomalies": anomalies,
         "conserved": conserved,
         "faults_injected": injected,
-        "unavailable_ms_max": worst,
+        "unavailable_ms_max": longest_ms,
         "unavailable_ms": unavailable_ms,
-        "available": worst <= UNAVAILABLE_MS_MAX,
+        "available": longest_ms <= UNAVAILABLE_MS_MAX,
         "rest": {
             "payments": rest.payments,
             "repeated": rest.repeated,
@@ -154,7 +154,8 @@ def _show(document: dict[str, Any]) -> None:
     console = table_console()
     outcomes = ", ".join(f"{count:,} {name}" for name, count in sorted(document["outcomes"].items()))
     console.print(f"{document['verdict']}: {document['operations']:,} operations ({outcomes})")
-    for anomaly in sorted(document["anomalies"], key=lambda found: len(found["evidence"]))[:3]:
+    shortest_first = sorted(document["anomalies"], key=lambda anomaly: len(anomaly["evidence"]))
+    for anomaly in shortest_first[:3]:
         console.print(f"{anomaly['kind']}: {anomaly['text']}")
         for line in anomaly["evidence"]:
             console.print(f"  {line}")

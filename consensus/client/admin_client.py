@@ -96,6 +96,7 @@ class AdminClient:
         """
         if self.topology.home(account) is None:
             return None
+        # Ask every node for the first row of its shard map from this account on, and merge the rows.
         answers = await self.ask(self._operators, "map", timeout_s=ASK_TIMEOUT_S, after=account - 1, limit=1)
         shards = ShardMap(self.topology)
         for answer in answers.values():
@@ -132,7 +133,7 @@ class AdminClient:
         """
         wanted = set(clusters)
         nodes = [node for node in among if self.topology.cluster_by_node[node].id in wanted]
-        statuses = await self.wait(nodes, lambda found: wanted <= leaders_in(found).keys(), timeout_s)
+        statuses = await self.wait(nodes, lambda polled: wanted.issubset(leaders_in(polled)), timeout_s)
         return leaders_in(statuses)
 
     async def wait_led(self, leaders: Mapping[ClusterId, NodeId], timeout_s: float) -> None:
@@ -142,7 +143,12 @@ class AdminClient:
             TimeoutError: a cluster did not get that leader in time.
         """
         nodes = [node for cluster in leaders for node in self.topology.cluster_by_id[cluster].members]
-        await self.wait(nodes, lambda statuses: leaders.items() <= leaders_in(statuses).items(), timeout_s)
+
+        def led_as_wanted(statuses: dict[NodeId, Status]) -> bool:
+            current = leaders_in(statuses)
+            return all(current.get(cluster) == node for cluster, node in leaders.items())
+
+        await self.wait(nodes, led_as_wanted, timeout_s)
 
     async def hold(self, nodes: Iterable[NodeId], span_s: float) -> None:
         """Suspend elections: for ``span_s``, none of ``nodes`` campaigns or steps down. 0 resumes them.
@@ -179,12 +185,15 @@ class AdminClient:
         unreachable = sorted(set(nodes) - statuses.keys())
         if unreachable:
             raise OperatorError(f"nodes {unreachable} do not reply; start them before a reset")
-        incarnation = incarnation or 1 + max(status["incarnation"] for status in statuses.values())
+        if not incarnation:
+            incarnation = 1 + max(status["incarnation"] for status in statuses.values())
         for name in ("heal", "recover"):
             await asyncio.gather(*(self.call(node, name, timeout_s=timeout_s) for node in nodes))
-        reset_args = {"incarnation": incarnation} | ({"hold_ms": 1_000 * hold_s} if hold_s else {})
+        reset_args: dict[str, float] = {"incarnation": incarnation}
+        if hold_s:
+            reset_args["hold_ms"] = 1_000 * hold_s
         await asyncio.gather(*(self.call(node, "reset", timeout_s=timeout_s, **reset_args) for node in nodes))
-        await self.wait(nodes, lambda found: _all_in_incarnation(found, incarnation, len(nodes)), timeout_s)
+        await self.wait(nodes, lambda polled: _all_in_incarnation(polled, incarnation, len(nodes)), timeout_s)
         clusters = [cluster.id for cluster in self.topology.clusters if cluster.nodes]
         await self.wait_leaders(clusters, nodes, timeout_s)
         return incarnation
@@ -199,5 +208,5 @@ def leaders_in(statuses: dict[NodeId, Status]) -> dict[ClusterId, NodeId]:
     return leaders
 
 
-def _all_in_incarnation(statuses: dict[NodeId, Status], incarnation: int, nodes: int) -> bool:
-    return len(statuses) == nodes and all(s["incarnation"] >= incarnation for s in statuses.values())
+def _all_in_incarnation(statuses: dict[NodeId, Status], incarnation: int, node_count: int) -> bool:
+    return len(statuses) == node_count and all(s["incarnation"] >= incarnation for s in statuses.values())

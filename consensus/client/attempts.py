@@ -30,13 +30,14 @@ async def submit_until(client: BankClient, legs: tuple[int, ...], deadline_s: fl
     """
     loop = asyncio.get_running_loop()
     started = loop.time()
-    age_us = age_now_us()
+    first_attempt_us = age_now_us()
     pause_s = PAUSE_FIRST_S
     elapsed_s = 0.0
     while True:
-        result = await client.submit(legs, deadline_s=deadline_s - elapsed_s, age_us=age_us)
+        result = await client.submit(legs, deadline_s=deadline_s - elapsed_s, age_us=first_attempt_us)
         next_attempt_s = loop.time() - started + pause_s
-        if result.outcome != ABORTED or result.reason not in TRANSIENT or next_attempt_s >= deadline_s:
+        is_transient = result.outcome == ABORTED and result.reason in TRANSIENT
+        if not is_transient or next_attempt_s >= deadline_s:
             return msgspec.structs.replace(result, latency_ms=elapsed_s * 1e3 + result.latency_ms)
         await asyncio.sleep(pause_s)
         elapsed_s = loop.time() - started

@@ -18,7 +18,7 @@ from consensus.client.arguments import check_integer, flatten
 from consensus.client.core import TICK_S
 from consensus.client.errors import UnknownTransactionError
 from consensus.client.reading import READ_ACCOUNTS_MAX as READ_ACCOUNTS_MAX
-from consensus.client.reading import ReadingClient, settle
+from consensus.client.reading import ReadingClient, complete_future
 from consensus.client.reading import T as T
 from consensus.client.reads import WAIT_SHARE as WAIT_SHARE
 from consensus.client.resolves import PendingResolve
@@ -64,8 +64,8 @@ class BankClient(ReadingClient):
         """
         self._loop = asyncio.get_running_loop()
         self._running = True
-        self._eager = set(self._channels if clusters is None else clusters)
-        for cluster in self._eager:
+        self._eager_clusters = set(self._channels if clusters is None else clusters)
+        for cluster in self._eager_clusters:
             self._channels[cluster].prepare(self._sessions.current)
         self._timer = self._loop.call_later(TICK_S, self._tick)
 
@@ -74,7 +74,9 @@ class BankClient(ReadingClient):
 
         Returns False after ``timeout_s``, or when the bank refuses the secret (:attr:`secret_refused`).
         """
-        return await self._wait_until(lambda: self._eager <= self._sessions.current.opened, timeout_s)
+        return await self._wait_until(
+            lambda: self._eager_clusters <= self._sessions.current.opened, timeout_s
+        )
 
     async def reachable(self, timeout_s: float = 10.0) -> bool:
         """Wait until a node answers. Returns False after ``timeout_s``, or if the secret is refused."""
@@ -94,7 +96,7 @@ class BankClient(ReadingClient):
         """
         session, _ = self._sessions.reserved(tx_id)
         if len(session.opened) == len(self._channels):
-            return True
+            return True  # every cluster has opened it
         owners = {owner for payer in payers if (owner := self.owner_of(payer)) is not None}
         for cluster in owners:
             self._channels[cluster].prepare(session)
@@ -108,8 +110,8 @@ class BankClient(ReadingClient):
                 while not is_done():
                     if self.secret_refused:
                         return False
-                    self._opened.clear()
-                    await self._opened.wait()
+                    self._readiness_changed.clear()
+                    await self._readiness_changed.wait()
         except TimeoutError:
             return False
         return True
@@ -199,16 +201,18 @@ class BankClient(ReadingClient):
             self.require_running()
             tx_id = self.new_tx_id(keep=True)
         future: asyncio.Future[TxResult] = self.loop.create_future()
-        self.submit_nowait(flat_legs, partial(settle, future), flat_conditions, deadline_s, tx_id, age_us)
+        self.submit_nowait(
+            flat_legs, partial(complete_future, future), flat_conditions, deadline_s, tx_id, age_us
+        )
         try:
             result = await future
         except asyncio.CancelledError:
             if tx_id is not None and self._raises:
-                self._leave_open(tx_id, future)
+                self._hold_as_unknown(tx_id, future)
             raise
         return checks.committed(result) if self._raises else result
 
-    def _leave_open(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
+    def _hold_as_unknown(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
         """Record a cancelled transaction's outcome as unknown, so that :meth:`resolve` can still find it."""
         session = self._sessions.get(tx_id.session)
         if session is None:
@@ -251,10 +255,10 @@ class BankClient(ReadingClient):
                 account of the bank was given.
             OutcomeUnknownError: there is no answer by the deadline, and the client has ``raises=True``.
         """
-        result = await self._resolved(tx_id, cluster, payer, deadline_s)
+        result = await self._resolve(tx_id, cluster, payer, deadline_s)
         return checks.committed(result) if self._raises and result.outcome == UNKNOWN else result
 
-    async def _resolved(
+    async def _resolve(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None, deadline_s: float | None
     ) -> TxResult:
         self.require_running()
@@ -262,6 +266,7 @@ class BankClient(ReadingClient):
         unsettled = session.unknown.get(tx_id.number) if session is not None else None
         pending = session.pending.get(tx_id.number) if session is not None else None
         if session is not None and unsettled is not None and unsettled.stored is not None:
+            # The outcome arrived after the client had given up, so there is no need to ask.
             session.settle(tx_id.number)
             return from_outcome(
                 tx_id, unsettled.clusters, unsettled.legs, unsettled.stored, unsettled.epoch, 0.0
@@ -278,7 +283,9 @@ class BankClient(ReadingClient):
         until = now + (self._deadline_s if deadline_s is None else deadline_s)
         future: asyncio.Future[TxResult] = self.loop.create_future()
         self._resolves.submit(
-            PendingResolve(tx_id, clusters, legs, [partial(settle, future)], now, until, payer=payer_account)
+            PendingResolve(
+                tx_id, clusters, legs, [partial(complete_future, future)], now, until, payer=payer_account
+            )
         )
         return await future
 

@@ -27,7 +27,7 @@ from consensus.protocol.types import payer_of
 
 _RETRY_HINTS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
-    refusal_name(0): " once its nodes run",
+    refusal_name(0): " once its nodes run",  # no node answered
 }
 """Message suffixes that say when a retry can succeed, by refusal reason."""
 
@@ -48,7 +48,9 @@ def committed(result: TxResult) -> TxResult:
     if result.outcome == REFUSED:
         if reason == WRONG_SECRET:
             raise SecretError(result.detail)
-        raise RefusedError(f"{_refusal(result)}; nothing was done, call again{_retry_hint(reason)}", result)
+        raise RefusedError(
+            f"{_refusal_text(result)}; nothing was done, call again{_retry_hint(reason)}", result
+        )
     why = f" ({result.detail})" if result.detail else ""
     raise OutcomeUnknownError(
         f"no answer about transaction {result.id} in time{why}: it may have committed; "
@@ -74,10 +76,10 @@ def read_error(values: ReadValues) -> ClientError:
     reason = values.reason or ""
     if reason == WRONG_SECRET:
         return SecretError(values.detail)
-    return ReadError(f"{_refusal(values)}; read again{_retry_hint(reason)}", values)
+    return ReadError(f"{_refusal_text(values)}; read again{_retry_hint(reason)}", values)
 
 
-def _refusal(result: TxResult | ReadValues) -> str:
+def _refusal_text(result: TxResult | ReadValues) -> str:
     clusters = result.clusters if isinstance(result, TxResult) else (result.cluster,)
     names = ", ".join(map(str, clusters))
     return result.detail or f"cluster {names} did not answer in time: {_reason_text(result.reason or '')}"

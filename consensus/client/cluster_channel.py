@@ -28,7 +28,7 @@ DEAF_S: Final = 0.15
 """If the leader sends nothing for this long, the client asks the other nodes, too. Asking them earlier would
 be costly: every client would connect to every node, which would slow down a leader that is merely busy.
 """
-IDLE_S: Final = 2.0
+PROBE_IDLE_S: Final = 2.0
 """If the client has not probed for this long, it discards the nodes' earlier reports of a lost majority."""
 PROBE_WAIT_MAX_S: Final = 0.4
 """Maximum time between two probes. The interval starts at ``SILENT_S`` and doubles until it reaches this
@@ -107,9 +107,10 @@ class ClusterChannel:
         self._members = cluster.members
         self._host = host
         self._queue: list[Pending] = []
-        self._flush_due = False
-        self._opening: dict[SessionId, float] = {}
-        self._probed_s = 0.0
+        self._flush_scheduled = False
+        self._open_sent_s: dict[SessionId, float] = {}
+        """When the last Open message was sent, for each session that is not open yet."""
+        self._last_probe_s = 0.0
         self._probe_wait_s = SILENT_S
 
     # --- leader -----------------------------------------------------------
@@ -137,12 +138,12 @@ class ClusterChannel:
     def probe(self) -> None:
         """Ask every node of the cluster for its leader. Nodes without a leader answer once they have one."""
         now = self._host.now()
-        if now - self._probed_s < self._probe_wait_s:
+        if now - self._last_probe_s < self._probe_wait_s:
             return
-        if now - self._probed_s > IDLE_S:
+        if now - self._last_probe_s > PROBE_IDLE_S:
             self.outage.forget()
         self.outage.asked(now)
-        self._probed_s = now
+        self._last_probe_s = now
         self._probe_wait_s = min(2 * self._probe_wait_s, PROBE_WAIT_MAX_S)
         question = codec.encode(WhoLeads())
         for node in self._members:
@@ -160,7 +161,7 @@ class ClusterChannel:
 
     def _leader_changed(self) -> None:
         """Resend all unanswered requests to the new leader, or probe if it is unknown."""
-        self._opening.clear()
+        self._open_sent_s.clear()
         if not self.leadership.leader:
             self.probe()
         elif self._host.link(self.leadership.leader).up:
@@ -169,25 +170,25 @@ class ClusterChannel:
     def link_up(self, link: NodeLink) -> None:
         link.send(codec.encode(WhoLeads()))
         if link.node.id == self.leadership.leader:
-            self._opening.clear()
+            self._open_sent_s.clear()
             self.resend_all()
 
     def link_lost(self, link: NodeLink) -> None:
         if link.node.id == self.leadership.leader:
             self.probe()
 
-    # --- out --------------------------------------------------------------
+    # --- sending ----------------------------------------------------------
 
     def submit(self, pending: Pending) -> None:
         """Send ``pending`` at the end of this loop iteration, or as soon as the leader is connected."""
         self._queue.append(pending)
-        if not self._flush_due:
-            self._flush_due = True
+        if not self._flush_scheduled:
+            self._flush_scheduled = True
             self._host.call_soon(self.flush)
 
     def flush(self) -> None:
         """Send the queued transactions of every session that the cluster has opened."""
-        self._flush_due = False
+        self._flush_scheduled = False
         link = self.leader_link
         if link is None or not self._queue:
             return
@@ -195,7 +196,7 @@ class ClusterChannel:
         now = self._host.now()
         session: Session | None = None
         items: list[Item] = []
-        size = 0
+        integer_count = 0
         for pending in queue:
             if pending.done:
                 continue
@@ -205,11 +206,11 @@ class ClusterChannel:
                 self._open(link, pending_session, now)
                 continue
             item = pending.item
-            if pending_session is not session or size > SUBMIT_INTS_MAX:
+            if pending_session is not session or integer_count > SUBMIT_INTS_MAX:
                 self._send(link, session, items)
-                session, items, size = pending_session, [], 0
+                session, items, integer_count = pending_session, [], 0
             items.append(item)
-            size += 1 + len(item.legs) + len(item.conditions)
+            integer_count += 1 + len(item.legs) + len(item.conditions)
             pending.queued = False
             pending.sent_to = link.node.id
             pending.resend_s = now + RESEND_S * (1 << min(pending.attempts, 3))
@@ -222,8 +223,8 @@ class ClusterChannel:
             link.send(codec.encode(Submit(session.id, session.settled_below, items)))
 
     def _open(self, link: NodeLink, session: Session, now: float) -> None:
-        if now - self._opening.get(session.id, 0.0) >= RESEND_S:
-            self._opening[session.id] = now
+        if now - self._open_sent_s.get(session.id, 0.0) >= RESEND_S:
+            self._open_sent_s[session.id] = now
             link.send(codec.encode(Open(session.id)))
 
     def prepare(self, session: Session) -> None:
@@ -243,18 +244,19 @@ class ClusterChannel:
         """Queue every unanswered transaction for this cluster, and open missing sessions."""
         for session in self._host.open_sessions():
             self.prepare(session)
+            # The first cluster of a transaction coordinates it and gets the request.
             self.resend([p for p in session.pending.values() if p.clusters[0] == self.id])
         if self._queue:
             self.flush()
         self._host.leader_up(self)
 
-    # --- in ---------------------------------------------------------------
+    # --- receiving --------------------------------------------------------
 
     def on_opened(self, message: Opened) -> None:
         session = self._host.session(message.session)
         if session is None or message.cluster != self.id:
             return
-        self._opening.pop(message.session, None)
+        self._open_sent_s.pop(message.session, None)
         session.opened.add(self.id)
         self._host.lane_ready(self)
         self.flush()
@@ -276,23 +278,22 @@ class ClusterChannel:
             # transactions that were sent after it, so their `unanswered` counts stay as they are.
             refused = [p for p in pendings.values() if p.clusters[0] == self.id and p.attempts]
         node = link.node.id
-        self._handle_refusal(
-            link, session, message, [p for p in refused if not p.queued and p.sent_to == node]
-        )
+        awaiting_this_node = [p for p in refused if not p.queued and p.sent_to == node]
+        self._handle_refusal(link, session, message, awaiting_this_node)
 
     def _handle_refusal(
         self, link: NodeLink, session: Session, message: Refused, refused: list[Pending]
     ) -> None:
         reason = message.reason
         if reason == Refusal.NOT_LEADER:
-            self._opening.pop(session.id, None)
+            self._open_sent_s.pop(session.id, None)
             self.resend(refused)
             self.on_redirect(link, message.leader)
         elif reason == Refusal.UNSUPPORTED:
             for pending in refused:
                 self._host.give_up(pending)
         elif reason == Refusal.SESSION_UNKNOWN and self.id not in session.opened:
-            self._opening.pop(session.id, None)
+            self._open_sent_s.pop(session.id, None)
             self.resend(refused)
         elif reason in (Refusal.SESSION_UNKNOWN, Refusal.SESSION_EXPIRED):
             if message.numbers and not refused:
@@ -337,6 +338,7 @@ class ClusterChannel:
         ``busy_since_s`` is the start time of the oldest pending request.
         """
         link = self.leader_link
+        # Without a connection to the leader, DEAF_S selects the last branch: probe all nodes.
         silent_s = now - max(link.last_frame_s, busy_since_s) if link is not None else DEAF_S
         if silent_s <= SILENT_S:
             self._probe_wait_s = SILENT_S
@@ -357,7 +359,7 @@ class ClusterChannel:
         """Start over after a reset of the bank. The client itself gives up the queued transactions."""
         self.leadership.reset()
         self._queue.clear()
-        self._opening.clear()
+        self._open_sent_s.clear()
 
     # Aliases for compatibility with the first release.
     heard_leads, heard_redirect, heard_opened, heard_refused = on_leads, on_redirect, on_opened, on_refused

@@ -52,21 +52,21 @@ def connect(
     """
     location = os.fspath(source) if source is not None else os.environ.get(DATA_VARIABLE) or "var"
 
-    async def attempt(left_s: float) -> BankClient:
+    async def attempt(remaining_s: float) -> BankClient:
         if location.startswith(("http://", "https://")):
             from consensus.client.site_client import open_site  # imported here: most programs need no HTTP
 
-            return await open_site(location, token or os.environ.get(TOKEN_VARIABLE, ""), name, left_s)
-        return await _open_folder(Path(location).absolute(), name, left_s)
+            return await open_site(location, token or os.environ.get(TOKEN_VARIABLE, ""), name, remaining_s)
+        return await _open_folder(Path(location).absolute(), name, remaining_s)
 
     async def open_client() -> BankClient:
         loop = asyncio.get_running_loop()
-        until = loop.time() + (TIMEOUT_S if timeout_s is None else timeout_s)
+        deadline = loop.time() + (TIMEOUT_S if timeout_s is None else timeout_s)
         while True:
             try:
-                return await attempt(max(_POLL_S, until - loop.time()))
+                return await attempt(max(_POLL_S, deadline - loop.time()))
             except UnreachableError:
-                if timeout_s is None or loop.time() + _POLL_S >= until:
+                if timeout_s is None or loop.time() + _POLL_S >= deadline:
                     raise
             await asyncio.sleep(_POLL_S)
 
@@ -103,12 +103,14 @@ class Connector:
 
 async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
     """Connect to the nodes of the bank in ``folder``. See :func:`connect` for errors."""
-    until = asyncio.get_running_loop().time() + timeout_s
+    deadline = asyncio.get_running_loop().time() + timeout_s
     path = folder / "nodes.yaml"
     while True:
         if not path.exists():
-            inside = folder / "var"
-            hint = f"; did you mean {inside}?" if (inside / "nodes.yaml").exists() else _advice()
+            var_folder = folder / "var"
+            hint = (
+                f"; did you mean {var_folder}?" if (var_folder / "nodes.yaml").exists() else _start_advice()
+            )
             raise UnreachableError(f"there is no bank in {folder}{hint}")
         try:
             modified_ns = path.stat().st_mtime_ns
@@ -119,8 +121,9 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
         client = BankClient(topology, secret, name=name, raises=True)
         await client.start()
         try:
+            # Wait for an answer. If the topology file changes meanwhile, start over with the new one.
             while not await client.reachable(_POLL_S) and path.stat().st_mtime_ns == modified_ns:
-                _raise_unless_starting(client, folder, asyncio.get_running_loop().time() >= until)
+                _raise_unless_starting(client, folder, asyncio.get_running_loop().time() >= deadline)
         except BaseException:
             await client.close()
             raise
@@ -132,7 +135,10 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
 def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) -> None:
     """Raise an error that says why the bank does not answer. Return if it is starting and may yet answer."""
     failures = client.failures
-    node, failure = next(iter(failures.items()), (min(client.topology.nodes), "no answer"))
+    if failures:
+        node, failure = next(iter(failures.items()))  # one node serves as an example
+    else:
+        node, failure = min(client.topology.nodes), "no answer"
     address = client.topology.nodes[node]
     why = f"node {node} at {address.host}:{address.port}: {failure}"
     is_running = _is_running(folder)
@@ -140,15 +146,15 @@ def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) ->
         if is_running:
             raise SecretError(f"the bank in {folder} refuses the secret in its folder; start it again")
         raise UnreachableError(
-            f"no bank runs in {folder}; another one uses the ports of its nodes{_advice()}"
+            f"no bank runs in {folder}; another one uses the ports of its nodes{_start_advice()}"
         )
     if len(failures) == len(client.topology.nodes) and not is_running:
-        raise UnreachableError(f"no bank runs in {folder} ({why}){_advice()}")
+        raise UnreachableError(f"no bank runs in {folder} ({why}){_start_advice()}")
     if timed_out:
         raise UnreachableError(f"no node of the bank in {folder} has answered in time ({why})")
 
 
-def _advice() -> str:
+def _start_advice() -> str:
     return (
         f"; start one with `{project.START}`, or pass connect() the data folder of a running bank "
         "or the URL of its site"
@@ -161,6 +167,7 @@ def _is_running(folder: Path) -> bool:
     Testing the file's lock would be more accurate, but could make a bank that is just starting fail.
     """
     try:
+        # Signal 0 only checks that the process exists.
         os.kill(int((folder / "supervisor.pid").read_text("utf-8")), 0)
     except (ProcessLookupError, FileNotFoundError, ValueError):
         return False

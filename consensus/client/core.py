@@ -89,7 +89,7 @@ class ClientCore:
         self._raises = raises
         self._loop: asyncio.AbstractEventLoop | None = None
         self._links: dict[NodeId, NodeLink] = {}
-        self._places: dict[NodeId, Place] = {}
+        self._new_addresses: dict[NodeId, Place] = {}
         """Current addresses of replaced nodes."""
         self._channels: dict[ClusterId, ClusterChannel] = {
             cluster.id: ClusterChannel(cluster, self) for cluster in topology.clusters
@@ -98,9 +98,9 @@ class ClientCore:
         self._reads = Reads(self, self._channels)
         self._resolves = Resolves(self, self._channels)
         self._sessions = Sessions()
-        self._eager: set[ClusterId] = set()
+        self._eager_clusters: set[ClusterId] = set()
         """The clusters in which each new session is opened in advance."""
-        self._opened = asyncio.Event()
+        self._readiness_changed = asyncio.Event()
         """Set when a session opens, a connection comes up or the secret is refused, to wake up waiters."""
         self._timer: asyncio.TimerHandle | None = None
         self._running = False
@@ -135,8 +135,8 @@ class ClientCore:
             address = self.topology.nodes[node]
             link = NodeLink(address, self._secret, Role.CLIENT, self, name=self._name)
             self._links[node] = link
-            if node in self._places:
-                link.move(self._places[node].host, self._places[node].port)
+            if node in self._new_addresses:
+                link.move(self._new_addresses[node].host, self._new_addresses[node].port)
             if self._running:
                 link.open()
         return link
@@ -148,7 +148,7 @@ class ClientCore:
         return self._sessions.all()
 
     def lane_ready(self, lane: ClusterChannel) -> None:
-        self._opened.set()
+        self._readiness_changed.set()
 
     def leader_up(self, lane: ClusterChannel) -> None:
         self._reads.leader_up(lane.id)
@@ -192,7 +192,7 @@ class ClientCore:
             ClientSaturatedError: too many transactions are pending already.
             ClientError: the client is not running, or ``tx_id`` is not an unused id of this client.
         """
-        if not self._running:
+        if not self._running:  # checked inline to save a call
             self.require_running()
         clusters = self.directory.clusters_of(legs)
         session = self._sessions.current
@@ -200,7 +200,7 @@ class ClientCore:
             session, number = self._sessions.reserved(tx_id)
         else:
             if session.full:
-                session = self._next_session()
+                session = self._new_session_unless_saturated()
             number = session.take_number()
             tx_id = TxId(session.id, number)
         now = time.monotonic()
@@ -220,10 +220,13 @@ class ClientCore:
             keep: mark the id so that nodes trace the transaction completely (``types.KEPT_PREFIX``).
             ambient: mark the id as generated background traffic (``types.AMBIENT_PREFIX``).
         """
-        prefix = KEPT_PREFIX if keep else AMBIENT_PREFIX if ambient else b""
+        if keep:
+            prefix = KEPT_PREFIX
+        else:
+            prefix = AMBIENT_PREFIX if ambient else b""
         session = self._sessions.of(prefix)
         if session is None or session.full:
-            session = self._next_session(prefix)
+            session = self._new_session_unless_saturated(prefix)
         return TxId(session.id, session.reserve())
 
     def drop_tx_id(self, tx_id: TxId) -> None:
@@ -231,7 +234,7 @@ class ClientCore:
         session, number = self._sessions.reserved(tx_id)
         session.settle(number)
 
-    def _next_session(self, prefix: bytes = b"") -> Session:
+    def _new_session_unless_saturated(self, prefix: bytes = b"") -> Session:
         outstanding = self._sessions.outstanding
         if outstanding >= OUTSTANDING_MAX:
             raise ClientSaturatedError(
@@ -240,10 +243,10 @@ class ClientCore:
         return self._new_session(prefix)
 
     def _new_session(self, prefix: bytes = b"") -> Session:
-        fresh = self._sessions.begin(prefix, SESSIONS_KEPT_MAX)
-        for cluster in self._eager:
-            self._channels[cluster].prepare(fresh)
-        return fresh
+        session = self._sessions.begin(prefix, SESSIONS_KEPT_MAX)
+        for cluster in self._eager_clusters:
+            self._channels[cluster].prepare(session)
+        return session
 
     # --- connections (connection.LinkOwner) -------------------------------
 
@@ -253,9 +256,9 @@ class ClientCore:
             if cluster not in self._channels:
                 self._add_cluster(cluster, members)
         for place in welcome.places:
-            known = self._places.get(place.node) or self.topology.nodes.get(place.node)
-            if known is not None and place.life > known.life:
-                self._places[place.node] = place
+            known = self._new_addresses.get(place.node) or self.topology.nodes.get(place.node)
+            if known is not None and place.life > known.life:  # each replacement increases `life`
+                self._new_addresses[place.node] = place
                 if place.node in self._links:
                     self._links[place.node].move(place.host, place.port)
 
@@ -266,15 +269,15 @@ class ClientCore:
         )
         self.topology = self.topology.with_cluster(cluster, nodes)
         self.directory.add_cluster(cluster)
-        if self._eager == self._channels.keys():
-            self._eager.add(cluster)
+        if self._eager_clusters == self._channels.keys():  # "all clusters" includes new ones
+            self._eager_clusters.add(cluster)
         channel = self._channels[cluster] = ClusterChannel(self.topology.cluster_by_id[cluster], self)
         self._channel_by_node |= {node.id: channel for node in nodes}
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         assert link.welcome is not None
         self._update_members(link.welcome)
-        self._opened.set()
+        self._readiness_changed.set()
         if self._adopt_incarnation(incarnation):
             self._channel_by_node[link.node.id].link_up(link)
 
@@ -283,7 +286,7 @@ class ClientCore:
 
     def link_refused(self, link: NodeLink) -> None:
         if self.secret_refused:
-            self._opened.set()
+            self._readiness_changed.set()
             self._refuse_all()
 
     @property
@@ -383,8 +386,8 @@ class ClientCore:
         if incarnation < self.incarnation:
             return False
         if incarnation > self.incarnation:
-            before, self.incarnation = self.incarnation, incarnation
-            if before:
+            previous, self.incarnation = self.incarnation, incarnation
+            if previous:  # 0 means that this is the first contact, not a reset
                 self._reset()
         return True
 
@@ -410,7 +413,7 @@ class ClientCore:
         if session.pending.pop(number, None) is None:
             return
         pending.done = True
-        reason = refusal_name(pending.refusal)
+        reason = refusal_name(pending.refusal)  # refusal 0: no node has refused it
         outcome = REFUSED
         detail = self._channels[pending.clusters[0]].outage.sentence(self.now())
         if self.secret_refused:
@@ -419,18 +422,14 @@ class ClientCore:
             reason = NO_MAJORITY
         if pending.unanswered:
             outcome = UNKNOWN
-            reason = reason if reason != refusal_name(0) else "no_answer"
+            reason = "no_answer" if reason == refusal_name(0) else reason
             session.hold_unknown(number, Unsettled(pending.clusters, pending.item.legs))
         else:
             session.settle(number)
         latency_ms = (self.now() - pending.started_s) * 1e3
-        legs = pending.item.legs
-        self._deliver(
-            pending,
-            TxResult(
-                TxId(session.id, number), outcome, reason, pending.clusters, legs, None, 0, latency_ms, detail
-            ),
-        )
+        tx_id, legs = TxId(session.id, number), pending.item.legs
+        result = TxResult(tx_id, outcome, reason, pending.clusters, legs, None, 0, latency_ms, detail)
+        self._deliver(pending, result)
 
     def _tick(self) -> None:
         """Called every 50 ms: handles deadlines, retries and silent leaders."""
@@ -460,8 +459,8 @@ class ClientCore:
                 for cluster, since in requests.busy_since_s().items():
                     busy_since_s[cluster] = min(since, busy_since_s.get(cluster, since))
         for session in self._sessions.in_use:
-            for cluster in self._eager - session.opened:
+            for cluster in self._eager_clusters - session.opened:
                 self._channels[cluster].prepare(session)
-                busy_since_s[cluster] = 0.0
+                busy_since_s[cluster] = 0.0  # an unanswered Open counts as a pending request
         for cluster, since in busy_since_s.items():
             self._channels[cluster].tick(now, since)

@@ -28,7 +28,7 @@ from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import NodeId
 
-ANSWER_S: Final = 10.0
+REPLY_TIMEOUT_S: Final = 10.0
 
 
 class FormationError(Exception):
@@ -50,6 +50,7 @@ async def form(topology: Topology, secret: str) -> bool:
         replies = await _ask_all(admin, topology, "formation")
         incarnations = [answer["incarnation"] for answer in replies.values() if isinstance(answer, dict)]
         if any(incarnations):
+            # The bank exists already, so only clusters that were added to it are formed.
             replies = {
                 node: replies[node]
                 for cluster in _added_clusters(topology, replies)
@@ -57,7 +58,7 @@ async def form(topology: Topology, secret: str) -> bool:
             }
             if not replies:
                 return False
-        _require_all(topology, replies)
+        _require_all_replied(topology, replies)
         fingerprint = topology_hosts.fingerprint(topology)
         mismatched = [node for node, answer in replies.items() if answer["members"] != fingerprint]
         if mismatched:
@@ -66,12 +67,13 @@ async def form(topology: Topology, secret: str) -> bool:
                 "and restart these nodes"
             )
         processes = {node: {"process": answer["process"]} for node, answer in replies.items()}
-        _require_all(topology, await _ask_all(admin, topology, "allow_formation", processes))
+        _require_all_replied(topology, await _ask_all(admin, topology, "allow_formation", processes))
         form_replies = await _ask_all(
             admin, topology, "form", {node: {"incarnation": max(1, *incarnations)} for node in replies}
         )
+        # Fail only if no node has started; the others catch up with those that have (step 3).
         if all(isinstance(answer, str) for answer in form_replies.values()):
-            _require_all(topology, form_replies)
+            _require_all_replied(topology, form_replies)
     return True
 
 
@@ -81,32 +83,38 @@ def _added_clusters(topology: Topology, replies: dict[NodeId, Any]) -> list[Clus
     Raises:
         FormationError: such a cluster owns accounts, so its data is lost.
     """
-    owners = {cluster.id for cluster in topology.clusters if not cluster.begins_empty}
-    owners.update(*(answer["destinations"] for answer in replies.values() if isinstance(answer, dict)))
+    with_accounts = {cluster.id for cluster in topology.clusters if not cluster.begins_empty}
+    for answer in replies.values():
+        if isinstance(answer, dict):
+            with_accounts.update(answer["destinations"])  # clusters that accounts have migrated to
     added = []
     for cluster in topology.clusters:
         answers = [replies[node] for node in cluster.members]
-        waits = [answer["waits"] for answer in answers if isinstance(answer, dict)]
-        if all(waits) and (waits or cluster.id not in owners):
-            if cluster.id in owners:
-                raise FormationError(
-                    f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
-                )
+        # For each node that replied: whether it waits for formation, and so has no data.
+        waiting = [answer["waits"] for answer in answers if isinstance(answer, dict)]
+        if not all(waiting):
+            continue
+        if cluster.id not in with_accounts:
             added.append(cluster)
+        elif waiting:  # at least one node replied
+            raise FormationError(
+                f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
+            )
     return added
 
 
 async def _ask_all(
     admin: AdminClient, topology: Topology, name: str, args: dict[NodeId, dict[str, Any]] | None = None
 ) -> dict[NodeId, Any]:
-    """The reply of each node to a command, or the reason why there is none.
+    """The reply of each node to a command, or a string with the reason why there is none.
 
     If ``args`` is given, only the nodes in it are asked, each with its arguments.
     """
 
     async def ask(node: NodeId) -> Any:
+        node_args = {} if args is None else args[node]
         try:
-            return await admin.call(node, name, timeout_s=ANSWER_S, **(args or {}).get(node, {}))
+            return await admin.call(node, name, timeout_s=REPLY_TIMEOUT_S, **node_args)
         except (OSError, TimeoutError, OperatorError, ClientError) as error:
             return str(error)
 
@@ -114,7 +122,7 @@ async def _ask_all(
     return dict(zip(nodes, await asyncio.gather(*map(ask, nodes)), strict=True))
 
 
-def _require_all(topology: Topology, answers: dict[NodeId, Any]) -> None:
+def _require_all_replied(topology: Topology, answers: dict[NodeId, Any]) -> None:
     missing = {node: answer for node, answer in answers.items() if isinstance(answer, str)}
     if missing:
         node, reason = next(iter(missing.items()))

@@ -78,15 +78,15 @@ class Operator:
 
         try:
             async with asyncio.timeout(timeout_s):
-                await self._connected(link)
+                await self._wait_connected(link)
                 return await self._commands.call(send, name, args)
         except SecretError:
-            raise
+            raise  # it is a TimeoutError too, but must keep its message
         except TimeoutError:
-            what = "did not answer" if link.up else f"cannot be reached ({link.failure})"
-            raise TimeoutError(f"the node at {self._address} {what} within {timeout_s:g} s") from None
+            problem = "did not answer" if link.up else f"cannot be reached ({link.failure})"
+            raise TimeoutError(f"the node at {self._address} {problem} within {timeout_s:g} s") from None
 
-    async def _connected(self, link: NodeLink) -> None:
+    async def _wait_connected(self, link: NodeLink) -> None:
         while not link.up:
             if link.unauthorized:
                 raise SecretError(SECRET_REFUSED)

@@ -45,7 +45,7 @@ class Outage:
     def answered(self, node: NodeId, minority: tuple[NodeId, ...], now: float) -> None:
         """Record an answer.
 
-        ``minority`` lists the members that ``node`` can reach; it is empty for a majority.
+        ``minority`` lists the members that ``node`` can reach; it is empty if they are a majority.
         """
         self._asked_s.pop(node, None)
         if minority:
@@ -65,7 +65,7 @@ class Outage:
             if minority and now - reported_s <= REPORT_S:
                 reached.update(minority)
             elif now - self._asked_s.get(node, now) < SILENT_S:
-                return ""
+                return ""  # this node has answered, or has not been silent long enough to count as down
         if not reached:
             return ""
         members = self._cluster.members

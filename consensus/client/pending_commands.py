@@ -20,10 +20,10 @@ class PendingCommands:
 
     def __init__(self) -> None:
         self._next_id = 1
-        self._replies: dict[int, asyncio.Future[CommandReply]] = {}
+        self._futures: dict[int, asyncio.Future[CommandReply]] = {}
 
     def __len__(self) -> int:
-        return len(self._replies)
+        return len(self._futures)
 
     async def call(self, send: Callable[[bytes], Awaitable[None]], name: str, args: dict[str, Any]) -> Any:
         """Pass an encoded command to ``send`` and return the body of its reply.
@@ -34,13 +34,14 @@ class PendingCommands:
             OperatorError: the node refuses the command; the message names it and the reason.
             Exception: the error passed to :meth:`fail`.
         """
-        number, self._next_id = self._next_id, self._next_id + 1
-        future = self._replies[number] = asyncio.get_running_loop().create_future()
+        command_id = self._next_id
+        self._next_id += 1
+        future = self._futures[command_id] = asyncio.get_running_loop().create_future()
         try:
-            await send(codec.encode(Command(number, name, args)))
+            await send(codec.encode(Command(command_id, name, args)))
             reply = await future
         finally:
-            self._replies.pop(number, None)
+            self._futures.pop(command_id, None)
         if not reply.ok:
             reason = reply.body.get("error") if isinstance(reply.body, dict) else None
             raise OperatorError(f"{name}: {reason or reply.body}")
@@ -48,13 +49,13 @@ class PendingCommands:
 
     def on_reply(self, reply: CommandReply) -> None:
         """Pass ``reply`` to the call that waits for it. It is ignored if that call has timed out."""
-        future = self._replies.get(reply.id)
+        future = self._futures.get(reply.id)
         if future is not None and not future.done():
             future.set_result(reply)
 
     def fail(self, error: Exception) -> None:
         """Fail every pending call with ``error``. Called when the connection has closed."""
-        replies, self._replies = self._replies, {}
-        for future in replies.values():
+        futures, self._futures = self._futures, {}
+        for future in futures.values():
             if not future.done():
                 future.set_exception(error)

@@ -80,7 +80,7 @@ class ReadingClient(ClientCore):
         if not 1 <= len(ids) <= READ_ACCOUNTS_MAX:
             raise ValueError(f"accounts: 1 to {READ_ACCOUNTS_MAX} can be read at once, not {len(ids)}")
         future: asyncio.Future[ReadValues] = self.loop.create_future()
-        self.read_nowait(ids, partial(settle, future), level, bound_ms, tuple(versions), deadline_s)
+        self.read_nowait(ids, partial(complete_future, future), level, bound_ms, tuple(versions), deadline_s)
         values = await future
         return checks.answered(values) if self._raises else values
 
@@ -106,19 +106,19 @@ class ReadingClient(ClientCore):
             UnknownAccountError: there is no such account.
             ReadError, SecretError: a cluster did not answer by the deadline.
         """
-        missing = dict.fromkeys(flatten(tuple(accounts), 1, "accounts"))
-        self._require_accounts(missing)
+        unread = dict.fromkeys(flatten(tuple(accounts), 1, "accounts"))
+        self._require_accounts(unread)
         until = self.now() + (self._deadline_s if deadline_s is None else deadline_s)
-        balances = dict.fromkeys(missing, 0)
-        while missing:
-            for values in await asyncio.gather(*self._read_by_cluster(missing, level, until)):
-                for account, (_, balance) in values.values.items():
+        balances = dict.fromkeys(unread, 0)
+        while unread:
+            for result in await asyncio.gather(*self._read_by_cluster(unread, level, until)):
+                for account, (_, balance) in result.values.items():
                     balances[account] = balance
-                    del missing[account]
+                    del unread[account]
                 # WRONG_OWNER means that the accounts of one read now belong to different clusters. The
                 # refusal has updated the shard map, so the next pass regroups them.
-                if values.outcome != "ok" and (values.reason != WRONG_OWNER or self.now() >= until):
-                    raise checks.read_error(values)
+                if result.outcome != "ok" and (result.reason != WRONG_OWNER or self.now() >= until):
+                    raise checks.read_error(result)
         return balances
 
     def _read_by_cluster(
@@ -134,7 +134,9 @@ class ReadingClient(ClientCore):
                 future: asyncio.Future[ReadValues] = self.loop.create_future()
                 part = tuple(group[first : first + self.accounts_per_read])
                 bound_ms = BOUND_MS_DEFAULT if level == Level.BOUNDED else 0
-                self.read_nowait(part, partial(settle, future), level, bound_ms, (), until_s - self.now())
+                self.read_nowait(
+                    part, partial(complete_future, future), level, bound_ms, (), until_s - self.now()
+                )
                 futures.append(future)
         return futures
 
@@ -144,7 +146,7 @@ class ReadingClient(ClientCore):
                 raise UnknownAccountError(account, self.topology.accounts)
 
 
-def settle(future: asyncio.Future[T], result: T) -> None:
+def complete_future(future: asyncio.Future[T], result: T) -> None:
     """Set the future's result, unless the caller was cancelled."""
     if not future.done():
         future.set_result(result)

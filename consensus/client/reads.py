@@ -30,7 +30,7 @@ FOLLOWER_LEVELS: Final = frozenset((Level.RYW, Level.BOUNDED, Level.EVENTUAL))
 WAIT_SHARE: Final = 0.9
 """Share of the time to a read's deadline that a node may wait. The rest lets its refusal arrive in time."""
 
-VERSION_LOST: Final = (
+VERSION_LOST_MESSAGE: Final = (
     "account {}: the bank does not have the version that was seen before; it was reset, or restored from an"
     " older backup, so what was seen may be lost. Read again without a version"
 )
@@ -62,7 +62,7 @@ class Reads:
         self._pending: dict[int, PendingRead] = {}
         self._next_request = 1
         self._unsent: list[PendingRead] = []
-        self._flush_due = False
+        self._flush_scheduled = False
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -77,8 +77,8 @@ class Reads:
         """Send ``read`` at the end of this event-loop iteration, or as soon as a node is connected."""
         self._pending[read.item.request] = read
         self._unsent.append(read)
-        if not self._flush_due:
-            self._flush_due = True
+        if not self._flush_scheduled:
+            self._flush_scheduled = True
             self._host.call_soon(self._flush_unsent)
 
     def busy_since_s(self) -> dict[ClusterId, float]:
@@ -89,7 +89,7 @@ class Reads:
         return oldest
 
     def _flush_unsent(self) -> None:
-        self._flush_due = False
+        self._flush_scheduled = False
         unsent, self._unsent = self._unsent, []
         self._send(unsent)
 
@@ -127,7 +127,7 @@ class Reads:
         if self._pending:
             self._send([read for read in self._pending.values() if read.cluster == cluster])
 
-    # --- in ---------------------------------------------------------------
+    # --- receiving --------------------------------------------------------
 
     def on_replies(self, message: ReadReplies) -> None:
         now = self._host.now()
@@ -135,7 +135,7 @@ class Reads:
             read = self._pending.pop(result.request, None)
             if read is None:
                 continue
-            flat = result.values
+            flat = result.values  # version and balance of each account, in the order of the request
             values = {account: (flat[2 * i], flat[2 * i + 1]) for i, account in enumerate(read.item.accounts)}
             latency_ms = (now - read.started_s) * 1e3
             read.on_done(ReadValues("ok", None, read.cluster, result.slot, values, message.epoch, latency_ms))
@@ -147,21 +147,23 @@ class Reads:
             read = self._pending.get(request)
             if read is None:
                 continue
+            # A negative reason is a negated Status, such as UNKNOWN_ACCOUNT, and is final.
             if message.reason <= 0 or message.reason == Refusal.UNSUPPORTED:
-                self._end(read, message.reason, now)
+                self._refuse_with_code(read, message.reason, now)
                 continue
             if message.reason == Refusal.VERSION_UNKNOWN:
                 accounts = ", ".join(map(str, read.item.accounts))
-                self._refuse(read, refusal_name(message.reason), VERSION_LOST.format(accounts), now)
+                self._refuse(read, refusal_name(message.reason), VERSION_LOST_MESSAGE.format(accounts), now)
                 continue
             read.refusal = message.reason
             read.resend_s = now + REFUSED_WAIT_S
-            if message.reason == Refusal.WRONG_OWNER and not self._follow(read):
-                self._end(read, message.reason, now)
+            if message.reason == Refusal.WRONG_OWNER and not self._redirect_to_owner(read):
+                self._refuse_with_code(read, message.reason, now)
                 continue
             if read.item.level in FOLLOWER_LEVELS and message.reason == Refusal.NOT_LEADER:
                 read.to_leader = True
-                if self._channels[read.cluster].leadership.leader not in (0, link.node.id):
+                leader = self._channels[read.cluster].leadership.leader
+                if leader and leader != link.node.id:
                     for_leader.append(read)
         self._send(for_leader)
         if message.reason == Refusal.NOT_LEADER:
@@ -169,32 +171,33 @@ class Reads:
                 channel.on_redirect(link, message.leader)
         self._host.call_later(REFUSED_WAIT_S, self.send_due)
 
-    def _follow(self, read: PendingRead) -> bool:
+    def _redirect_to_owner(self, read: PendingRead) -> bool:
         """Redirect a read to the accounts' new owner. Returns False if they are now in several clusters."""
         clusters = self._host.clusters_of_accounts(read.item.accounts)
         read.cluster = clusters[0]
         return len(clusters) == 1
 
-    def _end(self, read: PendingRead, reason: int, now: float) -> None:
-        self._refuse(read, refusal_name(reason) if reason >= 0 else status_name(-reason), "", now)
+    def _refuse_with_code(self, read: PendingRead, code: int, now: float) -> None:
+        """Fail a read. ``code`` is a :class:`Refusal`, a negated ``Status``, or 0 if no node answered."""
+        self._refuse(read, refusal_name(code) if code >= 0 else status_name(-code), "", now)
 
     def _refuse(self, read: PendingRead, reason: str, detail: str, now: float) -> None:
         del self._pending[read.item.request]
         latency_ms = (now - read.started_s) * 1e3
         read.on_done(ReadValues("refused", reason, read.cluster, 0, {}, 0, latency_ms, detail))
 
-    def refuse_all(self, word: str, detail: str) -> None:
-        """Fail every read as refused. ``word`` is the name of the reason."""
+    def refuse_all(self, reason: str, detail: str) -> None:
+        """Fail every read as refused."""
         now = self._host.now()
         for read in list(self._pending.values()):
-            self._refuse(read, word, detail, now)
+            self._refuse(read, reason, detail, now)
 
     # --- time -------------------------------------------------------------
 
     def tick(self, now: float) -> None:
         """Called every 50 ms: fails reads at their deadline and retries the others."""
         for read in [read for read in self._pending.values() if now >= read.deadline_s]:
-            self._end(read, read.refusal, now)
+            self._refuse_with_code(read, read.refusal, now)
         for cluster in self.busy_since_s():
             outage = self._channels[cluster].outage.sentence(now)
             if outage:
@@ -217,6 +220,6 @@ class Reads:
         """Fail every read. Called when the client closes."""
         now = self._host.now()
         for read in list(self._pending.values()):
-            self._end(read, read.refusal, now)
+            self._refuse_with_code(read, read.refusal, now)
 
     heard_replies, heard_refused = on_replies, on_refused  # names of the first release

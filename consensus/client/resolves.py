@@ -19,7 +19,7 @@ from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
 
 NUMBERS_MAX: Final = 1_000
 """Maximum number of transactions in one message."""
-FOLLOW_S: Final = 0.02
+NEXT_CLUSTER_DELAY_S: Final = 0.02
 """Delay before asking the next cluster when the payer's owner is unknown, for example during a migration."""
 _FINAL_REFUSALS: Final = (Refusal.SESSION_EXPIRED, Refusal.SESSION_UNKNOWN, Refusal.UNSUPPORTED)
 
@@ -55,7 +55,7 @@ class Resolves:
         self._host = host
         self._channels = lanes
         self._pending: dict[TxId, PendingResolve] = {}
-        self._send_due = False
+        self._send_scheduled = False
         """Whether :meth:`send_due` is scheduled for the end of this event-loop iteration."""
 
     def __len__(self) -> int:
@@ -63,17 +63,17 @@ class Resolves:
 
     def submit(self, resolve: PendingResolve) -> None:
         """Send ``resolve`` once the cluster has a leader, or join a pending request for the same TxId."""
-        first = self._pending.setdefault(resolve.tx_id, resolve)
-        if first is not resolve:
-            first.on_done.extend(resolve.on_done)
-            first.payer = first.payer or resolve.payer
-            first.deadline_s = max(first.deadline_s, resolve.deadline_s)
+        existing = self._pending.setdefault(resolve.tx_id, resolve)
+        if existing is not resolve:
+            existing.on_done.extend(resolve.on_done)
+            existing.payer = existing.payer or resolve.payer
+            existing.deadline_s = max(existing.deadline_s, resolve.deadline_s)
             return
         self._send_soon()
 
     def _send_soon(self) -> None:
-        if not self._send_due:
-            self._send_due = True
+        if not self._send_scheduled:
+            self._send_scheduled = True
             self._host.call_soon(self.send_due)
 
     def busy_since_s(self) -> dict[ClusterId, float]:
@@ -85,11 +85,12 @@ class Resolves:
 
     def send_due(self) -> None:
         """Send the requests whose first or next attempt is due."""
-        self._send_due = False
+        self._send_scheduled = False
         now = self._host.now()
+        # (cluster, session) -> {transaction number: payer}
         groups: dict[tuple[ClusterId, SessionId], dict[int, AccountId]] = {}
         for resolve in self._pending.values():
-            self._route(resolve)
+            self._redirect_if_moved(resolve)
             cluster = resolve.clusters[0]
             if resolve.resend_s <= now and self._channels[cluster].leader_link is not None:
                 resolve.resend_s = now + RESEND_S
@@ -111,7 +112,7 @@ class Resolves:
         if self._pending:
             self.send_due()
 
-    # --- in ---------------------------------------------------------------
+    # --- receiving --------------------------------------------------------
 
     def on_outcome(self, tx_id: TxId, outcome: Outcome, epoch: int) -> bool:
         """Complete the request for ``tx_id``. Returns False if there was none."""
@@ -119,7 +120,9 @@ class Resolves:
         if resolve is None:
             return False
         latency_ms = (self._host.now() - resolve.started_s) * 1e3
-        self._answer(resolve, from_outcome(tx_id, resolve.clusters, resolve.legs, outcome, epoch, latency_ms))
+        self._deliver(
+            resolve, from_outcome(tx_id, resolve.clusters, resolve.legs, outcome, epoch, latency_ms)
+        )
         return True
 
     def on_refused(self, message: Refused) -> None:
@@ -130,11 +133,11 @@ class Resolves:
                 continue
             resolve.refusal = message.reason
             if message.reason in _FINAL_REFUSALS:
-                self._end(resolve)
+                self._give_up_unanswered(resolve)
             elif message.reason == Refusal.WRONG_OWNER:
-                self._follow(resolve)
+                self._on_wrong_owner(resolve)
 
-    def _route(self, resolve: PendingResolve) -> bool:
+    def _redirect_if_moved(self, resolve: PendingResolve) -> bool:
         """Redirect ``resolve`` if the shard map has a new owner for the payer; returns True if so."""
         owner = self._host.owner_of(resolve.payer)
         if owner is None or owner == resolve.owner:
@@ -143,31 +146,32 @@ class Resolves:
         self._redirect(resolve, owner)
         return True
 
-    def _follow(self, resolve: PendingResolve) -> None:
+    def _on_wrong_owner(self, resolve: PendingResolve) -> None:
         """Handle a ``wrong_owner`` refusal: ask the payer's owner or, if it is unknown, the next cluster.
 
         Trying clusters in turn is safe, because only the payer's owner resolves a transaction.
         """
-        if self._route(resolve):
+        if self._redirect_if_moved(resolve):
             resolve.resend_s = 0.0
             self._send_soon()
         elif resolve.payer:
             clusters = list(self._channels)
-            self._redirect(resolve, clusters[(clusters.index(resolve.clusters[0]) + 1) % len(clusters)])
-            resolve.resend_s = self._host.now() + FOLLOW_S
+            next_index = (clusters.index(resolve.clusters[0]) + 1) % len(clusters)
+            self._redirect(resolve, clusters[next_index])
+            resolve.resend_s = self._host.now() + NEXT_CLUSTER_DELAY_S
 
     def _redirect(self, resolve: PendingResolve, cluster: ClusterId) -> None:
         others = self._host.clusters_of(resolve.legs)[1:] if resolve.legs else ()
         resolve.clusters = (cluster, *[other for other in others if other != cluster])
 
-    def _end(self, resolve: PendingResolve) -> None:
+    def _give_up_unanswered(self, resolve: PendingResolve) -> None:
         outage = self._channels[resolve.clusters[0]].outage.sentence(self._host.now())
         self._give_up(resolve, NO_MAJORITY if outage else refusal_name(resolve.refusal), outage)
 
     def _give_up(self, resolve: PendingResolve, reason: str, detail: str) -> None:
         self._pending.pop(resolve.tx_id, None)
         latency_ms = (self._host.now() - resolve.started_s) * 1e3
-        self._answer(
+        self._deliver(
             resolve,
             TxResult(
                 resolve.tx_id, UNKNOWN, reason, resolve.clusters, resolve.legs, None, 0, latency_ms, detail
@@ -179,7 +183,7 @@ class Resolves:
         for resolve in list(self._pending.values()):
             self._give_up(resolve, reason, detail)
 
-    def _answer(self, resolve: PendingResolve, result: TxResult) -> None:
+    def _deliver(self, resolve: PendingResolve, result: TxResult) -> None:
         for on_done in resolve.on_done:
             on_done(result)
 
@@ -188,12 +192,12 @@ class Resolves:
     def tick(self, now: float) -> None:
         """Called every 50 ms: gives up requests at their deadline and retries the others."""
         for resolve in [resolve for resolve in self._pending.values() if now >= resolve.deadline_s]:
-            self._end(resolve)
+            self._give_up_unanswered(resolve)
         self.send_due()
 
     def reset(self) -> None:
         """Give up every request. Called when the client closes or the bank was reset."""
         for resolve in list(self._pending.values()):
-            self._end(resolve)
+            self._give_up_unanswered(resolve)
 
     heard_outcome, heard_refused = on_outcome, on_refused  # names of the first release

@@ -42,7 +42,7 @@ class RestApi:
         if parts.scheme not in ("http", "https") or not self._host:
             raise ValueError(f"expects http://host:port, not {url!r:.80}")
         self.address = f"{parts.scheme}://{parts.netloc}"
-        self._connection = (
+        self._connection_class = (
             http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
         )
         self._token = token or parse_qs(parts.query).get("token", [""])[0]
@@ -73,7 +73,7 @@ class RestApi:
     def _request(
         self, method: str, path: str, body: Any, headers: dict[str, str], timeout_s: float
     ) -> Answer:
-        connection = self._connection(self._host, self._port, timeout=timeout_s)
+        connection = self._connection_class(self._host, self._port, timeout=timeout_s)
         try:
             all_headers = {"Accept": "application/json", **headers}
             if self._token:
@@ -83,8 +83,8 @@ class RestApi:
                 data = json.dumps(body).encode()
                 all_headers["Content-Type"] = "application/json"
             connection.request(method, f"/api/{path}", data, all_headers)
-            answer = connection.getresponse()
-            return Answer(answer.status, _json_object(answer.status, answer.read(BODY_BYTES_MAX)))
+            response = connection.getresponse()
+            return Answer(response.status, _json_object(response.status, response.read(BODY_BYTES_MAX)))
         finally:
             connection.close()
 

@@ -114,7 +114,7 @@ class TxResult(msgspec.Struct, frozen=True):
         return {
             self.legs[2 * i]: {"version": values[2 * i], "balance": values[2 * i + 1]}
             for i in range(leg_count)
-            if values[2 * i] >= 0
+            if values[2 * i] >= 0  # a negative version means that the values are not known
         }
 
     def to_json(self) -> dict[str, Any]:
@@ -172,8 +172,9 @@ def from_outcome(
     transaction, the participants are taken from the stored outcome instead, because the map may be out of
     date.
     """
-    if stored.status == 0:
+    if stored.status == 0:  # Status.COMMITTED
         if stored.parts or len(clusters) > 1:
+            # The coordinator, then the first integer (the cluster) of each participant's position.
             clusters = (*clusters[:1], *stored.parts[::PART_INTEGERS])
         return TxResult(tx_id, COMMITTED, None, clusters, legs, stored, epoch, latency_ms)
     return TxResult(tx_id, ABORTED, status_name(stored.status), clusters, legs, stored, epoch, latency_ms)
@@ -184,18 +185,19 @@ def from_json(document: Mapping[str, Any], legs: tuple[int, ...]) -> TxResult:
     reason, positions, accounts = document["reason"], document["positions"], document["accounts"]
     stored = None
     if positions:
-        first, *others = positions
+        decision, *prepares = positions
         missing = {"version": -1, "balance": 0}
         values = [accounts.get(str(account), missing) for account in legs[::2]]
+        parts: list[int] = []
+        for prepare in prepares:
+            parts += (prepare["cluster"], prepare["slot"], prepare["index"], *prepare["ballot"])
         stored = Outcome(
-            _STATUS_NUMBERS.get(reason, -1) if reason else 0,
-            first["slot"],
-            first["index"],
-            Ballot(*first["ballot"]),
-            tuple(number for value in values for number in (value["version"], value["balance"])),
-            tuple(
-                number for at in others for number in (at["cluster"], at["slot"], at["index"], *at["ballot"])
-            ),
+            status=_STATUS_NUMBERS.get(reason, -1) if reason else 0,  # 0: committed; -1: an unknown reason
+            slot=decision["slot"],
+            index=decision["index"],
+            ballot=Ballot(*decision["ballot"]),
+            legs=tuple(number for value in values for number in (value["version"], value["balance"])),
+            parts=tuple(parts),
         )
     return TxResult(
         parse_tx_id(document["id"]),

@@ -16,7 +16,7 @@ from consensus.client.admin_client import AdminClient, Status, leaders_in
 from consensus.client.errors import OperatorError
 from consensus.protocol.types import NodeId
 
-BACK_S: Final = 60.0
+RESTART_TIMEOUT_S: Final = 60.0
 """Timeout for a node to restart and catch up."""
 ANSWER_S: Final = 10.0
 """Timeout for status replies, including the TLS handshakes with all nodes."""
@@ -29,22 +29,24 @@ class RolloutError(Exception):
     """The rolling restart has stopped; the message says at which node and what to do."""
 
 
-async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: float = BACK_S) -> None:
+async def rollout(
+    admin: AdminClient, report: Callable[[str], None], back_s: float = RESTART_TIMEOUT_S
+) -> None:
     """Restart every node. If this fails, it is safe to call it again.
 
     Raises:
         RolloutError: a node is down, or did not come back.
     """
-    leaders = set(leaders_in(await _healthy_statuses(fleet)).values())
-    order = sorted(fleet.topology.nodes, key=lambda node: (node in leaders, node))
+    leaders = set(leaders_in(await _healthy_statuses(admin)).values())
+    order = sorted(admin.topology.nodes, key=lambda node: (node in leaders, node))
     for number, node in enumerate(order, 1):
-        await _healthy_statuses(fleet)
+        await _healthy_statuses(admin)  # raises if a node is down
         report(f"node {node} restarts ({number} of {len(order)})")
         stopped_at = time.monotonic()
-        await _stop(fleet, node)
+        await _stop(admin, node)
         try:
             async with asyncio.timeout(back_s):
-                await _wait_until_restarted(fleet, node, stopped_at)
+                await _wait_until_restarted(admin, node, stopped_at)
         except TimeoutError:
             raise RolloutError(
                 f"node {node} has not come back within {back_s:g} s, and no further node was restarted. Its "
@@ -52,12 +54,12 @@ async def rollout(fleet: AdminClient, report: Callable[[str], None], back_s: flo
             ) from None
 
 
-async def _healthy_statuses(fleet: AdminClient) -> dict[NodeId, Status]:
+async def _healthy_statuses(admin: AdminClient) -> dict[NodeId, Status]:
     """The status of every node. Raises if one is down: restarting another could lose a majority."""
-    statuses = await fleet.statuses(timeout_s=ANSWER_S)
+    statuses = await admin.statuses(timeout_s=ANSWER_S)
     not_voting = [
         node
-        for node in fleet.topology.nodes
+        for node in admin.topology.nodes
         if node not in statuses or statuses[node]["role"] == "learner" or statuses[node]["state"] != "up"
     ]
     if not_voting:
@@ -65,26 +67,26 @@ async def _healthy_statuses(fleet: AdminClient) -> dict[NodeId, Status]:
     return statuses
 
 
-async def _stop(fleet: AdminClient, node: NodeId) -> None:
+async def _stop(admin: AdminClient, node: NodeId) -> None:
     try:
-        await fleet.call(node, "stop")
+        await admin.call(node, "stop")
     except ConnectionError:
         return  # the node may exit before it sends its reply
 
 
-async def _wait_until_restarted(fleet: AdminClient, node: NodeId, stopped_at: float) -> None:
+async def _wait_until_restarted(admin: AdminClient, node: NodeId, stopped_at: float) -> None:
     """Wait until a new process of ``node`` votes, and its cluster has a leader."""
-    cluster = fleet.topology.cluster_by_node[node]
+    cluster = admin.topology.cluster_by_node[node]
     while True:
         await asyncio.sleep(POLL_S)
         try:
-            statuses = await fleet.statuses(cluster.members)
+            statuses = await admin.statuses(cluster.members)
         except OperatorError:
             continue
         status = statuses.get(node)
         if (
             status is not None
-            and status["uptime_s"] < time.monotonic() - stopped_at
+            and status["uptime_s"] < time.monotonic() - stopped_at  # so it is a new process
             and status["role"] != "learner"
             and status["lag"] <= LAG_MAX
             and leaders_in(statuses)

@@ -22,8 +22,10 @@ class Directory(ShardMap):
 
     def __init__(self, topology: Topology) -> None:
         super().__init__(topology)
-        self._single = {cluster.id: (cluster.id,) for cluster in topology.clusters}
-        self._default = (topology.clusters[0].id,)
+        self._cluster_tuples = {cluster.id: (cluster.id,) for cluster in topology.clusters}
+        """A one-element tuple per cluster, so that the common case allocates nothing."""
+        self._fallback = (topology.clusters[0].id,)
+        """The cluster to ask if none of the accounts exists."""
 
     # Aliases for compatibility with an earlier release.
     learn = ShardMap.update_all
@@ -32,7 +34,7 @@ class Directory(ShardMap):
 
     def add_cluster(self, cluster: ClusterId) -> None:
         super().add_cluster(cluster)
-        self._single[cluster] = (cluster,)
+        self._cluster_tuples[cluster] = (cluster,)
 
     def clusters_of(self, legs: Sequence[int]) -> tuple[ClusterId, ...]:
         """The clusters that flat ``legs`` (account, delta, …) touch.
@@ -41,22 +43,25 @@ class Directory(ShardMap):
         """
         if len(legs) == 4 and legs[1] < 0:
             # The common case: one account pays another.
-            payer, payee = self.owner(legs[0]), self.owner(legs[2])
-            if payer is not None and payee is not None:
-                return self._single[payer] if payer == payee else (payer, payee)
-        clusters: dict[ClusterId, None] = {}
-        for debits_first in (True, False):
+            payer_cluster, payee_cluster = self.owner(legs[0]), self.owner(legs[2])
+            if payer_cluster is not None and payee_cluster is not None:
+                if payer_cluster == payee_cluster:
+                    return self._cluster_tuples[payer_cluster]
+                return (payer_cluster, payee_cluster)
+        clusters: dict[ClusterId, None] = {}  # used as an ordered set
+        for want_debit in (True, False):  # first the debited legs, then the others
             for i in range(0, len(legs), 2):
-                if (legs[i + 1] < 0) is debits_first and (cluster := self.owner(legs[i])) is not None:
+                is_debit = legs[i + 1] < 0
+                if is_debit is want_debit and (cluster := self.owner(legs[i])) is not None:
                     clusters[cluster] = None
-        return tuple(clusters) if clusters else self._default
+        return tuple(clusters) if clusters else self._fallback
 
     def clusters_of_accounts(self, accounts: Sequence[AccountId]) -> tuple[ClusterId, ...]:
         """The clusters that own any of ``accounts``, in the order of ``accounts``."""
         clusters = dict.fromkeys(
             cluster for account in accounts if (cluster := self.owner(account)) is not None
         )
-        return tuple(clusters) if clusters else self._default
+        return tuple(clusters) if clusters else self._fallback
 
 
 class Leadership:
@@ -87,14 +92,14 @@ class Leadership:
         Returns True if pending requests must be sent again, because the leader has changed or was re-elected.
         A re-elected leader has dropped the requests of its earlier term.
         """
-        before, ballot_before = self.leader, self.ballot
+        leader_before, ballot_before = self.leader, self.ballot
         if leader and leader in self.cluster.members and ballot >= self.ballot:
             self.ballot = ballot
             self.leader = leader
         elif not leader and sender == self.leader:
             self.leader = 0
         reelected = ballot_before != BALLOT_NONE and self.ballot > ballot_before
-        return self.leader != before or reelected
+        return self.leader != leader_before or reelected
 
     def on_refusal(self, sender: NodeId, hint: NodeId) -> bool:
         """Process a not_leader refusal from ``sender``, which suggests ``hint`` as the leader (0 if none).

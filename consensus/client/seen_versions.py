@@ -24,6 +24,7 @@ class SeenVersions:
     def note_versions(self, pairs: Iterable[tuple[AccountId, int]]) -> None:
         """Record the (account, version) pairs of a read's result."""
         for account, version in pairs:
+            # Removing and reinserting moves the account to the end, as the most recently seen.
             before = self._versions.pop(account, 0)
             self._versions[account] = max(before, version)
         while len(self._versions) > SEEN_MAX:

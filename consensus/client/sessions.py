@@ -47,19 +47,19 @@ class Sessions:
         Earlier sessions are kept while they have open numbers. If more than ``earlier_max`` are left, the
         oldest ones without a pending transaction are dropped.
         """
-        fresh = Session(prefix=prefix)
+        new_session = Session(prefix=prefix)
         if prefix:
-            self._by_prefix[prefix] = fresh
+            self._by_prefix[prefix] = new_session
         else:
-            self.current = fresh
+            self.current = new_session
         prefixed = list(self._by_prefix.values())
         retained = [session for session in self._by_id.values() if not session.idle or session in prefixed]
         excess = len(retained) - earlier_max
         droppable = [session for session in retained if not session.pending and session not in prefixed]
         for session in droppable[: max(excess, 0)]:
             retained.remove(session)
-        self._by_id = {session.id: session for session in [*retained, self.current, fresh]}
-        return fresh
+        self._by_id = {session.id: session for session in [*retained, self.current, new_session]}
+        return new_session
 
     def retire(self, session: Session) -> None:
         """Stop using a prefixed session for new transactions."""

@@ -22,9 +22,9 @@ T = TypeVar("T")
 DEADLINE_MS: Final = 6_000
 """Default deadline of a call. The site itself gives up after the topology's client deadline, 3 s."""
 RETRY_S: Final = 0.25
-FAILURES: Final = frozenset((500, 502, 504))
+SERVER_FAILURES: Final = frozenset((500, 502, 504))
 """HTTP statuses that mean that the site or its proxy failed, possibly after submitting the transaction."""
-REQUESTS_MAX: Final = 10_000
+RESENDABLE_MAX: Final = 10_000
 """Maximum number of requests that are stored so that they can be resent; the oldest are dropped."""
 TOKEN_REFUSED: Final = (
     "the site refuses the token; the URL printed when the bank starts has the right one, and so does the "
@@ -63,7 +63,8 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
         )
         for row in answer.body["results"]
     ]
-    client = SiteClient(api, Topology(tuple(clusters), 0, Timings(client_deadline_ms=DEADLINE_MS)), name=name)
+    topology = Topology(tuple(clusters), 0, Timings(client_deadline_ms=DEADLINE_MS))
+    client = SiteClient(api, topology, name=name)
     await client.start()
     return client
 
@@ -82,7 +83,7 @@ class SiteClient(BankClient):
         super().__init__(topology, "", name=name, raises=True)
         self._api = api
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._requests: dict[TxId, tuple[int, ...]] = {}
+        self._resendable: dict[TxId, tuple[int, ...]] = {}
         """The legs of the transactions that :meth:`resolve` can send again."""
         for channel in self._channels.values():
             channel.leadership.leader = 0  # unknown
@@ -94,7 +95,7 @@ class SiteClient(BankClient):
 
     async def ready(self, timeout_s: float = 10.0) -> bool:
         """Wait until each cluster has a leader; returns False after ``timeout_s``."""
-        answer, _ = await self._ask(self.now() + timeout_s, "GET", "health/ready/")
+        answer, _ = await self._request_with_retries(self.now() + timeout_s, "GET", "health/ready/")
         return isinstance(answer, Answer) and answer.status == 200
 
     reachable = ready
@@ -128,12 +129,12 @@ class SiteClient(BankClient):
         if conditions:
             raise ClientError("a site does not accept conditions; connect to the bank's data folder instead")
         tx_id = tx_id or self.new_tx_id()
-        self.drop_tx_id(tx_id)
-        self._requests[tx_id] = legs
-        if len(self._requests) > REQUESTS_MAX:
-            del self._requests[next(iter(self._requests))]
+        self.drop_tx_id(tx_id)  # the id serves only as the Idempotency-Key, so its session need not track it
+        self._resendable[tx_id] = legs
+        if len(self._resendable) > RESENDABLE_MAX:
+            del self._resendable[next(iter(self._resendable))]
         fallback = TxResult(tx_id, UNKNOWN, "no_answer", (), legs, None, 0, 0.0, "the client was closed")
-        self._spawn(self._transact(tx_id, legs, self._until(deadline_s)), on_done, fallback)
+        self._spawn(self._transact(tx_id, legs, self._absolute_deadline(deadline_s)), on_done, fallback)
         return tx_id
 
     async def _transact(
@@ -145,7 +146,7 @@ class SiteClient(BankClient):
         """
         started = self.now()
         body = {"legs": [legs[at : at + 2] for at in range(0, len(legs), 2)]}
-        answer, maybe_received = await self._ask(
+        answer, maybe_received = await self._request_with_retries(
             until_s, "POST", "transactions/", body, {"Idempotency-Key": str(tx_id)}
         )
         if isinstance(answer, Answer) and answer.status in (200, 202):
@@ -154,19 +155,19 @@ class SiteClient(BankClient):
         if isinstance(answer, Answer):
             reason, detail = _reason(answer), _detail(answer)
             outcome = ABORTED if answer.status in (400, 422) else REFUSED
-            maybe_received = maybe_received or answer.status in FAILURES
+            maybe_received = maybe_received or answer.status in SERVER_FAILURES
         if maybe_received or was_sent:
             outcome = UNKNOWN
         return TxResult(tx_id, outcome, reason, (), legs, None, 0, (self.now() - started) * 1e3, detail)
 
-    async def _resolved(
+    async def _resolve(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None, deadline_s: float | None
     ) -> TxResult:
         self.require_running()
-        until = self._until(deadline_s)
-        if tx_id in self._requests:
-            return await self._transact(tx_id, self._requests[tx_id], until, was_sent=True)
-        answer, _ = await self._ask(until, "GET", f"transactions/{tx_id}/")
+        until = self._absolute_deadline(deadline_s)
+        if tx_id in self._resendable:
+            return await self._transact(tx_id, self._resendable[tx_id], until, was_sent=True)
+        answer, _ = await self._request_with_retries(until, "GET", f"transactions/{tx_id}/")
         if not isinstance(answer, Answer):
             return TxResult(tx_id, UNKNOWN, "no_answer", (), (), None, 0, 0.0, str(answer))
         if answer.status == 404:
@@ -195,13 +196,15 @@ class SiteClient(BankClient):
         query = f"?consistency={level.name.lower()}"
         query += f"&max_age_ms={bound_ms}" if level == Level.BOUNDED and bound_ms else ""
         headers = {"Session-Position": f"{account}={versions[0]}"} if versions else None
-        work = self._read(account, f"accounts/{account}/{query}", headers, self._until(deadline_s))
+        work = self._read(
+            account, f"accounts/{account}/{query}", headers, self._absolute_deadline(deadline_s)
+        )
         self._spawn(work, on_done, fallback)
 
     async def _read(
         self, account: AccountId, path: str, headers: dict[str, str] | None, until_s: float
     ) -> ReadValues:
-        answer, _ = await self._ask(until_s, "GET", path, None, headers)
+        answer, _ = await self._request_with_retries(until_s, "GET", path, None, headers)
         if not isinstance(answer, Answer):
             return ReadValues("refused", "no_answer", 0, 0, {}, 0, 0.0, str(answer))
         body = answer.body
@@ -213,7 +216,7 @@ class SiteClient(BankClient):
 
     # --- requests ---------------------------------------------------------
 
-    def _until(self, deadline_s: float | None) -> float:
+    def _absolute_deadline(self, deadline_s: float | None) -> float:
         return self.now() + (self._deadline_s if deadline_s is None else deadline_s)
 
     def _spawn(self, work: Coroutine[Any, Any, T], on_done: Callable[[T], None], fallback: T) -> None:
@@ -229,7 +232,7 @@ class SiteClient(BankClient):
         self._tasks.add(task)
         task.add_done_callback(finish)
 
-    async def _ask(
+    async def _request_with_retries(
         self, until_s: float, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> tuple[Answer | UnreachableError, bool]:
         """Repeat a request while the site is unreachable or busy, until ``until_s``.
@@ -238,18 +241,19 @@ class SiteClient(BankClient):
         """
         maybe_received = False
         while True:
-            last: Answer | UnreachableError
+            answer: Answer | UnreachableError
             try:
                 left_s = max(until_s - self.now(), RETRY_S)
-                last = await self._api.ask(method, path, body, headers, timeout_s=left_s)
-                # Do not retry "refused": the site has already retried the request on the bank.
-                if last.status not in (409, 503) or last.body.get("code") == "refused":
-                    return last, maybe_received
+                answer = await self._api.ask(method, path, body, headers, timeout_s=left_s)
+                # 409 and 503 mean that the site is busy. But the code "refused" is not retried, because the
+                # site has already retried the request on the bank.
+                if answer.status not in (409, 503) or answer.body.get("code") == "refused":
+                    return answer, maybe_received
             except UnreachableError as error:
-                last = error
+                answer = error
                 maybe_received = maybe_received or not isinstance(error.__cause__, ConnectionRefusedError)
             if self.now() + RETRY_S >= until_s:
-                return last, maybe_received
+                return answer, maybe_received
             await asyncio.sleep(RETRY_S)
 
 

@@ -37,7 +37,7 @@ from consensus.redistribution.reshard import Reshard, reshard
 
 CHANGED_ACCOUNTS_MAX: Final = 1_000
 """The maximum number of changed accounts that ``printdb`` shows per node."""
-LOG_PAGE: Final = 500
+LOG_ENTRIES_MAX: Final = 500
 CATCH_UP_TIMEOUT_S: Final = 1.0
 """How long to wait for the replicas to catch up before their balances are shown."""
 
@@ -49,21 +49,19 @@ class LocalBackend:
         self, topology: Topology, client: BankClient, fleet: AdminClient, secret: str, deadline_s: float
     ) -> None:
         self._deadline_s = deadline_s
-        self._seen = SeenVersions()
+        self._seen_versions = SeenVersions()
         self._topology = topology
         self._client = client
         self._admin = fleet
         self._secret = secret
-        nodes = len(topology.nodes)
-        self.title = (
-            f"private bank: {len(topology.clusters)} clusters, {nodes} nodes, {topology.accounts} accounts"
-        )
+        clusters, nodes = len(topology.clusters), len(topology.nodes)
+        self.title = f"private bank: {clusters} clusters, {nodes} nodes, {topology.accounts} accounts"
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
         with _backend_errors():
             result = await self._client.transfer(sender, receiver, amount)
         body = result.to_json()
-        self._seen.note(body["accounts"])
+        self._seen_versions.note(body["accounts"])
         return Transfer(
             body["id"],
             result.outcome,
@@ -76,16 +74,17 @@ class LocalBackend:
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0
     ) -> Balance:
-        versions = self._seen.versions([account]) if level == Level.RYW else ()
+        versions = self._seen_versions.versions([account]) if level == Level.RYW else ()
         with _backend_errors():
-            values = await self._client.read([account], level, bound_ms=bound_ms, versions=versions)
-        if values.outcome != "ok":
-            if values.reason == VERSION_UNKNOWN:
-                self._seen.forget([account])  # or every later read-your-writes read would fail too
-            raise BackendError(f"account {account} could not be read: {values.detail or values.reason}")
-        version, balance = values.values[account]
-        self._seen.note_versions([(account, version)])
-        return Balance(account, balance, version, values.slot, values.latency_ms)
+            result = await self._client.read([account], level, bound_ms=bound_ms, versions=versions)
+        if result.outcome != "ok":
+            if result.reason == VERSION_UNKNOWN:
+                # Otherwise, every later read-your-writes read would fail too.
+                self._seen_versions.forget([account])
+            raise BackendError(f"account {account} could not be read: {result.detail or result.reason}")
+        version, balance = result.values[account]
+        self._seen_versions.note_versions([(account, version)])
+        return Balance(account, balance, version, result.slot, result.latency_ms)
 
     async def _wait_caught_up(self, nodes: tuple[NodeId, ...]) -> None:
         """Wait until live replicas have applied all chosen slots, with a short timeout."""
@@ -115,9 +114,10 @@ class LocalBackend:
         replicas = []
         for node in cluster.members:
             rows = bodies[node]["accounts"] if node in bodies else []
-            row = rows[0] if rows else None  # none on a node that failed before the account moved here
+            # A node that failed before the account moved to its cluster has no row.
+            balance, version = rows[0][1:3] if rows else (None, None)
             state = statuses[node]["state"] if node in statuses else "down"
-            replicas.append(Replica(node, state, row and row[1], row and row[2]))
+            replicas.append(Replica(node, state, balance, version))
         return replicas
 
     async def summary(self, first: AccountId, last: AccountId) -> Summary:
@@ -130,7 +130,8 @@ class LocalBackend:
                 )
                 if not bodies:
                     raise BackendError(f"no node of cluster {cluster.id} answers")
-                parts.append(max(bodies.values(), key=lambda body: int(body["applied"])))
+                most_up_to_date = max(bodies.values(), key=lambda body: int(body["applied"]))
+                parts.append(most_up_to_date)
         non_empty = [part for part in parts if part["count"]]
         return Summary(
             sum(part["count"] for part in non_empty),
@@ -162,7 +163,7 @@ class LocalBackend:
         leaders = leaders_in(statuses)
         clusters = []
         for cluster in self._topology.clusters:
-            lists = [bodies[node]["views"] for node in cluster.members if node in bodies]
+            views_per_node = [bodies[node]["views"] for node in cluster.members if node in bodies]
             nodes = [
                 {
                     **statuses[node],
@@ -171,7 +172,7 @@ class LocalBackend:
                 for node in cluster.members
                 if node in statuses
             ]
-            longest: list[dict[str, Any]] = max(lists, key=len, default=[])
+            longest: list[dict[str, Any]] = max(views_per_node, key=len, default=[])
             clusters.append(ClusterViews(cluster.id, leaders.get(cluster.id, 0), longest, nodes))
         return clusters
 
@@ -179,7 +180,7 @@ class LocalBackend:
         with _backend_errors():
             status = await self._admin.call(self._existing_node(node), "status")
             after = max(0, status["applied"] - limit)
-            body = await self._admin.call(node, "log", after=after, limit=min(limit, LOG_PAGE))
+            body = await self._admin.call(node, "log", after=after, limit=min(limit, LOG_ENTRIES_MAX))
         return [log_entry(entry) for entry in body["entries"]]
 
     async def performance(self) -> list[dict[str, Any]]:
@@ -209,16 +210,16 @@ class LocalBackend:
     async def flush(self) -> None:
         with _backend_errors():
             await self._admin.reset()
-        self._seen.clear()
+        self._seen_versions.clear()
 
     async def run_set(self, test_set: TestSet) -> SetReport:
         with _backend_errors():
-            self._seen.clear()  # each set begins with a reset
+            self._seen_versions.clear()  # each set begins with a reset
             runner = SetRunner(self._topology, self._secret, deadline_s=self._deadline_s)
             return await runner.run(test_set)
 
     async def printed(self, function: str, argument: str) -> str | None:
-        return None  # sets run on this bank itself
+        return None  # there is no separate bank for test sets, so the shell runs print commands as usual
 
     def _existing_node(self, node: NodeId) -> NodeId:
         if node not in self._topology.nodes:
@@ -250,19 +251,20 @@ async def local_backend(
 
 
 def log_entry(entry: dict[str, Any]) -> LogEntry:
-    """One entry of a node's log, from the answer to the operator command ``log``."""
+    """One slot of a node's log, from the answer to the operator command ``log``."""
     parts = [_entry_text(item) for item in entry["entries"]]
-    round_, node = entry["ballot"]
-    return LogEntry(entry["slot"], (round_, node), entry["state"], "; ".join(parts) or "no-op")
+    ballot_round, node = entry["ballot"]
+    return LogEntry(entry["slot"], (ballot_round, node), entry["state"], "; ".join(parts) or "no-op")
 
 
 def _entry_text(entry: dict[str, Any]) -> str:
+    """Describe one of the entries that are batched in a slot."""
     kind = entry.get("kind", "?")
     session = str(entry.get("session", ""))[:8]
     if kind == "Transact":
         items = entry["items"]
-        first = items[0]["legs"] if items and isinstance(items[0], dict) else []
-        suffix = f", first {first}" if first else ""
+        first_legs = items[0]["legs"] if items and isinstance(items[0], dict) else []
+        suffix = f", first {first_legs}" if first_legs else ""
         return f"{len(items)} transactions of session {session}…{suffix}"
     if kind == "NewView":
         return f"NEW-VIEW ballot {tuple(entry['ballot'])}, {len(entry['slots'])} slots"

@@ -25,16 +25,16 @@ class ShellCompleter(Completer):
 
     def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterable[Completion]:
         before = document.text_before_cursor.lstrip()
-        first, space, rest = before.partition(" ")
+        command, space, rest = before.partition(" ")
         if not space:
-            yield from _commands(first)
-        elif first == "help":
-            yield from _commands(rest)
-        elif first == "load":
+            yield from _command_completions(command)
+        elif command == "help":
+            yield from _command_completions(rest)
+        elif command == "load":
             yield from self._paths.get_completions(Document(rest, len(rest)), complete_event)
 
 
-def _commands(word: str) -> Iterable[Completion]:
+def _command_completions(word: str) -> Iterable[Completion]:
     for name, command in COMMANDS.items():
         if name.startswith(word.lower()):
             yield Completion(name, start_position=-len(word), display=usage(name), display_meta=command.hint)
@@ -50,9 +50,9 @@ def toolbar(text: str) -> str:
 
 async def interactive(shell: Shell, history: Path | None) -> int:
     """Prompt until the user quits. Exit status 0."""
-    stored: History = InMemoryHistory() if history is None else FileHistory(str(history))
+    line_history: History = InMemoryHistory() if history is None else FileHistory(str(history))
     session: PromptSession[str] = PromptSession(
-        history=stored,
+        history=line_history,
         completer=ShellCompleter(),
         complete_while_typing=False,
         bottom_toolbar=lambda: toolbar(session.default_buffer.text),
@@ -75,7 +75,8 @@ async def piped(shell: Shell, lines: TextIO) -> int:
         line = await asyncio.to_thread(lines.readline)
         if not line:
             break
-        failed |= not await shell.execute(line)
+        if not await shell.execute(line):
+            failed = True
     return int(failed)
 
 

@@ -37,7 +37,7 @@ from consensus.redistribution.reshard import Reshard
 TOKEN_VARIABLE: Final = "PAXOS_BANK_TOKEN"
 TIMEOUT_S: Final = 120.0
 """The timeout of a request; a plan for a million accounts takes half a minute."""
-PAGE: Final = 1_000
+PAGE_SIZE: Final = 1_000
 POLL_S: Final = 0.2
 """Polling interval while the site runs a test set."""
 
@@ -58,15 +58,17 @@ class SiteBackend:
             self._api = RestApi(url, token)
         except ValueError as error:
             raise BackendError(f"--site {error}") from error
-        self._seen = SeenVersions()
-        self._run: int | None = None  # id of the last test set's run; print commands use its bank
+        self._seen_versions = SeenVersions()
+        self._run_id: int | None = None  # id of the last test set's run; print commands use its bank
         self.title = f"bank behind {self._api.address}"
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
         request = {"sender": sender, "receiver": receiver, "amount": amount}
         # With the key, the site answers a repeated request with the stored outcome.
-        body = await self._ask("POST", "transactions/", request, {"Idempotency-Key": secrets.token_hex(16)})
-        self._seen.note(body["accounts"])
+        body = await self._request(
+            "POST", "transactions/", request, {"Idempotency-Key": secrets.token_hex(16)}
+        )
+        self._seen_versions.note(body["accounts"])
         return Transfer(
             body["id"],
             body["outcome"],
@@ -81,30 +83,30 @@ class SiteBackend:
     ) -> Balance:
         query = "" if level == Level.LINEARIZABLE else f"?consistency={level.name.lower()}"
         query += f"&max_age_ms={bound_ms}" if level == Level.BOUNDED else ""
-        (version,) = self._seen.versions([account])
+        (version,) = self._seen_versions.versions([account])
         headers = {"Session-Position": f"{account}={version}"} if level == Level.RYW else None
-        body = await self._ask("GET", f"accounts/{account}/{query}", None, headers)
-        self._seen.note_versions([(account, body["version"])])
+        body = await self._request("GET", f"accounts/{account}/{query}", None, headers)
+        self._seen_versions.note_versions([(account, body["version"])])
         return Balance(
             account, body["balance"], body["version"], body["position"]["slot"], body["latency_ms"]
         )
 
     async def replicas(self, account: AccountId) -> list[Replica]:
-        body = await self._ask("GET", f"accounts/{account}/replicas/")
+        body = await self._request("GET", f"accounts/{account}/replicas/")
         return [
             Replica(row["node"], row["state"], row["balance"], row["version"]) for row in body["replicas"]
         ]
 
     async def summary(self, first: AccountId, last: AccountId) -> Summary:
-        body = await self._ask("GET", f"accounts/summary/?from={first}&to={last}")
+        body = await self._request("GET", f"accounts/summary/?from={first}&to={last}")
         return Summary(body["count"], body["min"], body["max"], body["total"])
 
     async def database(self) -> list[NodeAccounts]:
         nodes = []
-        for row in (await self._ask("GET", "nodes/"))["results"]:
+        for row in (await self._request("GET", "nodes/"))["results"]:
             node = row["id"]
             try:
-                body = await self._ask("GET", f"nodes/{node}/db/?limit={PAGE}")
+                body = await self._request("GET", f"nodes/{node}/db/?limit={PAGE_SIZE}")
             except BackendError:
                 continue  # the node is down
             accounts = [
@@ -114,17 +116,17 @@ class SiteBackend:
         return nodes
 
     async def views(self) -> list[ClusterViews]:
-        rows = (await self._ask("GET", "views/"))["results"]
+        rows = (await self._request("GET", "views/"))["results"]
         return [ClusterViews(row["cluster"], row["leader"] or 0, row["views"], row["nodes"]) for row in rows]
 
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
-        status = await self._ask("GET", f"nodes/{node}/")
+        status = await self._request("GET", f"nodes/{node}/")
         after = max(0, int(status["slots"]["applied"] or 0) - limit)
-        body = await self._ask("GET", f"nodes/{node}/log/?after={after}&limit={min(limit, PAGE)}")
+        body = await self._request("GET", f"nodes/{node}/log/?after={after}&limit={min(limit, PAGE_SIZE)}")
         return [log_entry(entry) for entry in body["results"]]
 
     async def performance(self) -> list[dict[str, Any]]:
-        figures: list[dict[str, Any]] = (await self._ask("GET", "performance/"))["clusters"]
+        figures: list[dict[str, Any]] = (await self._request("GET", "performance/"))["clusters"]
         return figures
 
     async def redistribute(
@@ -142,11 +144,11 @@ class SiteBackend:
         request: dict[str, Any] = {"dry_run": dry_run, "wait_s": wait_s}
         if max_moves is not None:
             request["max_moves"] = max_moves
-        body = await self._ask("POST", "redistributions/", request)
+        body = await self._request("POST", "redistributions/", request)
         while body["status"] in ("running", "paused"):
             on_update(body)
             await asyncio.sleep(1.0)
-            body = await self._ask("GET", f"redistributions/{body['id']}/")
+            body = await self._request("GET", f"redistributions/{body['id']}/")
         return body
 
     async def benchmark(
@@ -156,11 +158,11 @@ class SiteBackend:
 
         ``order`` is the request body. ``on_update`` is called with the current state once a second.
         """
-        body = await self._ask("POST", "benchmarks/", order)
+        body = await self._request("POST", "benchmarks/", order)
         while body["status"] in ("queued", "running"):
             on_update(body)
             await asyncio.sleep(1.0)
-            body = await self._ask("GET", f"benchmarks/{body['id']}/")
+            body = await self._request("GET", f"benchmarks/{body['id']}/")
         return body
 
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
@@ -168,8 +170,9 @@ class SiteBackend:
 
         ``transactions`` is ignored: after a test set, the shell calls :meth:`printed` instead of this method.
         """
-        body = await self.redistribute(False, None, lambda body: None)
-        moves = [(move[0], move[1], move[2]) for move in body["moves"]] if body["status"] == "done" else []
+        body = await self.redistribute(dry_run=False, max_moves=None, on_update=lambda _: None)
+        rows = body["moves"] if body["status"] == "done" else []
+        moves = [(account, source, destination) for account, source, destination, *_ in rows]
         return Reshard(
             body["status"],
             body["reason"] or "",
@@ -183,50 +186,51 @@ class SiteBackend:
         self, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> dict[str, Any]:
         """POST to a path under ``/api/``; returns the response body."""
-        return await self._ask("POST", path, body, headers)
+        return await self._request("POST", path, body, headers)
 
     async def document(self, path: str) -> dict[str, Any]:
         """GET a path under ``/api/``."""
-        return await self._ask("GET", path)
+        return await self._request("GET", path)
 
     async def fail(self, node: NodeId) -> None:
-        await self._ask("POST", f"nodes/{node}/fail/")
+        await self._request("POST", f"nodes/{node}/fail/")
 
     async def recover(self, node: NodeId) -> None:
-        await self._ask("POST", f"nodes/{node}/recover/")
+        await self._request("POST", f"nodes/{node}/recover/")
 
     async def flush(self) -> None:
-        self._run = None
-        await self._ask("POST", "reset/")
-        self._seen.clear()
+        self._run_id = None
+        await self._request("POST", "reset/")
+        self._seen_versions.clear()
 
     async def run_set(self, test_set: TestSet) -> SetReport:
         """Have the site run the set on a temporary bank of the same size as the live bank."""
-        self._run = await self._new_run(test_set)
-        body = await self._run_action(self._run, "next", f"set {test_set.number}")
+        self._run_id = await self._new_run(test_set)
+        body = await self._run_action(self._run_id, "next", f"set {test_set.number}")
         return msgspec.convert(body["sets"][-1], SetReport)
 
-    async def _run_action(self, run: int, action: str, name: str) -> dict[str, Any]:
+    async def _run_action(self, run_id: int, action: str, label: str) -> dict[str, Any]:
         """Start an action of a test set run, such as ``next``, and wait for it; returns the run's state."""
-        await self._ask("POST", f"testsets/{run}/{action}/")
+        await self._request("POST", f"testsets/{run_id}/{action}/")
         while True:
-            body = await self._ask("GET", f"testsets/{run}/")
+            body = await self._request("GET", f"testsets/{run_id}/")
             if body["state"] == "failed":
-                raise BackendError(f"{name} failed: {body['error']}")
+                raise BackendError(f"{label} failed: {body['error']}")
             if body["state"] == "ready":
                 return body
             await asyncio.sleep(POLL_S)
 
     async def printed(self, function: str, argument: str) -> str | None:
-        if self._run is None:
+        """The output of a print command on the bank of the last test set; None if there is no such bank."""
+        if self._run_id is None:
             return None
         if function == "printreshard":
-            return str((await self._run_action(self._run, "reshard", "PrintReshard"))["resharded"])
+            return str((await self._run_action(self._run_id, "reshard", "PrintReshard"))["resharded"])
         query = urlencode({"function": function, "argument": argument})
-        return str((await self._ask("GET", f"testsets/{self._run}/print/?{query}"))["text"])
+        return str((await self._request("GET", f"testsets/{self._run_id}/print/?{query}"))["text"])
 
     async def _new_run(self, test_set: TestSet) -> int:
-        clusters = (await self._ask("GET", "clusters/"))["results"]
+        clusters = (await self._request("GET", "clusters/"))["results"]
         body = {
             "name": f"set {test_set.number}, from a shell",
             "content": to_csv(test_set),
@@ -234,9 +238,9 @@ class SiteBackend:
             "nodes": len(clusters[0]["nodes"]),
             "accounts": max(cluster["last_account"] for cluster in clusters),
         }
-        return int((await self._ask("POST", "testsets/", body))["id"])
+        return int((await self._request("POST", "testsets/", body))["id"])
 
-    async def _ask(
+    async def _request(
         self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> dict[str, Any]:
         try:

@@ -77,29 +77,30 @@ class AccountCut:
 
     def __init__(self, state: BankState) -> None:
         self.flat = array("q")
-        for number in sorted(state.accounts):
-            account = state.accounts[number]
-            self.flat.extend((number, account.balance, account.version))
+        for account_id in sorted(state.accounts):
+            account = state.accounts[account_id]
+            self.flat.extend((account_id, account.balance, account.version))
         cross = state.cross
         self.held = {account: (delta, tx_key(cross.locks[account])) for account, delta in cross.undo.items()}
         self.arriving = [
-            [*batch, moved.id, moved.balance, moved.version]
-            for batch, arriving in sorted(state.moves.incoming.items())
+            [*batch_id, moved.id, moved.balance, moved.version]
+            for batch_id, arriving in sorted(state.moves.incoming.items())
             if arriving.step == Step.INSTALLED
             for moved in arriving.accounts
         ]
 
     def rows(self, after: AccountId, limit: int) -> tuple[list[list[Any]], AccountId | None]:
         """Up to ``limit`` rows ``[account, balance, version, delta, key]``, and the next ``after``."""
-        numbers = self.flat[::3]
-        start = bisect_right(numbers, after)
+        ids = self.flat[::3]
+        start = bisect_right(ids, after)
         rows: list[list[Any]] = []
-        for i in range(start, min(start + limit, len(numbers))):
-            number, balance, version = self.flat[3 * i : 3 * i + 3]
-            delta, key = self.held.get(number, (0, b""))
-            rows.append([number, balance, version, delta, key.hex()])
-        more = start + limit < len(numbers)
-        return rows, rows[-1][0] if more else None
+        for i in range(start, min(start + limit, len(ids))):
+            account_id, balance, version = self.flat[3 * i : 3 * i + 3]
+            delta, key = self.held.get(account_id, (0, b""))
+            rows.append([account_id, balance, version, delta, key.hex()])
+        more = start + limit < len(ids)
+        next_after = rows[-1][0] if more else None
+        return rows, next_after
 
 
 def report(state: BankState, own: ClusterId, number: int) -> AuditReport:
@@ -111,13 +112,13 @@ def report(state: BankState, own: ClusterId, number: int) -> AuditReport:
     ]
     committed = [tx_key(tx) for tx, unfinished in sorted(cross.unfinished.items()) if unfinished.commit]
     leaving = [
-        LeavingPart(n, batch.destination, len(batch.accounts), batch.money)
-        for n, batch in sorted(state.moves.batches.items())
+        LeavingPart(batch_number, batch.destination, len(batch.accounts), batch.money)
+        for batch_number, batch in sorted(state.moves.batches.items())
         if batch.phase == Phase.FLIPPED
     ]
     arrived = [
-        ArrivedPart(*batch)
-        for batch, arriving in sorted(state.moves.incoming.items())
+        ArrivedPart(*batch_id)
+        for batch_id, arriving in sorted(state.moves.incoming.items())
         if arriving.step == Step.ACTIVE
     ]
     balances = sum([account.balance for account in state.accounts.values()])
@@ -140,15 +141,15 @@ def total(reports: Iterable[AuditReport]) -> tuple[int, int]:
     arrived = {(r.cluster, part.source, part.number) for r in all_reports for part in r.arrived}
     money = 0
     in_flight = 0
-    for r in all_reports:
-        money += r.balances
-        for part in r.prepared:
+    for cut in all_reports:
+        money += cut.balances
+        for part in cut.prepared:
             if (part.coordinator, part.tx) in committed:
                 in_flight += abs(part.delta)
             else:
-                money -= part.delta
-        for batch in r.leaving:
-            if (batch.destination, r.cluster, batch.number) not in arrived:
+                money -= part.delta  # `balances` includes this delta, which does not count yet
+        for batch in cut.leaving:
+            if (batch.destination, cut.cluster, batch.number) not in arrived:
                 money += batch.money
                 in_flight += batch.money
     return money, in_flight
@@ -168,13 +169,13 @@ def counted(
     """
     coordinators = {part.tx: part.coordinator for part in report.prepared}
     accounts: list[tuple[AccountId, int, int]] = []
-    for number, balance, version, delta, key in rows:
-        tx = bytes.fromhex(key)
+    for account_id, balance, version, delta, key in rows:
+        tx = bytes.fromhex(key)  # empty unless a prepared transaction has locked the account
         if tx and (coordinators[tx], tx) not in committed:
             balance -= delta
         elif tx and delta:
-            version += 1
-        accounts.append((number, balance, version))
+            version += 1  # the commit increases the version, and it has not been applied here yet
+        accounts.append((account_id, balance, version))
     return accounts
 
 

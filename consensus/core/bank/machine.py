@@ -97,7 +97,7 @@ class Machine:
         assert slot == state.slot + 1, f"slot {slot} applied after {state.slot}"
         state.slot = slot
         results: list[Result] = []
-        index = 0
+        index = 0  # position of the next transaction within the slot
         for entry in batch.entries:
             if type(entry) is Transact:
                 applied = self._transact(slot, batch.ballot, index, entry)
@@ -105,7 +105,8 @@ class Machine:
                 results.append(applied)
             else:
                 index = self._apply_other(slot, batch.ballot, index, entry, results)
-        if slot % (HASH_EVERY_SLOTS * min(HASH_FACTOR_MAX, 1 + state.accounts_total // LARGE_ACCOUNTS)) == 0:
+        hash_factor = min(HASH_FACTOR_MAX, 1 + state.accounts_total // LARGE_ACCOUNTS)
+        if slot % (HASH_EVERY_SLOTS * hash_factor) == 0:
             self.hashes[slot] = state.digest()
             if len(self.hashes) > HASHES_KEPT:
                 del self.hashes[next(iter(self.hashes))]
@@ -162,17 +163,17 @@ class Machine:
     def _run(self, item: Item, slot: Slot, index: int, ballot: Ballot) -> Outcome | Refusal:
         """Execute one transaction, all legs or none."""
         legs = item.legs
-        if len(legs) == 4 and not item.conditions:
-            paid = self._pay(legs, slot, index, ballot)
-            if paid is not None:
-                return paid
+        if len(legs) == 4 and not item.conditions:  # two legs: a simple transfer
+            fast_outcome = self._pay(legs, slot, index, ballot)
+            if fast_outcome is not None:
+                return fast_outcome
         if not well_formed(legs, item.conditions):
             return Outcome(Status.INVALID, slot, index, ballot, ())
         payer = first_debited(legs)
         state = self.state
         accounts = state.accounts
         leg_accounts: list[Account] = []
-        missing = False
+        has_unknown_account = False
         for account_id in legs[::2]:
             account = accounts.get(account_id)
             if account is not None:
@@ -180,47 +181,48 @@ class Machine:
             elif 1 <= account_id <= state.accounts_total:
                 return Refusal.WRONG_OWNER
             else:
-                missing = True
+                has_unknown_account = True
         migrating_ids = state.moves.migrating
         if migrating_ids and any(account_id in migrating_ids for account_id in legs[::2]):
             # Do not store an outcome, not even an abort: the payer's outcomes may already have been copied to
             # the destination, so a new one would be lost.
             return Refusal.MIGRATING
-        if missing:
+        if has_unknown_account:
             return Outcome(Status.UNKNOWN_ACCOUNT, slot, index, ballot, (), (), payer)
         locks = state.cross.locks
         if locks and any(account_id in locks for account_id in legs[::2]):
             return Refusal.LOCKED
         status = judge(accounts, leg_accounts, legs, item.conditions)
-        if status:
-            values = tuple([x for a in leg_accounts for x in (a.version, a.balance)])
-            return Outcome(status, slot, index, ballot, values, (), payer)
-        after: list[int] = []
+        if status:  # an abort; COMMITTED is 0
+            unchanged = tuple([x for a in leg_accounts for x in (a.version, a.balance)])
+            return Outcome(status, slot, index, ballot, unchanged, (), payer)
+        new_values: list[int] = []
         touched = state.touched_accounts
         captures = state.captures
         for account, delta in zip(leg_accounts, legs[1::2], strict=True):
             if delta:
                 if captures:
                     for capture in captures:
-                        capture.keep(account.id)
+                        capture.keep(account.id)  # a snapshot in progress copies the old row
                 account.balance += delta
                 account.version += 1
                 touched.add(account.id)
-            after += (account.version, account.balance)
-        return Outcome(Status.COMMITTED, slot, index, ballot, tuple(after), (), payer)
+            new_values += (account.version, account.balance)
+        return Outcome(Status.COMMITTED, slot, index, ballot, tuple(new_values), (), payer)
 
     def _pay(self, legs: tuple[int, ...], slot: Slot, index: int, ballot: Ballot) -> Outcome | None:
         """Fast path of :meth:`_run` for a simple transfer; three times as fast.
 
         Returns None if the transfer cannot commit on this path; :meth:`_run` then finds the reason.
         """
+        # The names assume that the debit comes first, but the code handles both orders.
         payer_id, debit, payee_id, credit = legs
         state = self.state
         payer = state.accounts.get(payer_id)
         payee = state.accounts.get(payee_id)
         if payer is None or payee is None or state.captures or payer is payee:
             return None
-        if debit + credit or (not 0 < credit <= AMOUNT_MAX and not 0 < debit <= AMOUNT_MAX):
+        if debit + credit != 0 or (not 0 < credit <= AMOUNT_MAX and not 0 < debit <= AMOUNT_MAX):
             return None
         locks = state.cross.locks
         if locks and (payer_id in locks or payee_id in locks):
@@ -244,6 +246,7 @@ class Machine:
         touched = state.touched_accounts
         touched.add(payer_id)
         touched.add(payee_id)
+        # Status 0 is COMMITTED. The last field is the debited account.
         return Outcome(
             0, slot, index, ballot, (payer.version, payer_balance, payee.version, payee_balance), (),
             payer_id if debit < 0 else payee_id,
@@ -258,9 +261,9 @@ class Machine:
         if isinstance(entry, (CrossPrepare, PartPrepare, Decide, PartDecide, Finish)):
             return self._apply_two_phase(slot, ballot, index, entry, results)
         if isinstance(entry, MoveEntry):
-            moved = self.migration.apply(slot, entry)
-            if moved is not None:
-                results.append(moved)
+            move_result = self.migration.apply(slot, entry)
+            if move_result is not None:
+                results.append(move_result)
         elif isinstance(entry, OpenSession):
             results.append(self._open(slot, entry.session))
         elif isinstance(entry, Abort):
@@ -306,7 +309,7 @@ class Machine:
             answer, prepared, aborted = rules.cross_prepare(slot, index, ballot, entry, session)
             results.append(Applied(*answer, False))
             results.append(prepared)
-            if aborted.decided:
+            if aborted.decided:  # some transactions were aborted instead of prepared
                 results.append(aborted)
             return index + len(entry.items)
         if isinstance(entry, PartPrepare):
@@ -367,10 +370,11 @@ class Machine:
         if session is None:
             return Applied(session_id, [], [], [(n, Refusal.SESSION_EXPIRED) for n in numbers], False)
         self._mark_used(session, slot)
-        answered: list[Outcome] = []
+        outcomes: list[Outcome] = []
         answered_numbers: list[int] = []
         refused: list[tuple[int, Refusal]] = []
         moves = self.state.moves
+        # A payer that the entry does not give counts as 0, which means unknown.
         for number, payer in zip_longest(numbers, payers[: len(numbers)], fillvalue=0):
             outcome = session.outcomes.get(number)
             if outcome is None:
@@ -390,5 +394,5 @@ class Machine:
                     continue
                 outcome = session.outcomes[number] = Outcome(reason, slot, index, ballot, (), (), payer)
             answered_numbers.append(number)
-            answered.append(outcome)
-        return Applied(session_id, answered_numbers, answered, refused, False)
+            outcomes.append(outcome)
+        return Applied(session_id, answered_numbers, outcomes, refused, False)

@@ -92,6 +92,7 @@ class MigrationRules:
             return None
         if isinstance(entry, MoveInstall):
             return self._install(slot, entry)
+        # The remaining entries carry `below`: the source has finished all batches with lower numbers.
         self.state.moves.pass_below(entry.source, entry.below)
         if isinstance(entry, MoveReserve):
             return self._reserve(entry)
@@ -150,23 +151,23 @@ class MigrationRules:
 
     def _reserve(self, entry: MoveReserve) -> BatchProgress:
         moves = self.state.moves
-        batch = (entry.source, entry.number)
+        batch_id = (entry.source, entry.number)
         if entry.number < moves.moves_below.get(entry.source, 0):
             # A late duplicate: the source has finished this batch.
-            return BatchProgress(*batch, Step.UNKNOWN, ())
-        if batch not in moves.incoming:
-            moves.arrive(batch, Arriving(Step.RESERVED))
-        return BatchProgress(*batch, moves.step(batch), ())
+            return BatchProgress(*batch_id, Step.UNKNOWN, ())
+        if batch_id not in moves.incoming:
+            moves.arrive(batch_id, Arriving(Step.RESERVED))
+        return BatchProgress(*batch_id, moves.step(batch_id), ())
 
     def _install(self, slot: Slot, entry: MoveInstall) -> BatchProgress:
         moves = self.state.moves
-        batch = (entry.source, entry.number)
-        if moves.step(batch) == Step.RESERVED:
+        batch_id = (entry.source, entry.number)
+        if moves.step(batch_id) == Step.RESERVED:
             if entry.accounts:
-                moves.arrive(batch, Arriving(Step.INSTALLED, tuple(entry.accounts)))
+                moves.arrive(batch_id, Arriving(Step.INSTALLED, tuple(entry.accounts)))
             for moved in entry.sessions:
                 self._merge(slot, moved, isinstance(entry, MoveInstallOpen))
-        return BatchProgress(*batch, moves.step(batch), ())
+        return BatchProgress(*batch_id, moves.step(batch_id), ())
 
     def _merge(self, slot: Slot, moved: MovedSession, opened: bool) -> None:
         """Merge outcomes from the source into a session, so that their transactions do not run again here.
@@ -183,12 +184,12 @@ class MigrationRules:
             if up_to_date or (session is None and len(sessions) >= SESSIONS_MAX):
                 return
         if session is not None:
-            del sessions[moved.id]
+            del sessions[moved.id]  # it is reinserted below, as the most recently used
         else:
             if len(sessions) >= SESSIONS_MAX:
-                idle = self.state.longest_idle()
-                del sessions[idle]
-                self.state.touch_session(idle)
+                evicted = self.state.longest_idle()
+                del sessions[evicted]
+                self.state.touch_session(evicted)
             session = Session(moved.id, 0, slot, opened)
         session.used_slot = slot
         sessions[moved.id] = session
@@ -200,10 +201,10 @@ class MigrationRules:
 
     def _activate(self, entry: MoveActivate) -> BatchProgress:
         state = self.state
-        batch = (entry.source, entry.number)
-        arriving = state.moves.incoming.get(batch)
+        batch_id = (entry.source, entry.number)
+        arriving = state.moves.incoming.get(batch_id)
         if arriving is None or arriving.step != Step.INSTALLED:
-            return BatchProgress(*batch, state.moves.step(batch), ())
+            return BatchProgress(*batch_id, state.moves.step(batch_id), ())
         for moved in arriving.accounts:
             assert moved.id not in state.accounts, f"account {moved.id} has two owners"
             account = Account(moved.id, moved.balance, moved.version, moved.epoch + 1)
@@ -211,16 +212,16 @@ class MigrationRules:
             state.accounts[moved.id] = account
             state.moves.forward(moved.id, None)
         state.epoch += 1
-        state.moves.arrive(batch, Arriving(Step.ACTIVE))
-        return BatchProgress(*batch, Step.ACTIVE, tuple([moved.id for moved in arriving.accounts]))
+        state.moves.arrive(batch_id, Arriving(Step.ACTIVE))
+        return BatchProgress(*batch_id, Step.ACTIVE, tuple([moved.id for moved in arriving.accounts]))
 
     def _drop(self, entry: MoveDrop) -> BatchProgress:
         """Mark a batch as dropped, even if it is unknown here, so that a late MoveReserve cannot start it."""
         moves = self.state.moves
-        batch = (entry.source, entry.number)
-        if moves.step(batch) != Step.ACTIVE and entry.number >= moves.moves_below.get(entry.source, 0):
-            moves.arrive(batch, Arriving(Step.DROPPED))
-        return BatchProgress(*batch, moves.step(batch), ())
+        batch_id = (entry.source, entry.number)
+        if moves.step(batch_id) != Step.ACTIVE and entry.number >= moves.moves_below.get(entry.source, 0):
+            moves.arrive(batch_id, Arriving(Step.DROPPED))
+        return BatchProgress(*batch_id, moves.step(batch_id), ())
 
 
 def accounts_of(state: BankState, number: int) -> list[MovedAccount]:
@@ -243,23 +244,23 @@ def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) 
     """
     payers = set(state.moves.batches[number].accounts)
     chunks: list[list[MovedSession]] = []
-    room = 0
+    bytes_left = 0
     for session in state.sessions.values():
         outcomes = [(n, outcome) for n, outcome in session.outcomes.items() if outcome.payer in payers]
         if not outcomes and session.settled_below and session.used_slot >= since:
-            if room <= 0:
+            if bytes_left <= 0:
                 chunks.append([])
-                room = bytes_max
+                bytes_left = bytes_max
             chunks[-1].append(MovedSession(session.id, session.settled_below, NO_OUTCOMES))
-            room -= EMPTY_SESSION_BYTES
+            bytes_left -= EMPTY_SESSION_BYTES
         while outcomes:
-            if room <= 0:
+            if bytes_left <= 0:
                 chunks.append([])
-                room = bytes_max
-            part = Session(session.id)
-            while outcomes and room > 0:
+                bytes_left = bytes_max
+            piece = Session(session.id)  # holds the outcomes that fit into this chunk
+            while outcomes and bytes_left > 0:
                 n, outcome = outcomes.pop()
-                part.outcomes[n] = outcome
-                room -= OUTCOME_BYTES + INTEGER_BYTES * (len(outcome.legs) + len(outcome.parts))
-            chunks[-1].append(MovedSession(session.id, session.settled_below, part.pack()))
+                piece.outcomes[n] = outcome
+                bytes_left -= OUTCOME_BYTES + INTEGER_BYTES * (len(outcome.legs) + len(outcome.parts))
+            chunks[-1].append(MovedSession(session.id, session.settled_below, piece.pack()))
     return chunks

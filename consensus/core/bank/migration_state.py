@@ -116,6 +116,7 @@ class MigrationState:
             self.touched.add(("parts", part_key(batch.part)))
 
     def finish(self, number: int) -> None:
+        """Forget a batch that was flipped or rolled back."""
         batch = self.batches.get(number)
         if batch is not None and batch.phase != Phase.MIGRATING:
             del self.batches[number]
@@ -140,6 +141,7 @@ class MigrationState:
     # --- at the destination ---------------------------------------------------------------
 
     def arrive(self, batch: BatchId, arriving: Arriving) -> None:
+        """Store the new state of an incoming batch."""
         self.incoming[batch] = arriving
         self.touched.add(("incoming", batch_key(batch)))
 
@@ -186,23 +188,25 @@ class MigrationState:
 # --- rows ---------------------------------------------------------------------------------------
 
 _encoder = msgspec.msgpack.Encoder()
-_batch = msgspec.msgpack.Decoder(tuple[AccountId, ...])
-_arriving = msgspec.msgpack.Decoder(tuple[MovedAccount, ...])
+_ids_decoder = msgspec.msgpack.Decoder(tuple[AccountId, ...])
+_moved_accounts_decoder = msgspec.msgpack.Decoder(tuple[MovedAccount, ...])
 
 
 def part_key(part: Part) -> bytes:
-    return part[0] + part[1].to_bytes(NUMBER_BYTES, "big")
+    plan, number = part
+    return plan + number.to_bytes(NUMBER_BYTES, "big")
 
 
 def batch_key(batch: BatchId) -> bytes:
-    return batch[0].to_bytes(NUMBER_BYTES, "big") + batch[1].to_bytes(NUMBER_BYTES, "big")
+    source, number = batch
+    return source.to_bytes(NUMBER_BYTES, "big") + number.to_bytes(NUMBER_BYTES, "big")
 
 
-def _part_of(key: bytes) -> Part:
+def _parse_part_key(key: bytes) -> Part:
     return key[:-NUMBER_BYTES], int.from_bytes(key[-NUMBER_BYTES:], "big")
 
 
-def _batch_of(key: bytes) -> BatchId:
+def _parse_batch_key(key: bytes) -> BatchId:
     return int.from_bytes(key[:NUMBER_BYTES], "big"), int.from_bytes(key[NUMBER_BYTES:], "big")
 
 
@@ -218,12 +222,12 @@ def move_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
 def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
     """The current row for ``key``; its values are None if it does not exist."""
     values: tuple[int | bytes, ...] | None = None
-    if isinstance(key, bytes):
+    if isinstance(key, bytes):  # the table is "parts" or "incoming"
         if table == "parts":
-            answer = moves.parts.get(_part_of(key))
+            answer = moves.parts.get(_parse_part_key(key))
             if answer is not None:
                 values = (answer.number, answer.phase, _encoder.encode(answer.taken))
-        elif (arriving := moves.incoming.get(_batch_of(key))) is not None:
+        elif (arriving := moves.incoming.get(_parse_batch_key(key))) is not None:
             values = (arriving.step, _encoder.encode(arriving.accounts))
     elif table == "batches":
         batch = moves.batches.get(key)
@@ -234,7 +238,7 @@ def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
     elif table == "moves_below":
         if key in moves.moves_below:
             values = (moves.moves_below[key],)
-    elif (forward := moves.forwards.get(key)) is not None:
+    elif (forward := moves.forwards.get(key)) is not None:  # the table is "forwards"
         values = (forward.cluster, forward.epoch)
     return Row(table, key, values)
 
@@ -250,12 +254,14 @@ def restore_move(moves: MigrationState, row: Row) -> None:
     if row.table == "batches":
         part, destination, phase, slot, money, accounts = values
         moves.batches[row.key] = Leaving(
-            _part_of(part), destination, _batch.decode(accounts), slot, phase, money
+            _parse_part_key(part), destination, _ids_decoder.decode(accounts), slot, phase, money
         )
     elif row.table == "parts":
-        moves.parts[_part_of(row.key)] = PartAnswer(values[0], _batch.decode(values[2]), values[1])
+        number, phase, accounts = values[0], values[1], values[2]
+        moves.parts[_parse_part_key(row.key)] = PartAnswer(number, _ids_decoder.decode(accounts), phase)
     elif row.table == "incoming":
-        moves.incoming[_batch_of(row.key)] = Arriving(values[0], _arriving.decode(values[1]))
+        step, accounts = values[0], values[1]
+        moves.incoming[_parse_batch_key(row.key)] = Arriving(step, _moved_accounts_decoder.decode(accounts))
     elif row.table == "moves_below":
         moves.moves_below[row.key] = values[0]
     else:

@@ -26,11 +26,15 @@ def fits(item: Item) -> bool:
     return len(item.legs) + len(item.conditions) <= ITEM_INTEGERS_MAX
 
 
-def coordinator_of(legs: tuple[int, ...], homes: tuple[ClusterId, ...]) -> ClusterId:
-    """The cluster of the first debited leg, or else of the first leg. ``homes`` has each leg's cluster."""
-    if len(homes) == 2:
-        return homes[1] if legs[1] >= 0 > legs[3] else homes[0]
-    return next((home for home, delta in zip(homes, legs[1::2], strict=True) if delta < 0), homes[0])
+def coordinator_of(legs: tuple[int, ...], leg_clusters: tuple[ClusterId, ...]) -> ClusterId:
+    """The cluster of the first debited leg, or else of the first leg."""
+    if len(leg_clusters) == 2:
+        only_second_is_debited = legs[1] >= 0 and legs[3] < 0
+        return leg_clusters[1] if only_second_is_debited else leg_clusters[0]
+    return next(
+        (leg_cluster for leg_cluster, delta in zip(leg_clusters, legs[1::2], strict=True) if delta < 0),
+        leg_clusters[0],
+    )
 
 
 def well_formed(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
@@ -40,7 +44,7 @@ def well_formed(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
     must be a triple of a known kind that refers to one of these accounts.
     """
     size = len(legs)
-    if size == 4 and not conditions:
+    if size == 4 and not conditions:  # fast path for two legs
         payer, debit, payee, credit = legs
         return debit + credit == 0 and payer != payee and -AMOUNT_MAX <= debit <= AMOUNT_MAX
     if size % 2 or not LEGS_MIN <= size // 2 <= LEGS_MAX:
@@ -73,13 +77,9 @@ def judge(
     if len(held) == 1 and not conditions:
         # Fast path: one leg of a transfer across clusters.
         new_balance = held[0].balance + legs[1]
-        return (
-            0
-            if 0 <= new_balance <= BALANCE_MAX
-            else Status.INSUFFICIENT_FUNDS
-            if new_balance < 0
-            else Status.INVALID
-        )
+        if 0 <= new_balance <= BALANCE_MAX:
+            return 0  # Status.COMMITTED
+        return Status.INSUFFICIENT_FUNDS if new_balance < 0 else Status.INVALID
     for account, delta in zip(held, legs[1::2], strict=True):
         balance = account.balance + delta
         if balance < 0:

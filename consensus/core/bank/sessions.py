@@ -13,7 +13,7 @@ from consensus.protocol.messages.client import Outcome
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SessionId, Slot
 
 _encoder = msgspec.msgpack.Encoder()
-_outcomes = msgspec.msgpack.Decoder(dict[int, Outcome])
+_outcomes_decoder = msgspec.msgpack.Decoder(dict[int, Outcome])
 
 
 class Session:
@@ -40,6 +40,7 @@ class Session:
         if below <= self.settled_below:
             return
         outcomes = self.outcomes
+        # Loop over whichever is smaller: the newly settled numbers, or the stored outcomes.
         if below - self.settled_below <= len(outcomes):
             for number in range(self.settled_below, below):
                 outcomes.pop(number, None)
@@ -61,7 +62,8 @@ class Session:
 
     def columns(self) -> tuple[int, int, bytes]:
         """Values of the session's row. ``used_slot`` is stored negated if the session is not opened."""
-        return self.settled_below, self.used_slot if self.opened else -self.used_slot, self.pack()
+        signed_slot = self.used_slot if self.opened else -self.used_slot
+        return self.settled_below, signed_slot, self.pack()
 
     @classmethod
     def of_columns(cls, id: SessionId, settled_below: int, used_slot: int, packed: bytes) -> Session:
@@ -81,4 +83,4 @@ def unpack(packed: bytes) -> dict[int, Outcome]:
     Raises:
         msgspec.DecodeError: the bytes are not packed outcomes.
     """
-    return _outcomes.decode(packed)
+    return _outcomes_decoder.decode(packed)

@@ -27,7 +27,7 @@ from consensus.protocol.types import AccountId, SessionId, Slot
 VIEWS_MAX: Final = 1_000
 META: Final = ("slot", "accounts_total", "epoch", "views_total", "audit")
 """State attributes that are stored as rows of the meta table."""
-_ACCOUNT = Packing("<4q")
+_ACCOUNT_LAYOUT = Packing("<4q")  # id, balance, version, epoch
 _encode = msgspec.msgpack.Encoder().encode
 _view_decoder = msgspec.msgpack.Decoder(NewView)
 
@@ -111,13 +111,15 @@ class BankState:
     def digest(self) -> bytes:
         """16-byte hash of the whole state."""
         put = self._hash.put
+        # A leaf is a group of neighbouring accounts that share a digest. In the names of the hashed parts,
+        # "a" stands for accounts, "s" for a session, and "v" (in `add_view`) for a view.
         for leaf in {account >> LEAF_BITS for account in self.touched_accounts}:
             put(("a", leaf), self._leaf_bytes(leaf))
         for session_id in self.touched_sessions:
             session = self.sessions.get(session_id)
             put(("s", session_id), None if session is None else _encode(_session_row(session)))
-        moved = [move_row(self.moves, table, key) for table, key in self.moves.touched]
-        for row in chain(changed_rows(self.cross), moved):
+        migration_rows = [move_row(self.moves, table, key) for table, key in self.moves.touched]
+        for row in chain(changed_rows(self.cross), migration_rows):
             name = (row.table, row.key)
             put(name, None if row.values is None else _encode(row))
             self.dirty_rows.add(name)
@@ -132,7 +134,7 @@ class BankState:
     def _leaf_bytes(self, leaf: int) -> bytes | None:
         first = leaf << LEAF_BITS
         accounts = filter(None, map(self.accounts.get, range(first, first + (1 << LEAF_BITS))))
-        return b"".join([_ACCOUNT.pack(a.id, a.balance, a.version, a.epoch) for a in accounts]) or None
+        return b"".join([_ACCOUNT_LAYOUT.pack(a.id, a.balance, a.version, a.epoch) for a in accounts]) or None
 
     def _table_row(self, table: str, key: int | bytes) -> Row:
         if table in CROSS_TABLES:
@@ -186,7 +188,7 @@ class BankState:
                 raise StateError(f"a full state has no deletions, but {row.table}[{row.key!r}] is a deletion")
             try:
                 _check_column_types(row)
-                _RESTORE[row.table](state, meta, row)
+                _RESTORE_BY_TABLE[row.table](state, meta, row)
             except (KeyError, TypeError, ValueError, OverflowError, msgspec.DecodeError) as error:
                 raise StateError(f"row {row.table}[{row.key!r}] is damaged: {error}") from error
         try:
@@ -226,6 +228,7 @@ class StateCapture:
         self.state_hash = state.digest()
         self.slot = state.slot
         self.replace = everything
+        """Whether the rows replace all stored rows, rather than update them."""
         sessions: Iterable[SessionId] = state.sessions if everything else sorted(state.dirty_sessions)
         views = list(state.views) if everything else state.dirty_views
         meta: list[tuple[str, int | bytes]] = [*state._meta(), ("hash", self.state_hash)]
@@ -233,44 +236,46 @@ class StateCapture:
         for session_id in sessions:
             session = state.sessions.get(session_id)
             self._rows.append(Row("sessions", session_id, None) if session is None else _session_row(session))
-        for table, key in state._table_keys() if everything else sorted(state.dirty_rows, key=repr):
+        table_keys = state._table_keys() if everything else sorted(state.dirty_rows, key=repr)
+        for table, key in table_keys:
             self._rows.append(state._table_row(table, key))
         self._rows.extend(_view_row(view) for view in views)
         if not everything and views:
+            # Each new view may have pushed out an old one; delete the rows of those.
             oldest = state.views[0].number
             self._rows.extend(Row("views", n, None) for n in range(max(0, oldest - len(views)), oldest))
-        self._pending = dict.fromkeys(state.accounts if everything else sorted(state.dirty_accounts))
+        self._uncopied = dict.fromkeys(state.accounts if everything else sorted(state.dirty_accounts))
         self._state = state
         if not everything:
             state.dirty_accounts = set()
             state.dirty_sessions = set()
             state.dirty_views = []
             state.dirty_rows = set()
-        if self._pending:
+        if self._uncopied:
             state.captures.append(self)
 
     def keep(self, account: AccountId) -> None:
         """Copy an account's row before its first change since the capture."""
-        if account in self._pending:
-            del self._pending[account]
+        if account in self._uncopied:
+            del self._uncopied[account]
             self._rows.append(self._row(account))
 
     def take(self, limit: int) -> list[Row]:
         """The next rows, at most ``limit``; empty at the end."""
         room = limit - len(self._rows)
-        if room > 0 and self._pending:
-            due = list(islice(self._pending, room))
-            for account in due:
-                del self._pending[account]
+        if room > 0 and self._uncopied:
+            next_accounts = list(islice(self._uncopied, room))
+            for account in next_accounts:
+                del self._uncopied[account]
                 self._rows.append(self._row(account))
-        if not self._pending and self in self._state.captures:
+        if not self._uncopied and self in self._state.captures:
             self._state.captures.remove(self)
         rows, self._rows = self._rows[:limit], self._rows[limit:]
         return rows
 
     def close(self) -> None:
         """Abandon the capture."""
-        self._pending.clear()
+        self._uncopied.clear()
         self._rows.clear()
         if self in self._state.captures:
             self._state.captures.remove(self)
@@ -298,10 +303,10 @@ def _view_row(view: View) -> Row:
 def _check_column_types(row: Row) -> None:
     """Check that key and values have their columns' types, and that integers fit 64 bits."""
     assert row.values is not None
-    for value, kind in zip((row.key, *row.values), _KINDS[row.table], strict=True):
-        if kind is not object and type(value) is not kind:
-            raise TypeError(f"{value!r:.40} is in a column of type {kind.__name__}")
-        if kind is int and not -(1 << 63) <= value < 1 << 63:
+    for value, column_type in zip((row.key, *row.values), _COLUMN_TYPES[row.table], strict=True):
+        if column_type is not object and type(value) is not column_type:
+            raise TypeError(f"{value!r:.40} is in a column of type {column_type.__name__}")
+        if column_type is int and not -(1 << 63) <= value < 1 << 63:
             raise ValueError(f"{value} does not fit its column")
 
 
@@ -335,12 +340,17 @@ def _restore_move(state: BankState, meta: dict[str, object], row: Row) -> None:
     restore_move(state.moves, row)
 
 
-_SQL_KINDS: Final[dict[str, type]] = {"INTEGER": int, "BLOB": bytes, "TEXT": str}
-_KINDS = {
-    table: tuple([_SQL_KINDS.get((*column.split(), "")[1], object) for column in columns])
-    for table, columns in TABLES.items()
-}
-_RESTORE = {
+_PYTHON_TYPES: Final[dict[str, type]] = {"INTEGER": int, "BLOB": bytes, "TEXT": str}
+
+
+def _python_type(declaration: str) -> type:
+    """The type of a column that is declared like ``id INTEGER PRIMARY KEY``; ``object`` if it has none."""
+    words = declaration.split()
+    return _PYTHON_TYPES.get(words[1], object) if len(words) > 1 else object
+
+
+_COLUMN_TYPES = {table: tuple(map(_python_type, columns)) for table, columns in TABLES.items()}
+_RESTORE_BY_TABLE = {
     **dict.fromkeys(CROSS_TABLES, _restore_cross),
     **dict.fromkeys(MOVE_TABLES, _restore_move),
     "meta": _restore_meta,
