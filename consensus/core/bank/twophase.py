@@ -7,6 +7,9 @@ applied.
 A transaction may need several *attempts*; each is identified by the slot of its P entry at the coordinator.
 The *payer* is the first debited account, and its cluster coordinates. ``homes`` lists the cluster of each
 leg. If an account is migrating, the status ``MOVED`` cancels the attempt without aborting the transaction.
+
+``legs`` is a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` holds the accounts. A status of
+0 means committed, or a yes vote. ``state.cross`` is the two-phase-commit state.
 """
 
 from __future__ import annotations
@@ -81,11 +84,11 @@ class TwoPhase:
                 # An earlier attempt was cancelled (MOVED), and not all participants have acknowledged that.
                 answer.refused.append((item.number, Refusal.MIGRATING))
             else:
-                self._cross_item(slot, index, ballot, tx, item, session, answer, result, aborted)
+                self._prepare_at_coordinator(slot, index, ballot, tx, item, session, answer, result, aborted)
             index += 1
         return answer, result, aborted
 
-    def _cross_item(
+    def _prepare_at_coordinator(
         self,
         slot: Slot,
         index: int,
@@ -100,8 +103,8 @@ class TwoPhase:
         state = self.state
         legs, conditions = local_part(item, self.own)
         is_valid = well_formed(item.legs, item.conditions) and len(item.homes) == len(item.legs) // 2
-        after = self._apply_one(legs, conditions) if is_valid else None
-        if after is None:
+        after_commit = self._apply_single_leg(legs, conditions) if is_valid else None
+        if after_commit is None:
             status: int = Status.INVALID
             leg_accounts: list[Account] = []
             if is_valid:
@@ -134,9 +137,10 @@ class TwoPhase:
                 answer.outcomes.append(outcome)
                 self._cancel(slot, tx, item, aborted)
                 return
-            after = self._apply_legs(leg_accounts, legs)
+            after_commit = self._apply_legs(leg_accounts, legs)
+        # At the coordinator, the attempt slot is the slot of this entry.
         prepared = Prepared(
-            tx.session, tx.number, self.own, slot, item.age_us, legs, after, slot, index, ballot,
+            tx.session, tx.number, self.own, slot, item.age_us, legs, after_commit, slot, index, ballot,
             item.legs, item.homes, item.conditions,
         )  # fmt: skip
         state.cross.hold(tx, prepared)
@@ -153,10 +157,10 @@ class TwoPhase:
         """Version and balance of each leg, for an abort; (-1, -1) for legs in other clusters."""
         if not leg_accounts:
             return ()
-        own = iter(leg_accounts)
+        local_accounts = iter(leg_accounts)
         flat: list[int] = []
         for home in item.homes:
-            account = next(own) if home == self.own else None
+            account = next(local_accounts) if home == self.own else None
             flat += (-1, -1) if account is None else (account.version, account.balance)
         return tuple(flat)
 
@@ -166,23 +170,24 @@ class TwoPhase:
         """Apply C or A at the coordinator. Only the first decision for a transaction counts."""
         answers: dict[SessionId, CrossAnswer] = {}
         result = Decided([], [])
-        freed = result.freed.extend
+        add_freed = result.freed.extend
         cross = self.state.cross
         session: Session | None = None
         answer: CrossAnswer | None = None
         for row in entry.rows:
             tx = TxId(row.session, row.number)
             prepared = cross.prepared.get(tx)
-            if prepared is None or not prepared.homes:
+            if prepared is None or not prepared.homes:  # only the coordinator stores ``homes``
                 index += 1
                 continue
             self._settle(tx, prepared, commit=not row.status)
-            freed(prepared.legs[::2])
+            add_freed(prepared.legs[::2])
             unfinished = Unfinished(
                 prepared.attempt_slot, not row.status, others_of(prepared.homes, self.own)
             )
             cross.decided(tx, unfinished)
             result.decided.append((tx, unfinished))
+            # Consecutive rows often belong to one session, which is then looked up only once.
             if answer is None or row.session != answer.session:
                 session = self.state.sessions.get(row.session)
                 answer = answers.get(row.session)
@@ -213,25 +218,26 @@ class TwoPhase:
     def part_prepare(self, slot: Slot, index: int, ballot: Ballot, entry: PartPrepare) -> PartPrepared:
         """Apply P at a participant. Only this entry produces a yes vote; a no vote changes nothing."""
         cross = self.state.cross
-        cross.pass_below(entry.coordinator, entry.finished_below)
-        below = cross.finished_below.get(entry.coordinator, 0)
-        result = PartPrepared(entry.coordinator, [], [])
+        coordinator = entry.coordinator
+        cross.pass_below(coordinator, entry.finished_below)
+        finished_below = cross.finished_below.get(coordinator, 0)
+        result = PartPrepared(coordinator, [], [])
         for row in entry.rows:
             tx = TxId(row.session, row.number)
             prepared = cross.prepared.get(tx)
-            if prepared is not None and not same_part(prepared, entry.coordinator, row):
+            if prepared is not None and not same_part(prepared, coordinator, row):
                 result.votes.append(moved_vote(self.state, row))
             elif prepared is not None:
                 if row.attempt_slot > prepared.attempt_slot:
                     prepared.attempt_slot = row.attempt_slot
                     cross.prepared_changes.update(tx)
                 result.votes.append(yes_vote(prepared))
-            elif row.attempt_slot >= below and not cross.is_over(tx, entry.coordinator, row.attempt_slot):
-                self._part_row(slot, index, ballot, entry.coordinator, tx, row, result)
+            elif row.attempt_slot >= finished_below and not cross.is_over(tx, coordinator, row.attempt_slot):
+                self._prepare_at_participant(slot, index, ballot, coordinator, tx, row, result)
             index += 1
         return result
 
-    def _part_row(
+    def _prepare_at_participant(
         self,
         slot: Slot,
         index: int,
@@ -241,10 +247,10 @@ class TwoPhase:
         row: PrepareRow,
         result: PartPrepared,
     ) -> None:
-        after = self._apply_one(row.legs, row.conditions)
-        if after is None:
-            after = self._judge_row(slot, index, ballot, row, result)
-            if after is None:
+        after_commit = self._apply_single_leg(row.legs, row.conditions)
+        if after_commit is None:
+            after_commit = self._judge_row(slot, index, ballot, row, result)
+            if after_commit is None:
                 return
         prepared = Prepared(
             row.session,
@@ -253,7 +259,7 @@ class TwoPhase:
             row.attempt_slot,
             row.age_us,
             row.legs,
-            after,
+            after_commit,
             slot,
             index,
             ballot,
@@ -283,7 +289,7 @@ class TwoPhase:
         else:
             status = judge(state.accounts, leg_accounts, row.legs, row.conditions)
         if status:
-            values = tuple([x for a in leg_accounts for x in (a.version, a.balance)])
+            values = tuple([n for account in leg_accounts for n in (account.version, account.balance)])
             result.votes.append(
                 VoteRow(row.session, row.number, row.attempt_slot, status, slot, index, ballot, values)
             )
@@ -330,7 +336,7 @@ class TwoPhase:
                 missing = True
         return [] if missing else leg_accounts
 
-    def _apply_one(self, legs: tuple[int, ...], conditions: tuple[int, ...]) -> tuple[int, ...] | None:
+    def _apply_single_leg(self, legs: tuple[int, ...], conditions: tuple[int, ...]) -> tuple[int, ...] | None:
         """Fast path of a prepare with one local leg, without conditions.
 
         Returns the account's version and balance after a commit, or None if the general rules must decide.
@@ -356,19 +362,21 @@ class TwoPhase:
 
     def _apply_legs(self, leg_accounts: list[Account], legs: tuple[int, ...]) -> tuple[int, ...]:
         """Apply the deltas provisionally. Returns each account's version and balance after a commit."""
-        after: list[int] = []
+        after_commit: list[int] = []
         for account, delta in zip(leg_accounts, legs[1::2], strict=True):
             if delta:
                 self.state.before_change(account)
                 account.balance += delta
-            after += (account.version + (delta != 0), account.balance)
-        return tuple(after)
+            after_commit += (account.version + (delta != 0), account.balance)
+        return tuple(after_commit)
 
     def _settle(self, tx: TxId, prepared: Prepared, commit: bool) -> None:
         """Commit a prepared transaction's changes, or undo its deltas; then release its locks."""
         state = self.state
         legs = prepared.legs
-        for account_id, delta in (legs,) if len(legs) == 2 else zip(legs[::2], legs[1::2], strict=True):
+        # A single leg is an (account, delta) pair already, which saves the zip.
+        pairs = (legs,) if len(legs) == 2 else zip(legs[::2], legs[1::2], strict=True)
+        for account_id, delta in pairs:
             if not delta:
                 continue
             account = state.accounts[account_id]
@@ -383,8 +391,8 @@ class TwoPhase:
         state.cross.release(tx, prepared)
 
 
-def _any_in(accounts: Container[AccountId], leg_accounts: list[Account]) -> bool:
+def _any_in(account_ids: Container[AccountId], leg_accounts: list[Account]) -> bool:
     for account in leg_accounts:  # noqa: SIM110  (faster than a generator for the usual single account)
-        if account.id in accounts:
+        if account.id in account_ids:
             return True
     return False

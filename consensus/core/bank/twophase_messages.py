@@ -1,7 +1,8 @@
 """Builds the rows of two-phase-commit messages: prepares, votes, decisions.
 
 A message carries one row per transaction. In names, ``part`` stands for a cluster's part of a transaction,
-and ``own`` for this cluster.
+and ``own`` for this cluster. ``legs`` is a flat tuple (account, delta, …), and ``homes`` has the cluster of
+each leg.
 """
 
 from __future__ import annotations
@@ -33,12 +34,12 @@ def moved_vote(state: BankState, row: PrepareRow) -> VoteRow:
     Its ``legs`` field holds the new owners, as flat (account, cluster, epoch) triples.
     """
     forwards = state.moves.forwards
-    hints: list[int] = []
+    new_owners: list[int] = []
     for account in row.legs[::2]:
         forward = forwards.get(account)
         if forward is not None:
-            hints += (account, forward.cluster, forward.epoch)
-    return VoteRow(row.session, row.number, row.attempt_slot, MOVED, 0, 0, BALLOT_NONE, tuple(hints))
+            new_owners += (account, forward.cluster, forward.epoch)
+    return VoteRow(row.session, row.number, row.attempt_slot, MOVED, 0, 0, BALLOT_NONE, tuple(new_owners))
 
 
 def same_part(prepared: Prepared, coordinator: ClusterId, row: PrepareRow) -> bool:
@@ -57,18 +58,19 @@ def decision_row(tx: TxId, unfinished: Unfinished) -> DecisionRow:
 def local_part(item: CrossItem, own: ClusterId) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """Legs and conditions of ``item`` whose accounts belong to the cluster ``own``."""
     if len(item.homes) == 2 and not item.conditions and item.homes[0] != item.homes[1]:
+        # Fast path: a transfer between two clusters, with one leg in each.
         if item.homes[0] == own:
             return item.legs[:2], ()
         return (item.legs[2:4] if item.homes[1] == own else ()), ()
     legs: list[int] = []
-    ids: set[int] = set()
+    local_accounts: set[int] = set()
     for i, home in enumerate(item.homes):
         if home == own:
             legs += item.legs[2 * i : 2 * i + 2]
-            ids.add(item.legs[2 * i])
+            local_accounts.add(item.legs[2 * i])
     conditions: list[int] = []
-    for i in range(0, len(item.conditions), 3):
-        if item.conditions[i] in ids:
+    for i in range(0, len(item.conditions), 3):  # three integers per condition; the first is its account
+        if item.conditions[i] in local_accounts:
             conditions += item.conditions[i : i + 3]
     return tuple(legs), tuple(conditions)
 

@@ -12,14 +12,14 @@ from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
 
 
 class CrossPrepared(NamedTuple):
-    """Result of a CrossPrepare: transactions that now wait for votes, and those blocked by a lock."""
+    """Result of a coordinator's prepare entry: transactions that wait for votes, or are blocked by a lock."""
 
     prepared: list[TxId]
     locked: list[tuple[SessionId, CrossItem]]
 
 
 class PartPrepared(NamedTuple):
-    """Result of a PartPrepare: votes to send, and rows blocked by a lock."""
+    """Result of a participant's prepare entry: votes to send, and rows blocked by a lock."""
 
     coordinator: ClusterId
     votes: list[VoteRow]
@@ -27,14 +27,14 @@ class PartPrepared(NamedTuple):
 
 
 class Decided(NamedTuple):
-    """Result of a Decide: decisions to send to the participants, and accounts whose locks are released."""
+    """Result of a coordinator's decision entry: decisions to send, and accounts whose locks are released."""
 
     decided: list[tuple[TxId, Unfinished]]
     freed: list[AccountId]
 
 
 class PartDecided(NamedTuple):
-    """Result of a PartDecide: decisions to acknowledge, and accounts whose locks are released.
+    """Result of a participant's decision entry: decisions to acknowledge, and unlocked accounts.
 
     ``stale`` lists the decisions that were ignored because a later attempt is prepared.
     """
@@ -50,5 +50,7 @@ class CrossAnswer(NamedTuple):
 
     session: SessionId
     numbers: list[int]
+    """The transaction number of each element of ``outcomes``."""
     outcomes: list[Outcome]
     refused: list[tuple[int, Refusal]]
+    """Pairs of transaction number and reason."""

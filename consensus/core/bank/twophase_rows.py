@@ -20,7 +20,7 @@ from consensus.protocol.types import AccountId, ClusterId, TxId
 
 CROSS_TABLES = ("prepared", "undo", "unfinished", "finished", "finished_below")
 _encoder = msgspec.msgpack.Encoder()
-_prepared = msgspec.msgpack.Decoder(Prepared)
+_prepared_decoder = msgspec.msgpack.Decoder(Prepared)
 
 
 def cross_keys(cross: TwoPhaseState) -> Iterator[tuple[str, int | bytes]]:
@@ -35,8 +35,8 @@ def cross_keys(cross: TwoPhaseState) -> Iterator[tuple[str, int | bytes]]:
 def cross_row(cross: TwoPhaseState, table: str, key: int | bytes) -> Row:
     """The current row for ``key``; its values are None if it does not exist."""
     if isinstance(key, int):
-        return _undo_row(cross, key) if table == "undo" else _below_row(cross, key)
-    return _ROW_OF_TX[table](cross, tx_of_key(key))
+        return _undo_row(cross, key) if table == "undo" else _finished_below_row(cross, key)
+    return _ROW_BUILDERS[table](cross, tx_of_key(key))
 
 
 def changed_rows(cross: TwoPhaseState) -> Iterator[Row]:
@@ -46,7 +46,7 @@ def changed_rows(cross: TwoPhaseState) -> Iterator[Row]:
     yield from [_undo_row(cross, account) for account in changed.undo]
     yield from [_unfinished_row(cross, tx) for tx in changed.unfinished]
     yield from [_finished_row(cross, tx) for tx in changed.finished]
-    yield from [_below_row(cross, cluster) for cluster in changed.finished_below]
+    yield from [_finished_below_row(cross, cluster) for cluster in changed.finished_below]
 
 
 def _prepared_row(cross: TwoPhaseState, tx: TxId) -> Row:
@@ -68,11 +68,8 @@ def _unfinished_row(cross: TwoPhaseState, tx: TxId) -> Row:
     unfinished = cross.unfinished.get(tx)
     if unfinished is None:
         return Row("unfinished", tx_key(tx), None)
-    return Row(
-        "unfinished",
-        tx_key(tx),
-        (unfinished.attempt_slot, int(unfinished.commit), ",".join(map(str, unfinished.participants))),
-    )
+    participants = ",".join(map(str, unfinished.participants))
+    return Row("unfinished", tx_key(tx), (unfinished.attempt_slot, int(unfinished.commit), participants))
 
 
 def _finished_row(cross: TwoPhaseState, tx: TxId) -> Row:
@@ -81,7 +78,7 @@ def _finished_row(cross: TwoPhaseState, tx: TxId) -> Row:
     return Row("finished", tx_key(tx), values)
 
 
-def _below_row(cross: TwoPhaseState, cluster: ClusterId) -> Row:
+def _finished_below_row(cross: TwoPhaseState, cluster: ClusterId) -> Row:
     below = cross.finished_below.get(cluster)
     return Row("finished_below", cluster, None if below is None else (below,))
 
@@ -94,7 +91,8 @@ def restore_cross(cross: TwoPhaseState, row: Row) -> None:
     """
     assert row.values is not None
     if row.table == "prepared":
-        prepared = _prepared.decode(row.values[3])
+        encoded = row.values[3]  # the first three columns repeat some of its fields
+        prepared = _prepared_decoder.decode(encoded)
         cross.prepared[prepared.tx] = prepared
     elif row.table == "undo":
         cross.locks[row.key] = tx_of_key(row.values[0])
@@ -112,4 +110,5 @@ def restore_cross(cross: TwoPhaseState, row: Row) -> None:
         raise ValueError("its columns contradict each other")
 
 
-_ROW_OF_TX: Final = {"prepared": _prepared_row, "unfinished": _unfinished_row, "finished": _finished_row}
+_ROW_BUILDERS: Final = {"prepared": _prepared_row, "unfinished": _unfinished_row, "finished": _finished_row}
+"""For each table whose key is a transaction, the function that builds its rows."""

@@ -37,7 +37,7 @@ def tx_of_key(key: bytes) -> TxId:
 def others_of(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, ...]:
     """Clusters of ``homes`` other than ``own``, ascending."""
     if len(homes) == 2 and own in homes and homes[0] != homes[1]:
-        return (homes[0] + homes[1] - own,)
+        return (homes[0] + homes[1] - own,)  # fast path: whichever of the two is not ``own``
     return tuple(sorted(set(homes) - {own}))
 
 
@@ -115,7 +115,7 @@ class TwoPhaseState:
         self.prepared_changes: Changes[TxId] = Changes()
         self.unfinished_changes: Changes[TxId] = Changes()
         self.finished_changes: Changes[TxId] = Changes()
-        self.below_changes: Changes[ClusterId] = Changes()
+        self.finished_below_changes: Changes[ClusterId] = Changes()
         self._undo_changes: set[AccountId] = set()
         """Accounts whose undo record was deleted. Added undo records are found via ``prepared_changes``."""
         self._finished_heaps: dict[ClusterId, list[tuple[Slot, TxId]]] = {}
@@ -131,17 +131,20 @@ class TwoPhaseState:
         self.prepared[tx] = prepared
         self.prepared_changes.put(tx)
         legs, locks, undo = prepared.legs, self.locks, self.undo
-        for account, delta in (legs,) if len(legs) == 2 else zip(legs[::2], legs[1::2], strict=True):
+        # A single leg is an (account, delta) pair already, which saves the zip.
+        pairs = (legs,) if len(legs) == 2 else zip(legs[::2], legs[1::2], strict=True)
+        for account, delta in pairs:
             assert account not in locks, f"account {account} locked twice"
             locks[account] = tx
             undo[account] = delta
-        if prepared.homes:
+        if prepared.homes:  # this cluster coordinates
             self.coordinate(tx, prepared.attempt_slot)
 
     def release(self, tx: TxId, prepared: Prepared) -> None:
         """Delete a decided transaction with its locks and undo records."""
         del self.prepared[tx]
         accounts = prepared.legs[::2]
+        # ``born`` has the rows added since the last take_changes(). No hash or checkpoint includes them yet.
         if tx not in self.prepared_changes.born:
             self._undo_changes.update(accounts)
         self.prepared_changes.drop(tx)
@@ -154,8 +157,10 @@ class TwoPhaseState:
 
     def decided(self, tx: TxId, unfinished: Unfinished) -> None:
         """Store a decision until every participant has acknowledged it."""
-        changes = self.unfinished_changes
-        (changes.update if tx in self.unfinished else changes.put)(tx)
+        if tx in self.unfinished:
+            self.unfinished_changes.update(tx)
+        else:
+            self.unfinished_changes.put(tx)
         self.unfinished[tx] = unfinished
 
     def coordinate(self, tx: TxId, attempt_slot: Slot) -> None:
@@ -172,6 +177,7 @@ class TwoPhaseState:
         return tx in self.unfinished or tx in self.prepared
 
     def finish(self, tx: TxId) -> None:
+        """Drop a decision that all participants have acknowledged."""
         if self.unfinished.pop(tx, None) is not None:
             self.unfinished_changes.drop(tx)
 
@@ -199,10 +205,13 @@ class TwoPhaseState:
         )
 
     def remember(self, tx: TxId, finished: FinishedTx) -> None:
+        """Store an applied decision, unless its coordinator has already finished that attempt."""
         if finished.attempt_slot < self.finished_below.get(finished.coordinator, 0):
             return
-        changes = self.finished_changes
-        (changes.update if tx in self.finished else changes.put)(tx)
+        if tx in self.finished:
+            self.finished_changes.update(tx)
+        else:
+            self.finished_changes.put(tx)
         self.finished[tx] = finished
         heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
 
@@ -211,7 +220,7 @@ class TwoPhaseState:
         if below <= self.finished_below.get(coordinator, 0):
             return
         self.finished_below[coordinator] = below
-        self.below_changes.update(coordinator)
+        self.finished_below_changes.update(coordinator)
         heap = self._finished_heaps.get(coordinator, [])
         while heap and heap[0][0] < below:
             tx = heappop(heap)[1]
@@ -225,18 +234,18 @@ class TwoPhaseState:
 
     def take_changes(self) -> Changed:
         """Rows that may have changed since the last call."""
-        prepared = self.prepared_changes.take()
+        changed_txs = self.prepared_changes.take()
         accounts, self._undo_changes = self._undo_changes, set()
-        for tx in prepared:
+        for tx in changed_txs:
             stored = self.prepared.get(tx)
             if stored is not None:
                 accounts.update(stored.legs[::2])
         return Changed(
-            prepared,
+            changed_txs,
             accounts,
             self.unfinished_changes.take(),
             self.finished_changes.take(),
-            self.below_changes.take(),
+            self.finished_below_changes.take(),
         )
 
     # --- restoring -----------------------------------------------------------------------
@@ -247,7 +256,7 @@ class TwoPhaseState:
         self._undo_changes.update(self.undo)
         self.unfinished_changes.changed.update(self.unfinished)
         self.finished_changes.changed.update(self.finished)
-        self.below_changes.changed.update(self.finished_below)
+        self.finished_below_changes.changed.update(self.finished_below)
         self._coordinating = sorted(
             [(p.attempt_slot, tx) for tx, p in self.prepared.items() if p.coordinates]
             + [(u.attempt_slot, tx) for tx, u in self.unfinished.items()]

@@ -56,12 +56,12 @@ class Destination:
         self._state = state
         self._shards = shards
         self._propose = propose
-        self._doubt_us = int(ctx.topology.timings.twopc_ms * 1000)
-        self._in_log: dict[BatchId, int] = {}
+        self._decision_timeout_us = int(ctx.topology.timings.twopc_ms * 1000)
+        self._in_flight: dict[BatchId, int] = {}
         """For each batch with a log entry queued or in flight, the chunk number in that entry."""
         self._early_chunks: dict[BatchId, int] = {}
         """The number of each batch's first chunk, if it was queued while the MoveReserve was in flight."""
-        self._doubts: dict[BatchId, int] = {}
+        self._query_at_us: dict[BatchId, int] = {}
         """When to ask the source about each batch that is neither active nor dropped."""
 
     # --- messages of the source ---------------------------------------------------------------
@@ -69,7 +69,7 @@ class Destination:
     def on_reserve(self, message: MoveReserve) -> None:
         batch = (message.source, message.number)
         step = self._state().moves.step(batch)
-        if step != Step.UNKNOWN or self._is_over(batch):
+        if step != Step.UNKNOWN or self._is_finished(batch):
             self._reply(batch, step)
         else:
             self._propose_entry(batch, ReserveEntry(*batch, message.below))
@@ -80,7 +80,7 @@ class Destination:
         entry = InstallEntry(*batch, message.accounts, message.sessions)
         if step == Step.RESERVED:
             self._propose_entry(batch, entry, message.chunk)
-        elif step == Step.UNKNOWN and batch in self._in_log:
+        elif step == Step.UNKNOWN and batch in self._in_flight:
             # The MoveReserve is in flight. Queuing the chunk now is safe: if the MoveReserve is lost, the
             # chunk has no effect.
             if batch not in self._early_chunks and self._propose(entry):
@@ -94,35 +94,37 @@ class Destination:
         if step == Step.INSTALLED:
             self._propose_entry(batch, ActivateEntry(*batch, message.below))
         elif step == Step.ACTIVE:
-            self._activated(batch)
+            self._report_activated(batch)
 
     def on_rollback(self, message: MoveRollback) -> None:
         batch = (message.source, message.number)
         step = self._state().moves.step(batch)
-        if step == Step.DROPPED or self._is_over(batch):
+        if step == Step.DROPPED or self._is_finished(batch):
             self._reply(batch, Step.DROPPED)
         elif step != Step.ACTIVE:
             self._propose_entry(batch, MoveDrop(*batch, message.below))
 
-    def _is_over(self, batch: BatchId) -> bool:
-        return batch[1] < self._state().moves.moves_below.get(batch[0], 0)
+    def _is_finished(self, batch: BatchId) -> bool:
+        """Whether the source has reported that it has finished the batch."""
+        source, number = batch
+        return number < self._state().moves.moves_below.get(source, 0)
 
     def _propose_entry(self, batch: BatchId, entry: Entry, chunk: int = NO_CHUNK) -> None:
         """Propose one entry per batch at a time. Other messages are dropped; the source resends them."""
-        if batch not in self._in_log and self._propose(entry):
-            self._in_log[batch] = chunk
+        if batch not in self._in_flight and self._propose(entry):
+            self._in_flight[batch] = chunk
 
     # --- applied entries ---------------------------------------------------------------------------
 
     def on_batch_progress(self, progress: BatchProgress) -> None:
         batch = (progress.source, progress.number)
-        chunk = self._in_log.pop(batch, NO_CHUNK)
+        chunk = self._in_flight.pop(batch, NO_CHUNK)
         if batch in self._early_chunks:
-            self._in_log[batch] = self._early_chunks.pop(batch)
+            self._in_flight[batch] = self._early_chunks.pop(batch)
         if progress.step in OPEN_STEPS:
-            self._doubts[batch] = self._ctx.now_us + self._doubt_us
+            self._query_at_us[batch] = self._ctx.now_us + self._decision_timeout_us
         else:
-            self._doubts.pop(batch, None)
+            self._query_at_us.pop(batch, None)
         if progress.accounts:
             own = self._ctx.cluster.id
             accounts = self._state().accounts
@@ -132,7 +134,7 @@ class Destination:
             moved = {"accounts": list(progress.accounts), "epochs": epochs}
             self._ctx.event("map.epoch", epoch=self._state().epoch, **moved)
         if progress.step == Step.ACTIVE:
-            self._activated(batch)
+            self._report_activated(batch)
         else:
             self._reply(batch, progress.step, chunk)
 
@@ -142,13 +144,14 @@ class Destination:
         """Ask the source about overdue batches."""
         now = self._ctx.now_us
         overdue: dict[ClusterId, list[int]] = {}
-        steps = self._state().moves.step
-        for batch, ask_us in list(self._doubts.items()):
-            if steps(batch) not in OPEN_STEPS:
-                del self._doubts[batch]
+        step_of = self._state().moves.step
+        for batch, ask_us in list(self._query_at_us.items()):
+            if step_of(batch) not in OPEN_STEPS:
+                del self._query_at_us[batch]
             elif now >= ask_us:
-                self._doubts[batch] = now + self._ctx.resend_us
-                overdue.setdefault(batch[0], []).append(batch[1])
+                self._query_at_us[batch] = now + self._ctx.resend_us
+                source, number = batch
+                overdue.setdefault(source, []).append(number)
         own = self._ctx.cluster.id
         for source, numbers in overdue.items():
             message = MoveResolve(own, source, numbers, self._state().audit)
@@ -163,18 +166,20 @@ class Destination:
                 self._shards.update(account.id, own, account.epoch)
         for batch, arriving in state.moves.incoming.items():
             if arriving.step in OPEN_STEPS:
-                self._doubts[batch] = self._ctx.now_us + self._ctx.resend_us
+                self._query_at_us[batch] = self._ctx.now_us + self._ctx.resend_us
 
     def clear(self) -> None:
-        self._in_log.clear()
+        self._in_flight.clear()
         self._early_chunks.clear()
-        self._doubts.clear()
+        self._query_at_us.clear()
 
     # --- sending ----------------------------------------------------------------------------------------
 
     def _reply(self, batch: BatchId, step: int, chunk: int = NO_CHUNK) -> None:
         own = self._ctx.cluster.id
-        self._groups.send(batch[0], MoveReply(own, *batch, step, self._state().audit, chunk))
+        source, number = batch
+        self._groups.send(source, MoveReply(own, source, number, step, self._state().audit, chunk))
 
-    def _activated(self, batch: BatchId) -> None:
-        self._groups.send(batch[0], MoveActivate(self._ctx.cluster.id, *batch, self._state().audit))
+    def _report_activated(self, batch: BatchId) -> None:
+        source, number = batch
+        self._groups.send(source, MoveActivate(self._ctx.cluster.id, source, number, self._state().audit))

@@ -39,8 +39,9 @@ from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot
 
 ACCOUNTS_MAX: Final = 64
 """Maximum accounts per batch. They are all unavailable while they migrate, and must fit in one log entry."""
-UNAVAILABLE_KEPT: Final = 1_024
-OPEN_MAX: Final = 64
+UNAVAILABLE_HISTORY_MAX: Final = 1_024
+"""The number of recent batches that :attr:`Source.unavailable_ms` remembers."""
+OPEN_BATCHES_MAX: Final = 64
 """Maximum number of batches that a source migrates at the same time."""
 FLIP_WITHIN_US: Final = 300_000
 """A batch that is not flipped within this time is rolled back, so that its accounts are available again."""
@@ -48,7 +49,7 @@ FLIP_WITHIN_US: Final = 300_000
 
 Chunk = tuple[list[MovedAccount], list[MovedSession]]
 CHUNKS: Final = 1 << 12
-NODES: Final = 1 << 16
+NODE_IDS: Final = 1 << 16
 """Upper bounds on chunks per batch and on node ids. They make chunk numbers unique across leaders' terms."""
 
 
@@ -64,7 +65,7 @@ class OutgoingBatch:
         "phase",
         "reserved",
         "sent_us",
-        "sessions_slot",
+        "sessions_copied_slot",
     )
 
     def __init__(self, destination: ClusterId, phase: int, deadline_us: int) -> None:
@@ -75,7 +76,7 @@ class OutgoingBatch:
         """Whether a flip or rollback has been proposed."""
         self.reserved = False
         self.chunks: list[Chunk] = []
-        self.sessions_slot = 0
+        self.sessions_copied_slot = 0
         """The slot at which the sessions in ``chunks`` were copied."""
         self.chunk = 0
         self.sent_us = 0
@@ -102,7 +103,8 @@ class Source:
         self._propose = propose
         self._requested: set[Part] = set()
         self._outgoing: dict[int, OutgoingBatch] = {}
-        self._first_chunk = 0
+        self._chunk_number_base = 0
+        """Added to a chunk's index to give its number in messages. It differs for each ballot."""
         self._sessions_sent: dict[ClusterId, Slot] = {}
         """For each destination, the slot at which the last sessions that it installed were copied."""
         self._migrating_since_us: dict[int, int] = {}
@@ -117,8 +119,8 @@ class Source:
             return f"cluster {destination} is not another cluster of this bank"
         if not 0 < count <= ACCOUNTS_MAX:
             return f"a batch has 1–{ACCOUNTS_MAX} accounts, not {count}"
-        if len(self._requested) + len(self._outgoing) >= OPEN_MAX:
-            return f"{OPEN_MAX} batches are migrating from this cluster; ask again later"
+        if len(self._requested) + len(self._outgoing) >= OPEN_BATCHES_MAX:
+            return f"{OPEN_BATCHES_MAX} batches are migrating from this cluster; ask again later"
         return None
 
     def request(
@@ -149,9 +151,9 @@ class Source:
         flipped = ended.phase == Phase.FLIPPED
         self._event("mig.flip" if flipped else "mig.abort", ended.number)
         if flipped:
-            self._announce(ended.accounts)
+            self._announce_new_owners(ended.accounts)
         else:
-            self._back_in_service(ended.number)
+            self._record_unavailability(ended.number)
         self._begin(ended.number)
 
     def _begin(self, number: int) -> None:
@@ -162,11 +164,11 @@ class Source:
         outgoing = OutgoingBatch(batch.destination, batch.phase, now + FLIP_WITHIN_US)
         if batch.phase == Phase.MIGRATING:
             outgoing.chunks = self._contents(number, self._sessions_sent.get(batch.destination, 0))
-            outgoing.sessions_slot = self._state().slot
+            outgoing.sessions_copied_slot = self._state().slot
         self._outgoing[number] = outgoing
         self._send(number, outgoing)
 
-    def _announce(self, accounts: tuple[AccountId, ...]) -> None:
+    def _announce_new_owners(self, accounts: tuple[AccountId, ...]) -> None:
         """Send the new owners to every node of the other clusters.
 
         A node that misses the message learns them from the old owner's refusals.
@@ -200,7 +202,7 @@ class Source:
     def _advance(self, number: int, outgoing: OutgoingBatch, message: MoveReply) -> None:
         if message.step == Step.INSTALLED:
             sent = self._sessions_sent.get(outgoing.destination, 0)
-            self._sessions_sent[outgoing.destination] = max(sent, outgoing.sessions_slot)
+            self._sessions_sent[outgoing.destination] = max(sent, outgoing.sessions_copied_slot)
             outgoing.deciding = self._propose(FlipEntry(number))
         elif message.step == Step.DROPPED:
             outgoing.deciding = self._propose(RollbackEntry(number))
@@ -209,31 +211,34 @@ class Source:
                 outgoing.reserved = True
                 if len(outgoing.chunks) > 1:
                     self._send(number, outgoing)
-            elif message.chunk == self._first_chunk + outgoing.chunk and outgoing.chunk + 1 < len(
-                outgoing.chunks
-            ):
-                outgoing.chunk += 1
-                self._send(number, outgoing)
+            elif message.chunk == self._chunk_number_base + outgoing.chunk:
+                has_next_chunk = outgoing.chunk + 1 < len(outgoing.chunks)
+                if has_next_chunk:
+                    outgoing.chunk += 1
+                    self._send(number, outgoing)
 
     def _contents(self, number: int, since: Slot) -> list[Chunk]:
         """Split the batch into chunks of sessions; the last (usually the only) one also has the accounts."""
         state = self._state()
-        sessions = sessions_of(state, number, self._ctx.limits.batch_bytes // 4, since) or [[]]
-        return [*(([], part) for part in sessions[:-1]), (accounts_of(state, number), sessions[-1])]
+        chunk_bytes = self._ctx.limits.batch_bytes // 4
+        session_lists = sessions_of(state, number, chunk_bytes, since) or [[]]
+        chunks: list[Chunk] = [([], sessions) for sessions in session_lists[:-1]]
+        chunks.append((accounts_of(state, number), session_lists[-1]))
+        return chunks
 
     def on_activate(self, message: MoveActivate) -> None:
         outgoing = self._outgoing.get(message.number)
         if outgoing is None or outgoing.destination != message.destination or outgoing.phase != Phase.FLIPPED:
             return
         self._event("mig.done", message.number)
-        self._back_in_service(message.number)
+        self._record_unavailability(message.number)
         self._finish(message.number)
 
-    def _back_in_service(self, number: int) -> None:
+    def _record_unavailability(self, number: int) -> None:
         since_us = self._migrating_since_us.pop(number, None)
         if since_us is not None:
             self.unavailable_ms[number] = (self._ctx.now_us - since_us) / 1_000
-            if len(self.unavailable_ms) > UNAVAILABLE_KEPT:
+            if len(self.unavailable_ms) > UNAVAILABLE_HISTORY_MAX:
                 del self.unavailable_ms[next(iter(self.unavailable_ms))]
 
     def _finish(self, number: int) -> None:
@@ -275,7 +280,7 @@ class Source:
         """As a new leader, add moved accounts to the shard map, and resume open batches."""
         moves = self._state().moves
         # Replies to an earlier leader's chunks must not match the chunks of this one.
-        self._first_chunk = (ballot.round * NODES + ballot.node) * CHUNKS
+        self._chunk_number_base = (ballot.round * NODE_IDS + ballot.node) * CHUNKS
         for account, forward in moves.forwards.items():
             self._shards.update(account, forward.cluster, forward.epoch)
         for number in moves.batches:
@@ -291,6 +296,7 @@ class Source:
 
     @property
     def _below(self) -> int:
+        """Every batch of this source with a lower number is finished."""
         return self._state().moves.below
 
     def _event(self, kind: str, number: int) -> None:
@@ -315,12 +321,12 @@ class Source:
             message = MoveRollback(own, number, self._below, audit)
         else:
             accounts, sessions = outgoing.chunks[outgoing.chunk]
-            chunk = self._first_chunk + outgoing.chunk
+            chunk = self._chunk_number_base + outgoing.chunk
             message = MoveInstall(own, number, self._below, accounts, sessions, audit, chunk)
             if not outgoing.reserved:
                 count = len(self._state().moves.batches[number].accounts)
                 reserve = MoveReserve(own, number, self._below, count, audit)
                 self._groups.send(outgoing.destination, reserve, everyone=again)
                 if len(outgoing.chunks) > 1:
-                    return
+                    return  # only a single chunk is sent without waiting for the reservation
         self._groups.send(outgoing.destination, message, everyone=again)

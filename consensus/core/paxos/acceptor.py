@@ -82,11 +82,11 @@ class Acceptor:
             return False
         if message.ballot > self.promised and self.ctx.now_us < self.no_promise_before_us:
             return False
-        after = self.ctx.position
+        sync_position = self.ctx.position
         if message.ballot > self.promised:
-            after = self.promise(message.ballot)
+            sync_position = self.promise(message.ballot)
         for part in self.promise_parts(message.watermark):
-            self.ctx.send((sender,), part, after)
+            self.ctx.send((sender,), part, sync_position)
         return True
 
     def promise_parts(self, above: Slot) -> list[Promise]:
@@ -97,8 +97,8 @@ class Acceptor:
         fetches the rest.
         """
         log = self.log
-        groups: list[list[SlotValue]] = [[]]
-        size = 0
+        parts: list[list[SlotValue]] = [[]]
+        part_bytes = 0
         chosen_bytes = 0
         for slot in range(max(above, log.floor) + 1, log.last + 1):
             entry = log.get(slot)
@@ -108,15 +108,16 @@ class Acceptor:
                 chosen_bytes += len(entry.value)
                 if chosen_bytes > CHUNK_BYTES:
                     continue
-            if size + len(entry.value) > CHUNK_BYTES // 2 and groups[-1]:
-                groups.append([])
-                size = 0
-            size += len(entry.value) + 32  # allows for the other fields of a SlotValue
-            groups[-1].append(SlotValue(slot, entry.ballot, entry.chosen, entry.value))
-        answer_id = self.ctx.draw() if len(groups) > 1 else 0
+            if part_bytes + len(entry.value) > CHUNK_BYTES // 2 and parts[-1]:
+                parts.append([])
+                part_bytes = 0
+            part_bytes += len(entry.value) + 32  # allows for the other fields of a SlotValue
+            parts[-1].append(SlotValue(slot, entry.ballot, entry.chosen, entry.value))
+        # The random id keeps the parts of this answer apart from those of an answer to a resent Prepare.
+        answer_id = self.ctx.draw() if len(parts) > 1 else 0
         return [
-            Promise(self.promised, part, len(groups), log.watermark, log.floor, entries, answer_id)
-            for part, entries in enumerate(groups)
+            Promise(self.promised, part, len(parts), log.watermark, log.floor, entries, answer_id)
+            for part, entries in enumerate(parts)
         ]
 
     # --- acceptances ---------------------------------------------------------
@@ -141,10 +142,10 @@ class Acceptor:
             return True
         if slot <= log.floor:
             # The slot is chosen and truncated: any later leader proposes the same value for it.
-            after = self.promise(ballot) if ballot > self.promised else self.ctx.position
+            sync_position = self.promise(ballot) if ballot > self.promised else self.ctx.position
         else:
-            after = self.accept(ballot, slot, message.value, message.traced)
-        self.ctx.send((sender,), Accepted(ballot, slot), after)
+            sync_position = self.accept(ballot, slot, message.value, message.traced)
+        self.ctx.send((sender,), Accepted(ballot, slot), sync_position)
         return True
 
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
@@ -165,6 +166,7 @@ class Acceptor:
         self._recorded_watermark = self.durable_watermark
         if traced or self.ctx.traces_every_slot():
             self.traced.note(slot)
+            # Sessions whose id starts with KEPT_PREFIX are always traced; search the encoded value for one.
             always_traced = (traced and KEPT_PREFIX in value) or None
             self.ctx.event(
                 "paxos.accepted", s=slot, b=list(ballot), traced=traced or None, keep=always_traced

@@ -48,9 +48,9 @@ class Catchup:
         if log.watermark >= self.target or self.too_old or not self.ctx.others:
             return
         first = log.watermark + 1
-        last = log.missing_from(first, min(self.target, first + FETCH_SLOTS_MAX - 1))
+        gap_end = log.missing_from(first, min(self.target, first + FETCH_SLOTS_MAX - 1))
         self.retry_us = self.ctx.now_us + self.ctx.resend_us
-        self.ctx.send((self.source,), Fetch(first, last))
+        self.ctx.send((self.source,), Fetch(first, gap_end))
 
     def on_fetch(self, sender: NodeId, message: Fetch) -> None:
         """Answer with chosen values in slot order, as many as fit one frame."""
@@ -66,7 +66,7 @@ class Catchup:
                 break
             values.append(SlotValue(slot, entry.ballot, True, entry.value))
         if message.first <= log.floor:
-            values = []
+            values = []  # the first slot is truncated, so the asking node needs a state transfer
         self.ctx.send((sender,), Chosen(log.watermark, log.floor, values))
 
     def on_chosen(self, sender: NodeId, message: Chosen) -> bool:
@@ -74,6 +74,7 @@ class Catchup:
         log = self.acceptor.log
         if not message.entries:
             if message.checkpoint > log.watermark and message.watermark > log.watermark:
+                # The sender has truncated its log up to ``checkpoint``, which includes the next slot needed.
                 self.too_old = True
                 self.source = sender
                 self.retry_us = 0

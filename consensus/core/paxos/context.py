@@ -22,7 +22,7 @@ LEASE_SHARE: Final = 0.6
 SAMPLE_RUN: Final = 4
 """Consecutive transactions of a session that are sampled together; a power of two."""
 _SAMPLE_RUN_BITS: Final = SAMPLE_RUN.bit_length() - 1
-_MASK = (1 << 64) - 1
+_MASK_64 = (1 << 64) - 1
 
 
 class TxReference(Protocol):
@@ -35,7 +35,7 @@ class TxReference(Protocol):
     def number(self) -> int: ...
 
 
-R = TypeVar("R", bound=TxReference)
+RowT = TypeVar("RowT", bound=TxReference)
 
 
 class Context:
@@ -67,6 +67,7 @@ class Context:
         """How long the current message was buffered before this step. Timeouts count from its arrival."""
         self.out = Outputs()
         self.position: Position = 0
+        """Journal position of the last appended record; the journal is synced up to ``synced``."""
         self.synced: Position = 0
         self.trace_level = 0
         """At -1, nothing is traced. Level 0 traces elections and kept transactions. Level 1 adds slots and
@@ -79,7 +80,8 @@ class Context:
         self.outcomes_applied = 0
         """Outcomes applied since the process started; determines the sampling rate."""
         self.counters: dict[str, float] = dict.fromkeys(COUNTERS, 0)
-        self._seed = seed & _MASK
+        self._seed = seed & _MASK_64
+        # The XOR with an arbitrary constant separates this number from those of draw().
         self.first_nonce = _mix(self._seed ^ 0x5851F42D4C957F2D) >> 2
         """First nonce of this process. After a restart, a node uses a different range of nonces."""
         self._draws = 0
@@ -115,34 +117,37 @@ class Context:
 
         It selects the same transactions as :meth:`traces_tx`, but is faster when few of many are traced.
         """
+        # The same mask as in in_sample().
         mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
         if session.startswith(KEPT_PREFIX) or (self.trace_level > 0 and not mask):
             return list(range(len(numbers)))
         if self.trace_level <= 0:
             return []
-        start = crc32(session)
-        lowest = start + min(numbers, default=0)
+        session_offset = crc32(session)
+        lowest = session_offset + min(numbers, default=0)
         if lowest & mask:
-            # Skip ahead to the start of the next sampled run. If that is past the last number, none is
-            # traced.
-            lowest += -lowest & (mask | (SAMPLE_RUN - 1))
-        if lowest > start + max(numbers, default=-1):
+            # Round up to a multiple of the sampling period, where the next sampled run starts. If that is
+            # past the last number, none is traced.
+            period_mask = mask | (SAMPLE_RUN - 1)
+            lowest += -lowest & period_mask
+        if lowest > session_offset + max(numbers, default=-1):
             return []
-        return [i for i, n in enumerate(numbers) if not (start + n) & mask]
+        return [i for i, n in enumerate(numbers) if not (session_offset + n) & mask]
 
-    def traced_rows(self, rows: Iterable[R]) -> list[R]:
+    def traced_rows(self, rows: Iterable[RowT]) -> list[RowT]:
         """The rows whose transactions are traced. This is a bulk version of :meth:`traces_tx`."""
         sampling = self.trace_level > 0
+        # The same mask as in in_sample().
         mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
-        traced: list[R] = []
+        traced: list[RowT] = []
         previous_session = b""
-        kept, start = False, 0
+        kept, session_offset = False, 0
         for row in rows:
             session = row.session
             if session != previous_session:
                 previous_session, kept = session, session.startswith(KEPT_PREFIX)
-                start = crc32(session) if sampling else 0
-            if kept or (sampling and not (start + row.number) & mask):
+                session_offset = crc32(session) if sampling else 0
+            if kept or (sampling and not (session_offset + row.number) & mask):
                 traced.append(row)
         return traced
 
@@ -157,7 +162,7 @@ class Context:
     def draw(self) -> int:
         """The next 63-bit number of this node's deterministic pseudo-random sequence."""
         self._draws += 1
-        return _mix(self._seed + self._draws * 0x9E3779B97F4A7C15) >> 1
+        return _mix(self._seed + self._draws * 0x9E3779B97F4A7C15) >> 1  # SplitMix64's increment
 
 
 def in_sample(session: SessionId, number: int, every: int) -> bool:
@@ -167,14 +172,16 @@ def in_sample(session: SessionId, number: int, every: int) -> bool:
     a slot, whose messages are then traced once for all of them. Each session starts at a different offset.
     All nodes select the same transactions, and a larger sample contains every smaller one.
     """
-    return not (crc32(session) + number) & ((every << _SAMPLE_RUN_BITS) - SAMPLE_RUN)
+    # The mask skips the low bits (the position within a run), and selects the run's number modulo ``every``.
+    mask = (every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
+    return not (crc32(session) + number) & mask
 
 
 def _mix(x: int) -> int:
     """SplitMix64's finaliser (Steele, Lea, Flood 2014): 64 well mixed bits of ``x``."""
-    x &= _MASK
-    x = (x ^ (x >> 30)) * 0xBF58476D1CE4E5B9 & _MASK
-    x = (x ^ (x >> 27)) * 0x94D049BB133111EB & _MASK
+    x &= _MASK_64
+    x = (x ^ (x >> 30)) * 0xBF58476D1CE4E5B9 & _MASK_64
+    x = (x ^ (x >> 27)) * 0x94D049BB133111EB & _MASK_64
     return x ^ (x >> 31)
 
 

@@ -50,7 +50,7 @@ class Election:
         self._timeout_us = ctx.election_timeout_us()
         self._held_until_us = 0
         self.leader_seen_us = -(1 << 62)
-        """When the last valid message of another leader arrived."""
+        """When the last valid message of another leader arrived; far in the past if none has."""
         self._last_leader: NodeId = 0
         self._silent_since_us = self.leader_seen_us
         """When this node last heard from a leader, or stepped down. Used only in the trace."""
@@ -58,10 +58,11 @@ class Election:
         """The watermark that a candidate must reach before it leads; ``source`` has every slot up to it."""
         self.source: NodeId = 0
         self._ballot = Ballot(0, 0)
-        self._round_seen = 0
+        self._highest_round_seen = 0
         self._votes: set[NodeId] = set()
-        self._own_promise: Position = 0
-        self._parts: dict[tuple[NodeId, int], dict[int, Promise]] = {}
+        """The nodes that granted the pre-vote."""
+        self._own_promise_position: Position = 0
+        self._promise_parts: dict[tuple[NodeId, int], dict[int, Promise]] = {}
         """Parts of promises, by (sender, answer id). A node answers twice if its Prepare was resent."""
         self._promises: dict[NodeId, list[Promise]] = {}
 
@@ -92,16 +93,16 @@ class Election:
     def on_leader_message(self, leader: NodeId) -> None:
         """Restart the election timer after a valid message of the leader."""
         ctx = self.ctx
-        seen_us = max(ctx.now_us - ctx.waited_us, self.leader_seen_us)
-        late_us = seen_us - self.leader_seen_us - ctx.heartbeat_us
+        arrived_us = max(ctx.now_us - ctx.waited_us, self.leader_seen_us)
+        late_us = arrived_us - self.leader_seen_us - ctx.heartbeat_us
         if late_us > 0 and leader == self._last_leader:
-            ctx.patience.note(ctx.now_us, late_us)
+            ctx.patience.note(ctx.now_us, late_us)  # late heartbeats extend future timeouts
         self._last_leader = leader
-        self.leader_seen_us = self._silent_since_us = seen_us
+        self.leader_seen_us = self._silent_since_us = arrived_us
         self.quorum.reset()
         self.phase = Phase.IDLE
         timeout_us = self._timeout_us + ctx.patience.extra_us(ctx.now_us)
-        self.deadline_us = max(seen_us + timeout_us, self._held_until_us)
+        self.deadline_us = max(arrived_us + timeout_us, self._held_until_us)
 
     def on_timer(self) -> Elected | None:
         """Start a campaign, because the election timeout has expired."""
@@ -111,7 +112,7 @@ class Election:
         self.quorum.campaign()
         self.phase = Phase.PREVOTE
         self.deadline_us = ctx.now_us + ctx.election_timeout_us()
-        self._ballot = Ballot(max(self.acceptor.promised.round, self._round_seen) + 1, ctx.me)
+        self._ballot = Ballot(max(self.acceptor.promised.round, self._highest_round_seen) + 1, ctx.me)
         self._votes = {ctx.me}
         ctx.counters["elections_started"] += 1
         ctx.event("timer.fire", name="election", **self._trace_fields())
@@ -122,8 +123,8 @@ class Election:
         """Fields for the trace: for how long there was no leader, and which other node led before."""
         if self._silent_since_us < 0:
             return {}
-        silent = {"silent": self._last_leader} if self._last_leader else {}
-        return {"since_ms": (self.ctx.now_us - self._silent_since_us) / 1000, **silent}
+        silent_leader = {"silent": self._last_leader} if self._last_leader else {}
+        return {"since_ms": (self.ctx.now_us - self._silent_since_us) / 1000, **silent_leader}
 
     # --- pre-vote --------------------------------------------------------------
 
@@ -140,7 +141,7 @@ class Election:
         ctx.send((sender,), PreVoteReply(message.ballot, granted, self.acceptor.promised))
 
     def on_prevote_reply(self, sender: NodeId, message: PreVoteReply) -> Elected | None:
-        self._round_seen = max(self._round_seen, message.promised.round)
+        self._highest_round_seen = max(self._highest_round_seen, message.promised.round)
         if self.phase is not Phase.PREVOTE or message.ballot != self._ballot or not message.granted:
             return None
         self._votes.add(sender)
@@ -155,21 +156,21 @@ class Election:
             return None
         self.phase = Phase.PREPARE
         self.deadline_us = ctx.now_us + ctx.election_timeout_us()
-        self._parts = {}
+        self._promise_parts = {}
         self._promises = {}
-        self._own_promise = self.acceptor.promise(
+        self._own_promise_position = self.acceptor.promise(
             self._ballot, why="heartbeat_timeout", **self._trace_fields()
         )
-        ctx.send(ctx.others, Prepare(self._ballot, self.acceptor.log.watermark), self._own_promise)
+        ctx.send(ctx.others, Prepare(self._ballot, self.acceptor.log.watermark), self._own_promise_position)
         return None
 
     def on_persisted(self) -> Elected | None:
         """Count this node's own promise once it is synced."""
-        if self.phase is not Phase.PREPARE or self._own_promise > self.ctx.synced:
+        if self.phase is not Phase.PREPARE or self._own_promise_position > self.ctx.synced:
             return None
         if self.ctx.me not in self._promises:
             self._promises[self.ctx.me] = self.acceptor.promise_parts(self.acceptor.log.watermark)
-            return self._count()
+            return self._count_promises()
         return None
 
     def on_promise(self, sender: NodeId, message: Promise) -> Elected | None:
@@ -177,14 +178,14 @@ class Election:
             return None
         if not 0 <= message.part < message.parts:
             return None
-        parts = self._parts.setdefault((sender, message.answer), {})
+        parts = self._promise_parts.setdefault((sender, message.answer), {})
         parts[message.part] = message
         if len(parts) == message.parts and sender not in self._promises:
             self._promises[sender] = [parts[part] for part in range(message.parts)]
-            return self._count()
+            return self._count_promises()
         return None
 
-    def _count(self) -> Elected | None:
+    def _count_promises(self) -> Elected | None:
         if len(self._promises) < self.ctx.majority or self.ctx.me not in self._promises:
             return None
         self.phase = Phase.RECOVER
@@ -224,7 +225,7 @@ class Election:
         self.phase = Phase.IDLE
         quorum = tuple(sorted(self._promises))
         self._promises = {}
-        self._parts = {}
+        self._promise_parts = {}
         return Elected(self._ballot, values, quorum)
 
     # --- losing ------------------------------------------------------------------
@@ -234,10 +235,10 @@ class Election:
 
         The next campaign uses a higher round.
         """
-        self._round_seen = max(self._round_seen, message.ballot.round)
+        self._highest_round_seen = max(self._highest_round_seen, message.ballot.round)
         if self.phase is not Phase.IDLE and message.ballot > self._ballot:
             self.restart_timer()
 
     def note_ballot(self, ballot: Ballot) -> None:
         """Note a higher ballot that an acceptor reported, for the round of the next campaign."""
-        self._round_seen = max(self._round_seen, ballot.round)
+        self._highest_round_seen = max(self._highest_round_seen, ballot.round)

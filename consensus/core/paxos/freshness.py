@@ -59,22 +59,23 @@ class Freshness:
             self._ballot = beat.ballot
             self._beats.clear()
         if len(beat.echoes) == len(self._ctx.members):
-            sent_us = self._sent_us(beat.echoes[self._member_index])
+            sent_us = self._send_time_us(beat.echoes[self._member_index])
             if sent_us is not None:
                 self._beats.append((beat.round, sent_us, beat.watermark))
-        waiting: list[tuple[int, int, Slot]] = []
+        unconfirmed: list[tuple[int, int, Slot]] = []
         for entry in self._beats:
-            if entry[0] > beat.confirmed:
-                waiting.append(entry)
-            elif self.since_us is None or entry[1] >= self.since_us:
-                _, self.since_us, self.slot = entry
-        if len(waiting) != len(self._beats):
-            self._beats = deque(waiting, maxlen=HISTORY_MAX)
+            round_number, mark_sent_us, watermark = entry
+            if round_number > beat.confirmed:
+                unconfirmed.append(entry)
+            elif self.since_us is None or mark_sent_us >= self.since_us:
+                self.since_us, self.slot = mark_sent_us, watermark
+        if len(unconfirmed) != len(self._beats):
+            self._beats = deque(unconfirmed, maxlen=HISTORY_MAX)
 
-    def _sent_us(self, mark: int) -> int | None:
+    def _send_time_us(self, mark: int) -> int | None:
         """When the mark was sent; None if it is from before a restart, or too old to be remembered."""
-        at = len(self._sent) - (self._next_mark - mark)
-        return self._sent[at] if 0 <= at < len(self._sent) else None
+        index = len(self._sent) - (self._next_mark - mark)
+        return self._sent[index] if 0 <= index < len(self._sent) else None
 
     def within(self, age_us: int, applied: Slot) -> bool:
         """Whether a state at slot ``applied`` is certainly less than ``age_us`` old."""

@@ -39,18 +39,19 @@ class IndexQueries:
         self._nonce = 0
         """Nonce of the outstanding query; 0 if there is none."""
         self._sent_us = 0
-        self._waiting: list[PendingRead] = []
+        self._not_queried: list[PendingRead] = []
+        """Reads that wait for the next query; ``_queried`` has those of the outstanding one."""
         self._queried: list[PendingRead] = []
         self._indexed: deque[tuple[Slot, list[PendingRead]]] = deque()
         """Reads whose index has arrived, grouped by that index."""
-        self._until_us = FAR_US
+        self._first_expiry_us = FAR_US
         """Lower bound of the time at which the first read expires."""
 
     def add(self, read: Any, until_us: int) -> None:
         """Add a read. Call :meth:`send_query` afterwards."""
         self.count += 1
-        self._waiting.append(PendingRead(until_us, read))
-        self._until_us = min(self._until_us, until_us)
+        self._not_queried.append(PendingRead(until_us, read))
+        self._first_expiry_us = min(self._first_expiry_us, until_us)
 
     def send_query(self, leader: NodeId) -> None:
         """Send a query for waiting reads, or resend the outstanding query if it has timed out."""
@@ -61,11 +62,11 @@ class IndexQueries:
             elif ctx.now_us - self._sent_us < ctx.resend_us:
                 return
         if not self._nonce:
-            if not self._waiting:
+            if not self._not_queried:
                 return
             self._nonce = self._next_nonce
             self._next_nonce += 1
-            self._queried, self._waiting = self._waiting, []
+            self._queried, self._not_queried = self._not_queried, []
         self._sent_us = ctx.now_us
         if leader and leader != ctx.me:
             ctx.send((leader,), IndexQuery(self._nonce))
@@ -83,36 +84,42 @@ class IndexQueries:
         """Reads whose index is applied."""
         done: list[Any] = []
         while self._indexed and self._indexed[0][0] <= applied:
-            done.extend(pending.read for pending in self._indexed.popleft()[1])
+            _, reads = self._indexed.popleft()
+            done.extend(pending.read for pending in reads)
         self.count -= len(done)
         return done
 
     def expired(self) -> list[Any]:
         """Remove and return reads that have expired."""
         now = self._ctx.now_us
-        if now < self._until_us:
+        if now < self._first_expiry_us:
             return []
         expired_reads: list[Any] = []
-        for reads in (self._waiting, self._queried, *(reads for _, reads in self._indexed)):
+        read_lists = (self._not_queried, self._queried, *(reads for _, reads in self._indexed))
+        for reads in read_lists:
             expired_reads.extend(pending.read for pending in reads if pending.until_us <= now)
             reads[:] = [pending for pending in reads if pending.until_us > now]
         self._indexed = deque((index, reads) for index, reads in self._indexed if reads)
         self.count -= len(expired_reads)
-        remaining = [self._waiting, self._queried, *(reads for _, reads in self._indexed)]
-        self._until_us = min((pending.until_us for reads in remaining for pending in reads), default=FAR_US)
+        remaining = [self._not_queried, self._queried, *(reads for _, reads in self._indexed)]
+        self._first_expiry_us = min(
+            (pending.until_us for reads in remaining for pending in reads), default=FAR_US
+        )
         return expired_reads
 
     def drain(self) -> list[Any]:
         """Remove and return all reads."""
-        parts = [*(reads for _, reads in self._indexed), self._queried, self._waiting]
-        drained = [pending.read for reads in parts for pending in reads]
+        read_lists = [*(reads for _, reads in self._indexed), self._queried, self._not_queried]
+        drained = [pending.read for reads in read_lists for pending in reads]
         self.count = 0
         self._indexed.clear()
-        self._queried, self._waiting = [], []
+        self._queried, self._not_queried = [], []
         self._nonce = 0
-        self._until_us = FAR_US
+        self._first_expiry_us = FAR_US
         return drained
 
     def wake_us(self) -> int:
         """When the next expiry or retransmission is due."""
-        return min(self._until_us, self._sent_us + self._ctx.resend_us) if self._nonce else self._until_us
+        if not self._nonce:
+            return self._first_expiry_us
+        return min(self._first_expiry_us, self._sent_us + self._ctx.resend_us)

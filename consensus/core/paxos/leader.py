@@ -71,6 +71,7 @@ class Leader:
         """When that round was sent; ``confirmed_slot`` is the watermark at that time."""
         self.confirmed_slot: Slot = 0
         self.heartbeat_us = ctx.now_us
+        """When the next heartbeat is due. ``ctx.heartbeat_us``, by contrast, is the heartbeat interval."""
         self._upkeep_us = ctx.now_us
         """Deadline for the next check of the majority and the disk, and for resending lost Accepts."""
         self._step_down_deferred = False
@@ -80,12 +81,12 @@ class Leader:
         """The slot of the NEW-VIEW entry that opens this term. Requests are served once it is applied."""
         self._own: deque[tuple[Position, Slot, int]] = deque()
         """This node's unsynced acceptances, each as (journal position, slot, time of the proposal)."""
-        self._rounds: deque[tuple[int, int, Slot]] = deque(maxlen=UNCONFIRMED_ROUNDS_MAX)
+        self._unconfirmed_rounds: deque[tuple[int, int, Slot]] = deque(maxlen=UNCONFIRMED_ROUNDS_MAX)
         """Unconfirmed rounds, each as (number, time when it was sent, watermark at that time)."""
         self._ask_every_us = (1 if ctx.lease_us else ASK_EVERY) * ctx.heartbeat_us
         self._ask_us = ctx.now_us
         """When the next heartbeat that asks for acknowledgements is due."""
-        self._announced: Slot = acceptor.log.watermark
+        self._announced_watermark: Slot = acceptor.log.watermark
         acceptor.leader = ctx.me
 
     # --- proposing ---------------------------------------------------------------
@@ -106,13 +107,14 @@ class Leader:
         proposal = Proposal(value, work, ctx.now_us, traced)
         self.in_flight[slot] = proposal
         watermark = self.acceptor.log.watermark
-        self._announced = watermark
+        self._announced_watermark = watermark
         self.commit_us = 0
         position = self.acceptor.accept(self.ballot, slot, value, traced)
         self._own.append((position, slot, ctx.now_us))
         if ctx.others:
             ctx.send(ctx.others, Accept(self.ballot, slot, watermark, value, traced))
-            # Followers treat an Accept as a heartbeat that needs no acknowledgement.
+            # Followers treat an Accept as a heartbeat that needs no acknowledgement. So postpone the next
+            # heartbeat, but not beyond the one that must ask for acknowledgements.
             self.heartbeat_us = min(ctx.now_us + ctx.heartbeat_us, max(self._ask_us, self.heartbeat_us))
         ctx.counters["proposals_made"] += 1
         return slot
@@ -125,11 +127,11 @@ class Leader:
 
     def on_persisted(self) -> bool:
         """Count this node's synced acceptances. Returns whether the watermark advanced."""
-        own = self._own
+        unsynced = self._own
         synced = self.ctx.synced
-        while own and own[0][0] <= synced:
-            slot = own.popleft()[1]
-            self._count(slot, self.ctx.me)
+        while unsynced and unsynced[0][0] <= synced:
+            _, slot, _ = unsynced.popleft()
+            self._count_acceptance(slot, self.ctx.me)
         return self._advance()
 
     def on_accepted(self, sender: NodeId, message: Accepted) -> bool:
@@ -137,10 +139,10 @@ class Leader:
         if peer is None or message.ballot != self.ballot:
             return False
         peer.seen_us = self.ctx.now_us
-        self._count(message.slot, sender)
+        self._count_acceptance(message.slot, sender)
         return self._advance()
 
-    def _count(self, slot: Slot, node: NodeId) -> None:
+    def _count_acceptance(self, slot: Slot, node: NodeId) -> None:
         proposal = self.in_flight.get(slot)
         if proposal is None:
             return
@@ -167,15 +169,16 @@ class Leader:
         ctx = self.ctx
         self.round += 1
         watermark = self.acceptor.log.watermark
-        is_idle = not ask and watermark == self._announced
-        self._announced = watermark
+        is_idle = not ask and watermark == self._announced_watermark
+        self._announced_watermark = watermark
         self.commit_us = 0
         # Align to the next multiple of the interval, so that all leaders on a machine send at the same time.
         # Leaders and followers then run with warm CPU caches, and the CPU sleeps in between.
         self.heartbeat_us = (ctx.now_us // ctx.heartbeat_us + 1) * ctx.heartbeat_us
         if ask:
-            self._ask_us = self.heartbeat_us - ctx.heartbeat_us + self._ask_every_us
-            self._rounds.append((self.round, ctx.now_us, watermark))
+            interval_start_us = self.heartbeat_us - ctx.heartbeat_us
+            self._ask_us = interval_start_us + self._ask_every_us
+            self._unconfirmed_rounds.append((self.round, ctx.now_us, watermark))
         if ctx.others:
             last = self.next_slot - 1
             echoes = self._echoes()
@@ -200,7 +203,7 @@ class Leader:
     def _confirm(self, round: int) -> None:
         """Record that a majority acknowledged ``round``, which proves that this node led when it was sent."""
         self.confirmed = round
-        rounds = self._rounds
+        rounds = self._unconfirmed_rounds
         while rounds and rounds[0][0] <= round:
             _, self.confirmed_us, self.confirmed_slot = rounds.popleft()
 
@@ -209,11 +212,11 @@ class Leader:
         peer = self.peers.get(sender)
         if peer is None or message.ballot != self.ballot or message.round > self.round:
             return False
-        before_us = min(peer.seen_us, self.ctx.now_us)  # may be in the future: see wait_for_others
-        seen_us = max(self.ctx.now_us - self.ctx.waited_us, before_us)
-        late_us = seen_us - before_us - (ASK_EVERY + 1) * self.ctx.heartbeat_us
+        previous_us = min(peer.seen_us, self.ctx.now_us)  # may be in the future: see wait_for_others
+        seen_us = max(self.ctx.now_us - self.ctx.waited_us, previous_us)
+        late_us = seen_us - previous_us - (ASK_EVERY + 1) * self.ctx.heartbeat_us
         if late_us > 0:
-            self.ctx.patience.note(self.ctx.now_us, late_us)
+            self.ctx.patience.note(self.ctx.now_us, late_us)  # late acknowledgements extend future timeouts
         peer.seen_us = seen_us
         peer.watermark = message.watermark
         peer.applied = message.applied
@@ -221,8 +224,9 @@ class Leader:
             return False
         peer.round = message.round
         peer.mark = message.mark
-        rounds = sorted((p.round for p in self.peers.values()), reverse=True)
-        confirmed = rounds[self.ctx.majority - 2]
+        peer_rounds = sorted((p.round for p in self.peers.values()), reverse=True)
+        # This node and the first majority - 1 peers form a majority; take the round of the last of them.
+        confirmed = peer_rounds[self.ctx.majority - 2]
         if confirmed <= self.confirmed:
             return False
         self._confirm(confirmed)
@@ -256,24 +260,24 @@ class Leader:
         ctx = self.ctx
         now = ctx.now_us
         # Upkeep has its own deadline: reads and proposals postpone the next heartbeat.
-        upkeep = now >= self._upkeep_us or now >= self.heartbeat_us
-        if upkeep:
+        upkeep_due = now >= self._upkeep_us or now >= self.heartbeat_us
+        if upkeep_due:
             self._upkeep_us = now + ASK_EVERY * ctx.heartbeat_us
             self._step_down_deferred = is_late and not self._step_down_deferred
             if not self._step_down_deferred and (reason := self._reason_to_step_down()):
                 ctx.event("timer.fire", name=reason)
                 return False
         if now >= self.heartbeat_us:
-            due = now >= self._ask_us
-            ask = due or not self._majority_seen_within(ASK_EVERY * ctx.heartbeat_us)
+            ask_due = now >= self._ask_us
+            ask = ask_due or not self._majority_seen_within(ASK_EVERY * ctx.heartbeat_us)
             self.beat(ask, urgent=bool(ctx.lease_us))
         elif self.commit_us and now >= self.commit_us:
             self.commit_us = 0
             watermark = self.acceptor.log.watermark
-            if ctx.others and watermark > self._announced:
-                self._announced = watermark
+            if ctx.others and watermark > self._announced_watermark:
+                self._announced_watermark = watermark
                 ctx.send(ctx.others, Commit(self.ballot, watermark))
-        if upkeep:
+        if upkeep_due:
             self._resend()
         return True
 
@@ -283,7 +287,10 @@ class Leader:
         timeout_us = self.ctx.election_max_us + self.ctx.patience.extra_us(now)
         if not self._majority_seen_within(timeout_us):
             return "majority_lost"
-        return "disk_stalled" if self._own and now - self._own[0][2] > timeout_us else ""
+        if not self._own:
+            return ""
+        _, _, oldest_unsynced_us = self._own[0]
+        return "disk_stalled" if now - oldest_unsynced_us > timeout_us else ""
 
     def _majority_seen_within(self, span_us: int) -> bool:
         """Whether messages of a majority, this node included, arrived within ``span_us``."""
@@ -294,9 +301,9 @@ class Leader:
     def _resend(self) -> None:
         """Send unanswered Accepts again."""
         ctx = self.ctx
-        before = ctx.now_us - ctx.resend_us
+        cutoff_us = ctx.now_us - ctx.resend_us
         for slot, proposal in self.in_flight.items():
-            if proposal.sent_us <= before:
+            if proposal.sent_us <= cutoff_us:
                 proposal.sent_us = ctx.now_us
                 silent = tuple(node for node in ctx.others if node not in proposal.accepted_by)
                 if silent:

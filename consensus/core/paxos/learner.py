@@ -47,9 +47,9 @@ class Learner:
         """Why the node does not vote yet, for the status page."""
         self._nonce = ctx.draw()
         self._answers: dict[NodeId, LearnerReply] = {}
-        self._leading: dict[Ballot, int] = {}
+        self._leader_rounds: dict[Ballot, int] = {}
         """Ballots whose leader answered, and its heartbeat round at that time."""
-        self._adopted = False
+        self._promise_adopted = False
         self._goal: Slot | None = None
         self.checkpoint_damaged = checkpoint_damaged
         """Whether the checkpoint on disk is damaged. It is replaced once the node reaches the goal."""
@@ -68,7 +68,7 @@ class Learner:
             self.retry_us = 0
             return
         self.retry_us = self.ctx.now_us + 4 * self.ctx.resend_us
-        self.election.quorum.campaign()
+        self.election.quorum.campaign()  # starts no election; only tracks which members are reachable
         self.ctx.send(self.ctx.others, LearnerQuery(self._nonce))
 
     def on_query(self, sender: NodeId, message: LearnerQuery, leading_round: int) -> None:
@@ -85,6 +85,7 @@ class Learner:
     def on_reply(self, sender: NodeId, message: LearnerReply) -> None:
         if not self.acceptor.learner or message.nonce != self._nonce:
             return
+        # A *life* is a member's generation number, which increases each time the member is replaced.
         if not self.lives.adopt(message.lives):
             self.reason = "this node was replaced, and another one has its id now"
             return
@@ -92,19 +93,19 @@ class Learner:
             self.reason = f"n{sender} runs a release that would still count the replaced node; upgrade it"
             return
         if message.round:
-            self._leading.setdefault(message.promised, message.round)
-        if self._adopted:
+            self._leader_rounds.setdefault(message.promised, message.round)
+        if self._promise_adopted:
             return
         self._answers[sender] = message
-        damaged = sum([answer.learner for answer in self._answers.values()])
-        if len(self.ctx.others) - damaged < self.ctx.majority:
+        other_learners = sum([answer.learner for answer in self._answers.values()])
+        if len(self.ctx.others) - other_learners < self.ctx.majority:
             self.reason = "too many members lost their disks: those with intact disks are not a majority"
             return
         silent = [f"n{node}" for node in self.ctx.others if node not in self._answers]
         if silent:
             self.reason = f"waiting for the promises of {', '.join(silent)}"
             return
-        self._adopted = True
+        self._promise_adopted = True
         self.reason = "waiting for a leader that has a majority without this node"
         highest = max([answer.promised for answer in self._answers.values()])
         if highest > self.acceptor.promised:
@@ -112,11 +113,11 @@ class Learner:
 
     def on_heartbeat(self, message: Heartbeat) -> None:
         """Process a heartbeat at or above the adopted promise. A learner does not acknowledge it."""
-        if not self._adopted:
+        if not self._promise_adopted:
             return
         if self._goal is None:
-            answered_at = self._leading.get(message.ballot)
-            if answered_at is not None and message.confirmed > answered_at:
+            round_at_answer = self._leader_rounds.get(message.ballot)
+            if round_at_answer is not None and message.confirmed > round_at_answer:
                 self._goal = message.last
                 self.reason = f"catching up to slot {message.last}"
         self.check()

@@ -29,11 +29,11 @@ class Lives:
 
     def admits(self, sender: NodeId, life: int) -> bool:
         """Whether to accept messages from this life of ``sender``. A new highest life is recorded."""
-        known = self.known.get(sender, 0)
-        if life > known:
+        highest_life = self.known.get(sender, 0)
+        if life > highest_life:
             self.known[sender] = life
             self.ctx.persist(MemberLife(sender, life))
-        return life >= known
+        return life >= highest_life
 
     def adopt(self, others: Mapping[NodeId, int]) -> bool:
         """Merge the lives reported by another member. Returns False if this node has been replaced."""
@@ -42,5 +42,5 @@ class Lives:
             return False
         for node, life in others.items():
             if node != self.ctx.me:
-                self.admits(node, life)
+                self.admits(node, life)  # records the life if it is the highest so far
         return True

@@ -74,7 +74,10 @@ class Log:
     def missing_from(self, first: Slot, last: Slot) -> Slot:
         """Last slot of the gap that starts at ``first``; at most ``last``."""
         end = first
-        while end < last and not ((entry := self._entries.get(end + 1)) and entry.chosen):
+        while end < last:
+            entry = self._entries.get(end + 1)
+            if entry is not None and entry.chosen:
+                break
             end += 1
         return end
 
@@ -87,7 +90,10 @@ class Log:
         self.floor = max(self.floor, floor)
 
     def retained_from(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
-        """The new floor that leaves at most ``slots_max`` slots and ``bytes_max`` bytes up to ``slot``."""
+        """The floor to truncate to after a checkpoint at ``slot``.
+
+        Between that floor and ``slot`` there are at most ``slots_max`` slots and ``bytes_max`` bytes.
+        """
         floor = slot
         size = 0
         while floor > self.floor and slot - floor < slots_max:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 FACTOR: Final = 2
+"""The extra time is this multiple of the longest recent delay."""
 SPAN_US: Final = 30_000_000
 """Length of a measurement window. A delay affects the current window and the next one."""
 EXTENSION_TIMEOUTS_MAX: Final = 3
@@ -21,34 +22,34 @@ ignored.
 class Patience:
     """Tracks message delays and computes how much to extend timeouts."""
 
-    __slots__ = ("_before_us", "_extra_us", "_latest_us", "_max_extra_us", "_until_us")
+    __slots__ = ("_cap_us", "_current_max_us", "_extra_us", "_previous_max_us", "_window_end_us")
 
     def __init__(self, election_max_us: int) -> None:
-        self._max_extra_us = EXTENSION_TIMEOUTS_MAX * election_max_us
-        self._latest_us = 0
-        """Longest delay in the current window; ``_before_us`` is the longest in the previous one."""
-        self._before_us = 0
+        self._cap_us = EXTENSION_TIMEOUTS_MAX * election_max_us
+        self._current_max_us = 0
+        """Longest delay in the current window; ``_previous_max_us`` is the longest in the previous one."""
+        self._previous_max_us = 0
         self._extra_us = 0
-        self._until_us = 0
+        self._window_end_us = 0
 
     def note(self, now_us: int, late_us: int) -> None:
         """Record that a message arrived ``late_us`` after it was due."""
-        if not 0 < late_us <= self._max_extra_us:
+        if not 0 < late_us <= self._cap_us:
             return
         self.extra_us(now_us)  # starts a new window if one is due
-        if late_us > self._latest_us:
-            self._latest_us = late_us
+        if late_us > self._current_max_us:
+            self._current_max_us = late_us
             self._update()
 
     def extra_us(self, now_us: int) -> int:
         """The time to add to a timeout at ``now_us``."""
-        if now_us >= self._until_us:
-            is_next = now_us < self._until_us + SPAN_US
-            self._before_us = self._latest_us if is_next else 0
-            self._latest_us = 0
-            self._until_us = (self._until_us if is_next else now_us) + SPAN_US
+        if now_us >= self._window_end_us:
+            in_next_window = now_us < self._window_end_us + SPAN_US
+            self._previous_max_us = self._current_max_us if in_next_window else 0
+            self._current_max_us = 0
+            self._window_end_us = (self._window_end_us if in_next_window else now_us) + SPAN_US
             self._update()
         return self._extra_us
 
     def _update(self) -> None:
-        self._extra_us = min(FACTOR * max(self._latest_us, self._before_us), self._max_extra_us)
+        self._extra_us = min(FACTOR * max(self._current_max_us, self._previous_max_us), self._cap_us)

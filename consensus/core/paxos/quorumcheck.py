@@ -12,7 +12,7 @@ from typing import Final
 from consensus.core.paxos.context import Context
 from consensus.protocol.types import NodeId
 
-ELECTIONS: Final = 3
+MAJORITY_LOST_TIMEOUTS: Final = 3
 """Time after which the majority counts as lost, as a multiple of the maximum election timeout."""
 
 
@@ -24,28 +24,29 @@ class QuorumCheck:
         self._ctx = ctx
         self._since_us: int | None = None
         """When the current series of campaigns without a majority began; None if there was no campaign."""
-        self._members: tuple[NodeId, ...] = ()
+        self._reachable_minority: tuple[NodeId, ...] = ()
 
     def reset(self) -> None:
         """Start over. Called when there is a leader, or after this process was paused."""
         self._since_us = None
-        self._members = ()
+        self._reachable_minority = ()
 
     def campaign(self) -> None:
         """Evaluate the answers to the previous campaign. Called when a new one starts."""
         ctx = self._ctx
-        members = {ctx.me, *self.answered}
+        reachable = {ctx.me, *self.answered}
         self.answered.clear()
-        if self._since_us is None or len(members) >= ctx.majority:
+        if self._since_us is None or len(reachable) >= ctx.majority:
             self._since_us = ctx.now_us
-            self._members = ()
+            self._reachable_minority = ()
         else:
-            self._members = tuple(sorted(members))
+            self._reachable_minority = tuple(sorted(reachable))
 
     @property
     def minority(self) -> tuple[NodeId, ...]:
         """This node and the members it reaches, if they have been a minority for long enough; else empty."""
-        if self._since_us is None or not self._members:
+        if self._since_us is None or not self._reachable_minority:
             return ()
         lasted_us = self._ctx.now_us - self._since_us
-        return self._members if lasted_us >= ELECTIONS * self._ctx.election_max_us else ()
+        is_majority_lost = lasted_us >= MAJORITY_LOST_TIMEOUTS * self._ctx.election_max_us
+        return self._reachable_minority if is_majority_lost else ()

@@ -19,8 +19,9 @@ class ReadIndex:
 
     def __init__(self) -> None:
         self.waiting: list[tuple[Slot, Any]] = []
-        """Reads that have not joined a round yet."""
+        """Reads that have not joined a round yet, each as (index, read)."""
         self._rounds: deque[tuple[int, list[tuple[Slot, Any]]]] = deque()
+        """Outstanding rounds, oldest first, each as (round number, its reads)."""
 
     def add(self, index: Slot, read: Any) -> None:
         self.waiting.append((index, read))
@@ -43,8 +44,13 @@ class ReadIndex:
         """Remove and return reads whose round is confirmed and whose index is applied."""
         done: list[Any] = []
         rounds = self._rounds
-        while rounds and rounds[0][0] <= confirmed and rounds[0][1][-1][0] <= applied:
-            done.extend(read for _, read in rounds.popleft()[1])
+        while rounds:
+            number, reads = rounds[0]
+            highest_index, _ = reads[-1]
+            if number > confirmed or highest_index > applied:
+                break
+            rounds.popleft()
+            done.extend(read for _, read in reads)
         return done
 
     def drain(self) -> list[Any]:

@@ -15,7 +15,7 @@ class TracedSlots:
 
     def __init__(self) -> None:
         self._slots: set[Slot] = set()
-        self._unchosen: Slot = 0
+        self._highest_unchosen: Slot = 0
         """The highest traced slot that is not chosen yet; 0 if there is none."""
 
     def note(self, slot: Slot) -> None:
@@ -23,13 +23,13 @@ class TracedSlots:
         if len(self._slots) >= TRACED_MAX:
             self._slots.clear()
         self._slots.add(slot)
-        self._unchosen = max(self._unchosen, slot)
+        self._highest_unchosen = max(self._highest_unchosen, slot)
 
     def chosen(self, watermark: Slot) -> bool:
         """Whether a traced slot may have become chosen, now that the watermark has advanced."""
-        had_unchosen = self._unchosen > 0
-        if watermark >= self._unchosen:
-            self._unchosen = 0
+        had_unchosen = self._highest_unchosen > 0
+        if watermark >= self._highest_unchosen:
+            self._highest_unchosen = 0
         return had_unchosen
 
     def applied(self, slot: Slot) -> bool:

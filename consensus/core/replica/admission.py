@@ -5,7 +5,8 @@ client may retry under the same TxId.
 
 A transaction is identified by its session and its *number*. A number is *open* here while it is waiting,
 queued or proposed. A transaction's *payer* is its first debited account, and its *homes* are the clusters of
-its legs.
+its legs. ``legs`` is a flat tuple (account, delta, …). The client has the outcomes of all numbers less than
+``settled_below``.
 """
 
 from __future__ import annotations
@@ -96,23 +97,23 @@ class Admission:
         runnable: list[Item] = []
         with_outcome: list[int] = []
         refused: dict[Refusal, list[int]] = {}
-        foreign: list[AccountId] = []
+        wrong_owner_accounts: list[AccountId] = []
         # Propose transactions even if their session is unknown here. This node may have been deposed without
         # noticing, and the new leader may have opened the session. Only the log can tell.
         session = state.sessions.get(message.session)
         outcomes = session.outcomes if session is not None else {}
-        below = max(message.settled_below, session.settled_below if session is not None else 0)
+        settled_below = max(message.settled_below, session.settled_below if session is not None else 0)
         accounts = state.accounts
         prepared = state.cross.prepared
-        unlocked = self.waiting.idle()
+        no_locks = self.waiting.idle()
         for item in message.items:
             number = item.number
             if number in open_numbers:
                 continue
             if number in outcomes:
                 with_outcome.append(number)
-            elif not below <= number < below + OPEN_NUMBERS_MAX:
-                reason = Refusal.SESSION_EXPIRED if number < below else Refusal.OVERLOADED
+            elif not settled_below <= number < settled_below + OPEN_NUMBERS_MAX:
+                reason = Refusal.SESSION_EXPIRED if number < settled_below else Refusal.OVERLOADED
                 refused.setdefault(reason, []).append(number)
             elif (
                 prepared
@@ -122,39 +123,40 @@ class Admission:
                 # An earlier leader prepared it. The client is answered when it is decided; propose nothing.
                 open_numbers.add(number)
             elif (
-                unlocked
+                no_locks
                 and fits(item)
                 and not moves_nothing(item.legs, item.conditions)
                 and accounts.keys() >= set(item.legs[::2])
             ):
+                # Fast path: no lock to wait for, a valid size, some effect, and only local accounts.
                 open_numbers.add(number)
                 runnable.append(item)
             else:
                 refusal = self._enqueue(state, message, item, runnable)
                 if refusal is None:
                     open_numbers.add(number)
-                    unlocked = unlocked and self.waiting.idle()
+                    no_locks = no_locks and self.waiting.idle()
                 else:
                     refused.setdefault(refusal, []).append(number)
                     if refusal == Refusal.WRONG_OWNER:
-                        foreign += item.legs[::2]
+                        wrong_owner_accounts += item.legs[::2]
         if runnable:
-            self._queue_all(message, runnable)
+            self._queue_runnable(message, runnable)
         if with_outcome:
             self._reply(
                 connection,
                 Replies(message.session, with_outcome, [outcomes[n] for n in with_outcome], state.epoch),
             )
         for reason, numbers in refused.items():
-            hints = self.shards.hints(foreign) if reason == Refusal.WRONG_OWNER else ()
+            hints = self.shards.hints(wrong_owner_accounts) if reason == Refusal.WRONG_OWNER else ()
             self._refuse(connection, message.session, numbers, reason, owners=hints)
 
     def _is_full(self, count: int) -> bool:
         """Whether ``count`` further transactions would exceed the queue's limit."""
-        waiting = self.queue.queued + len(self.waiting.waiters)
-        return waiting + count > self.ctx.limits.queue_transactions
+        backlog = self.queue.queued + len(self.waiting.waiters)
+        return backlog + count > self.ctx.limits.queue_transactions
 
-    def _queue_all(self, message: Submit, items: list[Item]) -> None:
+    def _queue_runnable(self, message: Submit, items: list[Item]) -> None:
         """Queue transactions of this cluster that need no lock, and trace those in the sample."""
         self.queue.add_transactions(Group(message.session, message.settled_below, items, self.ctx.now_us))
         if self.ctx.traces(message.session):
@@ -179,7 +181,7 @@ class Admission:
         if homes.count(own) < len(homes):
             if coordinator_of(item.legs, homes) != own:
                 return Refusal.WRONG_OWNER
-            age_us = item.age_us or self.ctx.now_us + self.ctx.wall_offset_us
+            age_us = item.age_us or (self.ctx.now_us + self.ctx.wall_offset_us)  # time of the first attempt
             cross = CrossItem(item.number, age_us, item.legs, homes, item.conditions)
             accounts = tuple([a for a, home in zip(accounts, homes, strict=False) if home == own])
             if not state.moves.migrating.keys().isdisjoint(accounts):
@@ -229,9 +231,9 @@ class Admission:
 
     def timed_out(self, waiter: Waiter) -> None:
         """Abort a transaction through the log, because its lock wait has expired."""
-        self._give_up(waiter.tx, waiter.payload.item)
+        self._abort_lock_wait(waiter.tx, waiter.payload.item)
 
-    def _give_up(self, tx: TxId, item: Item) -> None:
+    def _abort_lock_wait(self, tx: TxId, item: Item) -> None:
         self.ctx.counters["locks_timed_out"] += 1
         session, number = tx
         if self.queue.add_control(Abort(session, number, Status.LOCK_TIMEOUT, first_debited(item.legs))):
@@ -248,7 +250,7 @@ class Admission:
         runnable: list[Item] = []
         message = Submit(session, 0, [])
         if self._enqueue(state, message, item, runnable) is not None:
-            self._give_up(TxId(session, item.number), item)
+            self._abort_lock_wait(TxId(session, item.number), item)
         elif runnable:
             self.queue.add_transactions(Group(session, 0, runnable, self.ctx.now_us))
 
@@ -283,29 +285,30 @@ class Admission:
         for first in range(0, len(message.numbers), per_entry):
             numbers = message.numbers[first : first + per_entry]
             payers = message.payers[first : first + per_entry]
-            self._resolve(state, connection, message.session, dict(zip_longest(numbers, payers, fillvalue=0)))
+            payer_by_number = dict(zip_longest(numbers, payers, fillvalue=0))
+            self._resolve(state, connection, message.session, payer_by_number)
 
     def _resolve(
-        self, state: BankState, connection: int, session_id: SessionId, numbers: dict[int, AccountId]
+        self, state: BankState, connection: int, session_id: SessionId, payers: dict[int, AccountId]
     ) -> None:
-        """Resolve one chunk. ``numbers`` maps each transaction number to its payer, or to 0 if unknown."""
+        """Resolve one chunk. ``payers`` maps each transaction number to its payer, or to 0 if unknown."""
         open_numbers = self._open.get(session_id, set())
         session = state.sessions.get(session_id)
         outcomes = session.outcomes if session is not None else {}
-        with_outcome = [n for n in numbers if n in outcomes]
-        to_abort = [n for n in numbers if n not in outcomes and n not in open_numbers]
-        pending = [n for n in numbers if n not in outcomes and n in open_numbers]
+        with_outcome = [n for n in payers if n in outcomes]
+        to_abort = [n for n in payers if n not in outcomes and n not in open_numbers]
+        in_doubt = [n for n in payers if n not in outcomes and n in open_numbers]
         if with_outcome:
             self._reply(
                 connection,
                 Replies(session_id, with_outcome, [outcomes[n] for n in with_outcome], state.epoch),
             )
         if to_abort and not self.queue.add_control(
-            Resolve(session_id, to_abort, tuple([numbers[n] for n in to_abort]))
+            Resolve(session_id, to_abort, tuple([payers[n] for n in to_abort]))
         ):
-            pending.extend(to_abort)
-        if pending:
-            self._refuse(connection, session_id, pending, Refusal.IN_DOUBT)
+            in_doubt.extend(to_abort)
+        if in_doubt:
+            self._refuse(connection, session_id, in_doubt, Refusal.IN_DOUBT)
 
     def _trace_if_sampled(self, session: SessionId, item: Item) -> None:
         if self.ctx.traces_tx(session, item.number):
@@ -328,11 +331,11 @@ class Admission:
 
     def attach(self, connection: int, session: SessionId) -> None:
         """Send replies for ``session`` to this connection from now on."""
-        before = self._connections.get(session)
-        if before == connection:
+        previous = self._connections.get(session)
+        if previous == connection:
             return
-        if before is not None:
-            self._sessions_of[before].discard(session)
+        if previous is not None:
+            self._sessions_of[previous].discard(session)
         self._connections[session] = connection
         self._sessions_of.setdefault(connection, set()).add(session)
 
@@ -361,7 +364,7 @@ class Admission:
         if numbers:
             if open_numbers is not None:
                 open_numbers.difference_update(numbers)
-            self._count(applied)
+            self._count_outcomes(applied)
             if connection is not None:
                 self._reply(connection, Replies(session, numbers, applied.outcomes, state.epoch))
         for number, reason in applied.refused:
@@ -381,14 +384,14 @@ class Admission:
                 self._refuse(
                     connection, session, [] if number == NO_NUMBER else [number], reason, owners=hints
                 )
-        opened = state.sessions.get(session) if applied.opened else None
-        if opened is not None and connection is not None:
+        opened_session = state.sessions.get(session) if applied.opened else None
+        if opened_session is not None and connection is not None:
             # If a later entry of the same slot evicted the session, its client opens it again.
-            self._reply(connection, Opened(session, self.ctx.cluster.id, opened.settled_below))
+            self._reply(connection, Opened(session, self.ctx.cluster.id, opened_session.settled_below))
         if open_numbers is not None and not open_numbers:
             del self._open[session]
 
-    def _count(self, applied: Applied) -> None:
+    def _count_outcomes(self, applied: Applied) -> None:
         counters = self.ctx.counters
         failed = sum([1 for outcome in applied.outcomes if outcome.status])
         counters["transactions_total"] += len(applied.numbers)
@@ -397,13 +400,13 @@ class Admission:
 
     def clear(self, leader: NodeId) -> None:
         """Refuse the requests that were not proposed, on step-down. The next leader answers the others."""
-        lost = self.queue.clear()
-        lost.extend(
+        unproposed = self.queue.clear()
+        unproposed.extend(
             (waiter.tx.session, [waiter.tx.number])
             for waiter in self.waiting.clear()
             if isinstance(waiter.payload, ItemWait)
         )
-        for session, numbers in lost:
+        for session, numbers in unproposed:
             connection = self._connections.get(session)
             if connection is not None:
                 self._refuse(connection, session, numbers, Refusal.NOT_LEADER, leader)

@@ -32,9 +32,9 @@ class Applier:
         self._replica = replica
         self._log = replica.acceptor.log
         self._results = Results(replica)
-        self._slots_since = 0
-        self._bytes_since = 0
-        self._checkpointing: Slot = 0
+        self._slots_since_checkpoint = 0
+        self._bytes_since_checkpoint = 0
+        self._checkpointing_slot: Slot = 0
         """Slot of the checkpoint that is being written; 0 while none is."""
         self._install_slot: Slot = 0
         """Slot of the last state that was installed from another node."""
@@ -55,11 +55,11 @@ class Applier:
             proposal = leader.pop_proposal(slot) if leader is not None else None
             work: Work | None = proposal.work if proposal is not None else None
             batch = work.batch if work is not None else decode_batch(entry.value)
-            if snapshot.number:
+            if snapshot.number:  # a backup is in progress
                 snapshot.before_slot(machine.state, batch, replica.ctx.now_us)
             results = machine.apply(slot, batch)
-            self._slots_since += 1
-            self._bytes_since += len(entry.value)
+            self._slots_since_checkpoint += 1
+            self._bytes_since_checkpoint += len(entry.value)
             trace_applied(replica, slot, batch, results)
             if leader is not None:
                 if work is not None:
@@ -76,8 +76,11 @@ class Applier:
             self.renew()
             return
         limits = replica.ctx.limits
-        due = self._slots_since >= limits.checkpoint_slots or self._bytes_since >= limits.checkpoint_bytes
-        if due and not self._checkpointing and not replica.acceptor.installing:
+        due = (
+            self._slots_since_checkpoint >= limits.checkpoint_slots
+            or self._bytes_since_checkpoint >= limits.checkpoint_bytes
+        )
+        if due and not self._checkpointing_slot and not replica.acceptor.installing:
             self._begin_checkpoint(everything=False)
 
     def renew(self) -> None:
@@ -87,7 +90,7 @@ class Applier:
         damaged checkpoint and not in the journal.
         """
         replica = self._replica
-        if not replica.learner.checkpoint_damaged or self._checkpointing or replica.acceptor.installing:
+        if not replica.learner.checkpoint_damaged or self._checkpointing_slot or replica.acceptor.installing:
             return
         if replica.learner.has_reached(replica.machine.state.slot):
             self._begin_checkpoint(everything=True)
@@ -106,21 +109,24 @@ class Applier:
         replica = self._replica
         capture = replica.machine.state.capture(everything)
         replica.ctx.out.checkpoint = capture
-        self._checkpointing = capture.slot
-        self._slots_since = 0
-        self._bytes_since = 0
+        self._checkpointing_slot = capture.slot
+        self._slots_since_checkpoint = 0
+        self._bytes_since_checkpoint = 0
 
     def checkpoint_done(self, slot: Slot) -> None:
         """Called when a checkpoint is durable. Truncates the log, but keeps recent slots for followers."""
         replica = self._replica
-        assert slot == self._checkpointing, f"checkpoint of slot {slot} done, {self._checkpointing} was begun"
-        self._checkpointing = 0
+        assert slot == self._checkpointing_slot, (
+            f"checkpoint of slot {slot} done, {self._checkpointing_slot} was begun"
+        )
+        self._checkpointing_slot = 0
         acceptor = replica.acceptor
         if replica.learner.checkpoint_damaged and replica.learner.has_reached(slot):
             replica.learner.checkpoint_damaged = False
             replica.learner.check()
         if acceptor.installing:
             if self._install_slot > slot:
+                # This checkpoint is older than the installed state, which therefore needs another one.
                 self._begin_checkpoint(everything=True)
                 return
             acceptor.installing = False
@@ -128,7 +134,8 @@ class Applier:
             acceptor.record_watermark(checkpoint=slot)
             replica.learner.check()
         limits = replica.ctx.limits
-        self._log.truncate(self._log.retained_from(slot, limits.retain_slots, limits.retain_bytes))
+        floor = self._log.retained_from(slot, limits.retain_slots, limits.retain_bytes)
+        self._log.truncate(floor)
         replica.ctx.out.truncate_to = slot
 
     def install(self, state: BankState) -> None:
@@ -139,5 +146,5 @@ class Applier:
         acceptor.installing = True
         self._install_slot = state.slot
         self._log.jump(state.slot)
-        if not self._checkpointing:
+        if not self._checkpointing_slot:
             self._begin_checkpoint(everything=True)

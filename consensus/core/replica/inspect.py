@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 ACCOUNTS_MAX: Final = 10_000
 LOG_MAX: Final = 500
-ENDS_MAX: Final = 500
+OUTCOMES_MAX: Final = 500
 
 
 def status(replica: Replica) -> dict[str, Any]:
@@ -75,15 +75,15 @@ def accounts(
         return {"applied": state.slot, "accounts": [_row(state, a) for a in accounts_found], "next": None}
     limit = max(1, min(limit, ACCOUNTS_MAX))
     if changed:
-        order = sorted(a.id for a in state.accounts.values() if a.version and a.id > after)
+        sorted_ids = sorted(a.id for a in state.accounts.values() if a.version and a.id > after)
         start = 0
     else:
-        order = sorted(state.accounts)
-        start = bisect_right(order, after)
-    page = order[start : start + limit]
-    more = len(order) > start + limit
+        sorted_ids = sorted(state.accounts)
+        start = bisect_right(sorted_ids, after)
+    page = sorted_ids[start : start + limit]
+    has_more = len(sorted_ids) > start + limit
     rows = [_row(state, state.accounts[account]) for account in page]
-    return {"applied": state.slot, "accounts": rows, "next": page[-1] if more else None}
+    return {"applied": state.slot, "accounts": rows, "next": page[-1] if has_more else None}
 
 
 def _row(state: BankState, account: Account) -> list[int]:
@@ -114,13 +114,19 @@ def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
         entry = paxos_log.get(slot)
         if entry is None:
             continue
-        applied = slot <= replica.machine.state.slot
-        state = "applied" if applied else "chosen" if entry.chosen else "accepted"
-        rows.append({"slot": slot, "ballot": list(entry.ballot), "state": state, **_batch(entry.value)})
+        if slot <= replica.machine.state.slot:
+            state = "applied"
+        elif entry.chosen:
+            state = "chosen"
+        else:
+            state = "accepted"
+        rows.append(
+            {"slot": slot, "ballot": list(entry.ballot), "state": state, **_batch_fields(entry.value)}
+        )
     return {"floor": paxos_log.floor, "entries": rows, "next": slot if slot < paxos_log.last else None}
 
 
-def _batch(value: bytes) -> dict[str, Any]:
+def _batch_fields(value: bytes) -> dict[str, Any]:
     try:
         batch = decode_batch(value)
     except CodecError as error:
@@ -144,8 +150,12 @@ def views(replica: Replica) -> dict[str, Any]:
                 "watermark": view.body.watermark,
                 "checkpoint": view.body.checkpoint,
                 "slots": [
-                    {"slot": s.slot, "ballot": list(s.accepted), "bytes": s.size_bytes}
-                    for s in view.body.slots
+                    {
+                        "slot": view_slot.slot,
+                        "ballot": list(view_slot.accepted),
+                        "bytes": view_slot.size_bytes,
+                    }
+                    for view_slot in view.body.slots
                 ],
             }
             for view in replica.machine.state.views
@@ -191,11 +201,11 @@ def wal(replica: Replica) -> dict[str, Any]:
         "unfinished": [
             {
                 "tx": str(tx),
-                "number": u.attempt_slot,
-                "commit": u.commit,
-                "participants": list(u.participants),
+                "number": decision.attempt_slot,
+                "commit": decision.commit,
+                "participants": list(decision.participants),
             }
-            for tx, u in cross.unfinished.items()
+            for tx, decision in cross.unfinished.items()
         ],
     }
 
@@ -211,10 +221,10 @@ def ends(replica: Replica, txs: list[str]) -> dict[str, Any]:
     cross = state.cross
     finished = [
         {"tx": str(tx), "coordinator": row.coordinator, "number": row.attempt_slot, "commit": row.commit}
-        for tx, row in islice(reversed(cross.finished.items()), ENDS_MAX)
+        for tx, row in islice(reversed(cross.finished.items()), OUTCOMES_MAX)
     ]
     known = []
-    for text in txs[:ENDS_MAX]:
+    for text in txs[:OUTCOMES_MAX]:
         tx = parse_tx_id(text)
         unfinished = cross.unfinished.get(tx)
         session = state.sessions.get(tx.session)

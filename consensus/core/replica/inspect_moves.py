@@ -38,16 +38,16 @@ def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
     the batch.
     """
     moves = replica.machine.state.moves
-    answer = moves.parts.get((plan, number))
-    if answer is None:
+    progress = moves.parts.get((plan, number))
+    if progress is None:
         return {"batch": None, "phase": "unknown", "taken": [], "over": False, "out_ms": None}
-    over = answer.number not in moves.batches
+    over = progress.number not in moves.batches
     return {
-        "batch": answer.number,
-        "phase": PHASES[answer.phase],
-        "taken": list(answer.taken),
+        "batch": progress.number,
+        "phase": PHASES[progress.phase],
+        "taken": list(progress.taken),
         "over": over,
-        "out_ms": replica.source.unavailable_ms.get(answer.number),
+        "out_ms": replica.source.unavailable_ms.get(progress.number),
     }
 
 

@@ -38,6 +38,7 @@ EARLY_MAX: Final = 2_000
 TRACED_SLOTS_MAX: Final = 32
 """Maximum number of re-proposed slots that a new leader lists in the trace, lowest first."""
 FAR_US: Final = 1 << 62
+"""A time that is never reached, which stands for "no deadline"."""
 
 
 class Leadership(Parts):
@@ -49,7 +50,9 @@ class Leadership(Parts):
         super().__init__(node, topology, recovered, seed, wall_offset_us)
         self.applier = Applier(self)
         self._finishes_due = False
+        """Set by the timer: queued Finish rows (fully acknowledged decisions) may get their own slot."""
         self._early_requests: list[Requests] = []
+        """Requests that arrived before the view was established."""
         self._clients: set[int] = set()
 
     def on_elected(self, won: Elected | None) -> None:
@@ -66,17 +69,19 @@ class Leadership(Parts):
         leader.announce(first, last)
         noop = encode_batch(Batch(won.ballot, self._stamp_us(), []))
         for slot in range(first, last + 1):
-            value = won.values.get(slot)
-            bytes_ = noop if value is None else value.value
-            accepted = Ballot(0, 0) if value is None else value.ballot
-            slots.append(ViewSlot(slot, accepted, 0 if value is None else len(bytes_)))
-            leader.propose(bytes_, traced=True)
+            recovered = won.values.get(slot)
+            if recovered is None:
+                slots.append(ViewSlot(slot, Ballot(0, 0), 0))
+                leader.propose(noop, traced=True)
+            else:
+                slots.append(ViewSlot(slot, recovered.ballot, len(recovered.value)))
+                leader.propose(recovered.value, traced=True)
         view = NewView(won.ballot, log.watermark, slots, self.checkpoint)
         leader.view_slot = leader.propose(
             encode_batch(Batch(won.ballot, self._stamp_us(), [view])), traced=True
         )
 
-    def _lead(self, ballot: Ballot, **why: Any) -> Leader:
+    def _lead(self, ballot: Ballot, **trace_fields: Any) -> Leader:
         # Refuse reads queued while this node was a follower: they wait for another leader's index.
         self.reads.clear(self.ctx.me)
         leader = self.leader = Leader(self.ctx, self.acceptor, ballot)
@@ -85,7 +90,7 @@ class Leadership(Parts):
         self.transfer.stop()
         self.catchup.stop()
         watermark = self.acceptor.log.watermark
-        self.ctx.event("paxos.leader", b=list(ballot), leader=self.ctx.me, w=watermark, **why)
+        self.ctx.event("paxos.leader", b=list(ballot), leader=self.ctx.me, w=watermark, **trace_fields)
         leader.beat()
         self.notify_clients()
         return leader
@@ -98,19 +103,19 @@ class Leadership(Parts):
         if self.acceptor.leader == self.ctx.me:
             self.acceptor.leader = 0
         self.election.stopped_leading()
-        hint = self.acceptor.leader
-        self.admission.clear(hint)
+        leader_hint = self.acceptor.leader
+        self.admission.clear(leader_hint)
         self.coordinator.clear()
         self._released.clear()
         self.participant.clear()
         self.source.clear()
         self.destination.clear()
-        self.reads.clear(hint)
+        self.reads.clear(leader_hint)
         early, self._early_requests = self._early_requests, []
         for requests in early:
             self._refuse_all(requests)
         self.ctx.event(
-            "paxos.leader", b=list(self.acceptor.promised), leader=hint, w=self.acceptor.log.watermark
+            "paxos.leader", b=list(self.acceptor.promised), leader=leader_hint, w=self.acceptor.log.watermark
         )
         self.notify_clients()
 
@@ -127,8 +132,8 @@ class Leadership(Parts):
 
     def notify_clients(self) -> None:
         """Send the current leader to all clients, so that they need not wait for a deposed one's replies."""
-        leads = self._leads_message()
-        self.ctx.out.replies.extend(ReplyTo(connection, leads) for connection in sorted(self._clients))
+        message = self._leads_message()
+        self.ctx.out.replies.extend(ReplyTo(connection, message) for connection in sorted(self._clients))
 
     def _leads_message(self) -> Leads:
         """The current leader, or the reachable members if they are too few to elect one."""
@@ -158,8 +163,8 @@ class Leadership(Parts):
             self.resume_waiters(released)
         queue = self.queue
         while queue.pending and len(leader.in_flight) < self.ctx.limits.window_slots:
-            waited = self.ctx.now_us - queue.oldest_us >= self._batch_delay_us
-            if leader.in_flight and not queue.full and not waited:
+            delay_over = self.ctx.now_us - queue.oldest_us >= self._batch_delay_us
+            if leader.in_flight and not queue.full and not delay_over:
                 break
             self._propose(leader)
         if self._finishes_due and queue.finishes and not leader.in_flight:
@@ -201,9 +206,9 @@ class Leadership(Parts):
         for message in input.messages:
             kind = type(message)
             if kind is Read:
-                hint = self.acceptor.leader
+                leader_hint = self.acceptor.leader
                 watermark = self.acceptor.log.watermark
-                self.reads.on_read(state, connection, message, leads, hint, watermark)
+                self.reads.on_read(state, connection, message, leads, leader_hint, watermark)
             elif kind is WhoLeads:
                 self.ctx.out.replies.append(ReplyTo(connection, self._leads_message()))
             elif not leads:
@@ -219,9 +224,9 @@ class Leadership(Parts):
         numbers = [item.number for item in message.items] if type(message) is Submit else []
         if type(message) is ResolveRequest:
             numbers = message.numbers
-        hint = self.acceptor.leader
+        leader_hint = self.acceptor.leader
         if type(message) in (Submit, Open, ResolveRequest):
-            refused = Refused(message.session, numbers, Refusal.NOT_LEADER, hint)
+            refused = Refused(message.session, numbers, Refusal.NOT_LEADER, leader_hint)
             self.ctx.out.replies.append(ReplyTo(connection, refused))
 
     def _refuse_all(self, requests: Requests) -> None:

@@ -50,22 +50,24 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
 
 def document(entry: Struct) -> dict[str, Any]:
     """An entry as JSON-like data: kind and fields."""
-    return {"kind": KINDS[type(entry)][0], **_fields(entry)}
+    kind, _ = KINDS[type(entry)]
+    return {"kind": kind, **_fields(entry)}
 
 
-def _fields(part: Struct) -> dict[str, Any]:
-    names = KINDS[type(part)][1]
+def _fields(struct: Struct) -> dict[str, Any]:
+    _, printed_names = KINDS[type(struct)]
     return {
-        name: _plain(getattr(part, field)) for name, field in zip(names, part.__struct_fields__, strict=True)
+        name: _to_json_value(getattr(struct, field))
+        for name, field in zip(printed_names, struct.__struct_fields__, strict=True)
     }
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     """Bytes as hex, rows as documents."""
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, Struct):
         return _fields(value)
     if isinstance(value, (list, tuple)):
-        return [_plain(part) for part in value]
+        return [_to_json_value(element) for element in value]
     return value

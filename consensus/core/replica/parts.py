@@ -54,6 +54,7 @@ class Parts:
         self.checkpoint: Slot = rebuilt.state.slot
         promised = rebuilt.promised
         self._fresh = recovered.bootstrap
+        """Whether the bank was just created or reset, so that its first leader needs no election."""
         if recovered.bootstrap:
             promised = Ballot(1, self.ctx.cluster.first_leader)
         self.acceptor = Acceptor(self.ctx, rebuilt.log, promised, rebuilt.learner)
@@ -73,7 +74,7 @@ class Parts:
             self.ctx,
             self.groups,
             lambda: self.machine.state,
-            self._decide,
+            self._queue_decision,
             self.queue.add_finish,
             self.shards,
         )
@@ -81,14 +82,20 @@ class Parts:
             self.ctx,
             self.groups,
             lambda: self.machine.state,
-            self._advance,
+            self._advance_log,
         )
         self.participant = Participant(
             self.ctx, self.groups, lambda: self.machine.state, self.waiting, self.queue
         )
-        shared = (self.ctx, self.groups, lambda: self.machine.state, self.shards, self.queue.add_control)
-        self.source = Source(*shared)
-        self.destination = Destination(*shared)
+        migration_args = (
+            self.ctx,
+            self.groups,
+            lambda: self.machine.state,
+            self.shards,
+            self.queue.add_control,
+        )
+        self.source = Source(*migration_args)
+        self.destination = Destination(*migration_args)
         self.waiting.on_give_way = self._on_give_way
         self._released: list[AccountId] = []
         """Accounts whose lock queues lost a waiter in this step, so that another waiter may now be first."""
@@ -113,18 +120,20 @@ class Parts:
                 self.admission.resume(waiter)
 
     def _on_give_way(self, waiter: Waiter) -> None:
+        """Vote no for a waiter that must abort under the wait-die rule."""
         self.participant.give_way(waiter.payload)
         self._released.extend(waiter.accounts)
 
-    def _decide(self, row: DecideRow) -> None:
+    def _queue_decision(self, row: DecideRow) -> None:
         self.queue.add_decide(row, self.ctx.now_us)
 
-    def _advance(self) -> None:
+    def _advance_log(self) -> None:
         """Make the log advance by one slot, with an empty entry if nothing else is queued."""
         if not self.queue.pending:
             self.queue.add_control(Finish([]))
 
     def _give_up_waiting(self) -> None:
+        """Abort the transactions whose lock wait has expired."""
         for waiter in self.waiting.expired(self.ctx.now_us):
             if isinstance(waiter.payload, PartWait):
                 self.participant.timed_out(waiter.payload)

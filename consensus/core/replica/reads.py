@@ -82,12 +82,14 @@ class Reads:
         self.queries = IndexQueries(ctx)
         self.freshness = Freshness(ctx)
         self._leadership = leadership
-        self._waiting = 0
+        self._awaiting_round = 0
+        """Number of reads and index queries in ``index``, where they wait for a heartbeat round."""
         self._queries_waiting: dict[NodeId, int] = {}
         """Nonce of the waiting query of each follower, to drop duplicates."""
         self._held: dict[tuple[int, int], HeldRead] = {}
         """By connection and request number, so that a repeated read waits once."""
         self._held_until_us = FAR_US
+        """Lower bound of the time at which the first held read expires."""
 
     # --- requests --------------------------------------------------------------------
 
@@ -96,61 +98,62 @@ class Reads:
     ) -> None:
         """Answer, queue, or refuse each read of a frame. The log is chosen up to slot ``watermark``."""
         results: list[ReadResult] = []
-        leased: list[ReadResult] = []
+        lease_results: list[ReadResult] = []
         waiting: list[tuple[ReadItem, int]] = []
         refused: dict[int, list[int]] = {}
-        foreign: list[AccountId] = []
+        refused_accounts: list[AccountId] = []
         for item in message.items:
             reason = self._refusal(state, item)
             if reason:
                 refused.setdefault(reason, []).append(item.request)
-                foreign += item.accounts
+                refused_accounts += item.accounts
             elif self._satisfies_level(state, item, leads):
                 results.append(evaluate(state, item))
             elif leads and self._covered_by_lease(state, item):
-                leased.append(evaluate(state, item))
+                lease_results.append(evaluate(state, item))
             elif not leads and (not leader or item.level == Level.BOUNDED):
                 refused.setdefault(Refusal.NOT_LEADER, []).append(item.request)
-            elif self._count + len(waiting) >= READS_WAITING_MAX:
+            elif self._waiting_count + len(waiting) >= READS_WAITING_MAX:
                 refused.setdefault(Refusal.OVERLOADED, []).append(item.request)
             elif leads:
-                waiting.append((item, self._until_us(item)))
+                waiting.append((item, self._deadline_us(item)))
             elif item.level == Level.RYW:
-                until_us = min(self._until_us(item), self.ctx.now_us + self.ctx.heartbeat_us)
+                until_us = min(self._deadline_us(item), self.ctx.now_us + self.ctx.heartbeat_us)
                 self._hold(connection, HeldRead(until_us, item, Refusal.NOT_LEADER))
             else:
-                until_us = self._until_us(item)
+                until_us = self._deadline_us(item)
                 self.queries.add((connection, item, until_us), until_us)
         if waiting:
-            self._waiting += len(waiting)
+            self._awaiting_round += len(waiting)
             self.index.add(watermark, WaitingReads(connection, waiting))
         self.queries.send_query(leader)
         self._reply(connection, results, state)
-        if leased:
-            current = self._leadership()
-            assert current is not None
-            message_out = ReadReplies(leased, state.epoch)
-            self.ctx.out.replies.append(ReplyTo(connection, message_out, current.lease_until_us))
+        if lease_results:
+            own_leadership = self._leadership()
+            assert own_leadership is not None
+            replies = ReadReplies(lease_results, state.epoch)
+            self.ctx.out.replies.append(ReplyTo(connection, replies, own_leadership.lease_until_us))
         for reason, requests in refused.items():
-            self._refuse(connection, requests, reason, leader, foreign)
+            self._refuse(connection, requests, reason, leader, refused_accounts)
 
     def on_query(self, sender: NodeId, message: IndexQuery, watermark: Slot) -> None:
         """Queue a follower's index query for the next heartbeat round."""
-        if self._queries_waiting.get(sender) == message.nonce or self._count >= READS_WAITING_MAX:
+        if self._queries_waiting.get(sender) == message.nonce or self._waiting_count >= READS_WAITING_MAX:
             return  # the follower repeats it
         self._queries_waiting[sender] = message.nonce
-        self._waiting += 1
+        self._awaiting_round += 1
         self.index.add(watermark, WaitingQuery(sender, message.nonce, watermark))
 
     def on_index(self, message: IndexReply, state: BankState, leader: NodeId) -> None:
         """Answer the reads that the leader's index covers, and send the next query."""
         if self.queries.on_reply(message):
             self.queries.send_query(leader)
-            self.answer(state, 0)
+            self.answer(state, confirmed=0)
 
     # --- conditions of the levels ------------------------------------------------------
 
     def _refusal(self, state: BankState, item: ReadItem) -> int:
+        """Why the read must be refused, or 0. A negative result is a negated Status, which is final."""
         for account in item.accounts:
             if account not in state.accounts:
                 exists = 1 <= account <= state.accounts_total
@@ -186,15 +189,15 @@ class Reads:
     # --- waiting -----------------------------------------------------------------------
 
     @property
-    def _count(self) -> int:
-        return self._waiting + len(self._held) + self.queries.count
+    def _waiting_count(self) -> int:
+        return self._awaiting_round + len(self._held) + self.queries.count
 
     @property
     def pending(self) -> bool:
         """Whether any read waits for a round, an index, a decision or a version."""
-        return bool(self._waiting or self._held or self.queries.count)
+        return bool(self._awaiting_round or self._held or self.queries.count)
 
-    def _until_us(self, item: ReadItem) -> int:
+    def _deadline_us(self, item: ReadItem) -> int:
         wait_ms = item.wait_ms if item.wait_ms > 0 else self.ctx.topology.timings.twopc_ms
         return self.ctx.now_us + int(min(wait_ms, WAIT_MS_MAX) * 1000)
 
@@ -210,22 +213,22 @@ class Reads:
         answers: dict[int, list[ReadResult]] = {}
         for entry in self.index.ready(confirmed, state.slot):
             if isinstance(entry, WaitingQuery):
-                self._waiting -= 1
+                self._awaiting_round -= 1
                 if self._queries_waiting.get(entry.sender) == entry.nonce:
                     del self._queries_waiting[entry.sender]
                 self.ctx.send((entry.sender,), IndexReply(entry.nonce, entry.watermark))
                 continue
-            self._waiting -= len(entry.items)
+            self._awaiting_round -= len(entry.items)
             for item, until_us in entry.items:
-                self._evaluate(state, entry.connection, item, until_us, answers)
+                self._answer_or_hold(state, entry.connection, item, until_us, answers)
         for connection, item, until_us in self.queries.ready(state.slot):
-            self._evaluate(state, connection, item, until_us, answers)
+            self._answer_or_hold(state, connection, item, until_us, answers)
         if self._held:
-            self._release(state, answers)
+            self._release_held(state, answers)
         for connection, results in answers.items():
             self._reply(connection, results, state)
 
-    def _evaluate(
+    def _answer_or_hold(
         self,
         state: BankState,
         connection: int,
@@ -250,14 +253,15 @@ class Reads:
         else:
             self._refuse(connection, [item.request], Refusal.VERSION_UNKNOWN, self.ctx.me)
 
-    def _release(self, state: BankState, answers: dict[int, list[ReadResult]]) -> None:
+    def _release_held(self, state: BankState, answers: dict[int, list[ReadResult]]) -> None:
         """Answer held reads whose accounts are decided or whose versions are applied."""
         done: list[tuple[int, int]] = []
         for key, held in self._held.items():
+            connection, _ = key
             if reason := self._refusal(state, held.item):
-                self._refuse(key[0], [held.item.request], reason, self.ctx.me, held.item.accounts)
+                self._refuse(connection, [held.item.request], reason, self.ctx.me, held.item.accounts)
             elif self._is_answerable(state, held):
-                self._answer_read(state, key[0], held.item, answers)
+                self._answer_read(state, connection, held.item, answers)
             else:
                 continue
             done.append(key)
@@ -271,8 +275,8 @@ class Reads:
 
     def on_timer(self, state: BankState, leader: NodeId) -> None:
         """Repeat an unanswered index query, and refuse reads that have waited too long."""
-        current = self._leadership()
-        self.answer(state, current.confirmed if current is not None else 0)
+        own_leadership = self._leadership()
+        self.answer(state, own_leadership.confirmed if own_leadership is not None else 0)
         for connection, item, _ in self.queries.expired():
             self._refuse(connection, [item.request], Refusal.UNAVAILABLE, leader)
         self.queries.send_query(leader)
@@ -280,8 +284,9 @@ class Reads:
             return
         expired = [(key, held) for key, held in self._held.items() if held.until_us <= self.ctx.now_us]
         for key, held in expired:
+            connection, _ = key
             del self._held[key]
-            self._refuse(key[0], [held.item.request], held.reason, leader)
+            self._refuse(connection, [held.item.request], held.reason, leader)
         self._held_until_us = min((held.until_us for held in self._held.values()), default=FAR_US)
 
     def wake_us(self) -> int:
@@ -301,7 +306,7 @@ class Reads:
             by_connection.setdefault(connection, []).append(request)
         for connection, requests in by_connection.items():
             self._refuse(connection, requests, Refusal.NOT_LEADER, leader)
-        self._waiting = 0
+        self._awaiting_round = 0
         self._queries_waiting.clear()
 
     # --- replies -----------------------------------------------------------------------

@@ -72,6 +72,7 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
         elif isinstance(record, MemberLife):
             lives[record.node] = record.life
         elif isinstance(record, LearnerMark):
+            # A mark that ends the learner state counts only if this start has found no new damage or loss.
             learner = record.learner or bool(damage) or recovered.learner
     if state.slot < required_checkpoint and not damage:
         damage = (

@@ -33,7 +33,7 @@ from consensus.protocol.messages.records import LearnerMark
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 
-FRESH_GRACE_US: Final = 3_000_000
+STARTUP_GRACE_US: Final = 3_000_000
 """Startup grace period in a new or reset bank. Followers wait this much longer before they campaign, and the
 first leader waits this much longer before it steps down.
 """
@@ -56,10 +56,11 @@ class Replica(Leadership):
         event-loop iteration.
         """
         self._started = False
-        self._request_wake = False
-        self._foreign = foreign_handlers(self)
+        self._flush_deferred = False
+        """Whether proposing is put off until an immediate :class:`Wake`, so that requests share a batch."""
+        self._foreign_handlers = foreign_handlers(self)
         """Handlers of messages that nodes of other clusters may send."""
-        self._messages = handlers(self) | self._foreign
+        self._member_handlers = handlers(self) | self._foreign_handlers
         self._inputs: dict[type, Callable[[Any], None]] = {
             Receive: self._receive,
             Persisted: self._persisted,
@@ -88,7 +89,7 @@ class Replica(Leadership):
         self._inputs[type(input)](input)
         if self.machine.state.slot < self.acceptor.log.watermark:
             self.applier.run()
-        if self.leader is not None and not self.frozen and not self._request_wake:
+        if self.leader is not None and not self.frozen and not self._flush_deferred:
             self._flush()
         self.wake_at_us = self._next_wake()
         return out
@@ -130,14 +131,15 @@ class Replica(Leadership):
             return
         ctx.event("paxos.ballot", b=list(self.acceptor.promised))
         if ctx.me == ctx.cluster.first_leader:
-            self._lead(self.acceptor.promised).wait_for_others(FRESH_GRACE_US)
+            leader = self._lead(self.acceptor.promised)
+            leader.wait_for_others(STARTUP_GRACE_US)
         else:
             self.acceptor.leader = ctx.cluster.first_leader
-            self.election.restart_timer(FRESH_GRACE_US)
+            self.election.restart_timer(STARTUP_GRACE_US)
 
     def _wake(self, _: Wake) -> None:
         late_us = self.ctx.now_us - self.wake_at_us
-        self._request_wake = False
+        self._flush_deferred = False
         if self.frozen:
             return
         now = self.ctx.now_us
@@ -173,24 +175,26 @@ class Replica(Leadership):
         if self.frozen:
             return FAR_US
         now = self.ctx.now_us
-        if self._request_wake or self.machine.state.slot < self.acceptor.log.watermark:
-            return now  # the next step applies further chosen slots
+        if self._flush_deferred or self.machine.state.slot < self.acceptor.log.watermark:
+            return now  # the next step proposes the queued requests, or applies further chosen slots
         leader = self.leader
         if leader is not None:
-            at = leader.wake_us()
+            wake_us = leader.wake_us()
             if self.queue.pending and 0 < len(leader.in_flight) < self.ctx.limits.window_slots:
-                at = min(at, self.queue.oldest_us + self._batch_delay_us)
+                wake_us = min(wake_us, self.queue.oldest_us + self._batch_delay_us)
             if self.waiting.waiters:
-                at = min(at, self.waiting.wake_us())
+                wake_us = min(wake_us, self.waiting.wake_us())
+        elif self.acceptor.learner:
+            wake_us = self.learner.retry_us or FAR_US
         else:
-            at = self.learner.retry_us or FAR_US if self.acceptor.learner else self.election.deadline_us
+            wake_us = self.election.deadline_us
         if self.catchup.retry_us:
-            at = min(at, self.catchup.retry_us)
+            wake_us = min(wake_us, self.catchup.retry_us)
         if self.transfer.retry_us:
-            at = min(at, self.transfer.retry_us)
+            wake_us = min(wake_us, self.transfer.retry_us)
         if self.reads.pending:
-            at = min(at, self.reads.wake_us())
-        return max(at, now)
+            wake_us = min(wake_us, self.reads.wake_us())
+        return max(wake_us, now)
 
     def _freeze(self, _: Freeze) -> None:
         if not self.frozen:
@@ -213,10 +217,10 @@ class Replica(Leadership):
 
     def _input_group(self, input: InputGroup) -> None:
         """Process all inputs of one event-loop iteration. This same step then proposes the requests."""
-        inputs = self._inputs
+        handler_by_type = self._inputs
         for item in input.inputs:
-            inputs[type(item)](item)
-        self._request_wake = False
+            handler_by_type[type(item)](item)
+        self._flush_deferred = False
 
     # --- other nodes, the disk -----------------------------------------------------------
 
@@ -224,14 +228,14 @@ class Replica(Leadership):
         if self.frozen:
             return
         self.ctx.waited_us = max(0, self.ctx.now_us - input.arrived_us) if input.arrived_us else 0
-        messages = self._foreign
+        handler_by_type = self._foreign_handlers
         if input.sender in self.ctx.others:
             if not self.lives.admits(input.sender, input.life):
-                return
-            messages = self._messages
+                return  # the sender is an old process of a member that has been replaced
+            handler_by_type = self._member_handlers
             self.election.quorum.answered.add(input.sender)
         for message in input.messages:
-            handler = messages.get(type(message))
+            handler = handler_by_type.get(type(message))
             if handler is not None:
                 handler(input.sender, message)
 
@@ -260,7 +264,7 @@ class Replica(Leadership):
             return
         self._serve(input)
         if self.leader is not None:
-            self._request_wake = True
+            self._flush_deferred = True
 
     def _cut(self, input: Cut) -> None:
         if self.established and input.number > self.machine.state.audit:

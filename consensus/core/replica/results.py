@@ -18,46 +18,47 @@ class Results:
     """Handles the results of applied entries on the leader. It changes volatile state only."""
 
     def __init__(self, replica: Parts) -> None:
-        self._r = replica
+        self._replica = replica
 
     def handle(self, batch: Batch, results: list[Result]) -> None:
-        r = self._r
-        if not r.established:
+        replica = self._replica
+        if not replica.established:
+            # A new leader only replies. It resumes two-phase commits and migrations once it is established.
             for result in results:
                 if type(result) is Applied:
-                    r.admission.answer(r.machine.state, result, None)
+                    replica.admission.answer(replica.machine.state, result, None)
             return
         freed: list[AccountId] = []
-        if not r.waiting.idle():
+        if not replica.waiting.idle():
             self._unclaim(batch, freed)
         for result in results:
             if type(result) is Applied:
-                refused = bool(result.refused)
-                items = _items(batch, result.session) if refused else None
-                payers = _payers(batch, result.session) if refused else {}
-                r.admission.answer(r.machine.state, result, items, payers)
+                has_refusals = bool(result.refused)
+                items = _items_by_number(batch, result.session) if has_refusals else None
+                payers = _payers_by_number(batch, result.session) if has_refusals else {}
+                replica.admission.answer(replica.machine.state, result, items, payers)
             elif isinstance(result, CrossPrepared):
                 for tx in result.prepared:
-                    r.coordinator.on_prepared(tx)
+                    replica.coordinator.on_prepared(tx)
                 for session, item in result.locked:
-                    r.admission.requeue(r.machine.state, session, item)
+                    replica.admission.requeue(replica.machine.state, session, item)
             elif isinstance(result, PartPrepared):
-                r.participant.on_prepared(result)
+                replica.participant.on_prepared(result)
             elif isinstance(result, Decided):
-                r.coordinator.on_decided(result.decided)
+                replica.coordinator.on_decided(result.decided)
                 freed.extend(result.freed)
             elif isinstance(result, PartDecided):
-                r.participant.on_decided(result)
+                replica.participant.on_decided(result)
                 freed.extend(result.freed)
             elif isinstance(result, BatchStarted):
-                r.source.on_batch_started(result)
+                replica.source.on_batch_started(result)
             elif isinstance(result, BatchEnded):
-                r.source.on_batch_ended(result)
+                replica.source.on_batch_ended(result)
                 freed.extend(result.accounts)
             elif isinstance(result, BatchProgress):
-                r.destination.on_batch_progress(result)
+                replica.destination.on_batch_progress(result)
         if freed:
-            r.resume_waiters(freed)
+            replica.resume_waiters(freed)
 
     def _unclaim(self, batch: Batch, freed: list[AccountId]) -> None:
         """Release the leader's provisional lock claims for prepare entries that are now applied.
@@ -65,9 +66,9 @@ class Results:
         Any locks that these entries acquired are in the replicated state now. If an entry did not prepare a
         transaction, the coordinator drops it and cancels it at the participants.
         """
-        waiting = self._r.waiting
-        coordinator = self._r.coordinator
-        prepared = self._r.machine.state.cross.prepared
+        waiting = self._replica.waiting
+        coordinator = self._replica.coordinator
+        prepared = self._replica.machine.state.cross.prepared
         for entry in batch.entries:
             if type(entry) is CrossPrepare:
                 for item in entry.items:
@@ -84,7 +85,7 @@ class Results:
                     freed.extend(row.legs[::2])
 
 
-def _items(batch: Batch, session: SessionId) -> dict[int, Item]:
+def _items_by_number(batch: Batch, session: SessionId) -> dict[int, Item]:
     """The transactions of ``session`` in a batch, by number."""
     return {
         item.number: item
@@ -94,7 +95,7 @@ def _items(batch: Batch, session: SessionId) -> dict[int, Item]:
     }
 
 
-def _payers(batch: Batch, session: SessionId) -> dict[int, AccountId]:
+def _payers_by_number(batch: Batch, session: SessionId) -> dict[int, AccountId]:
     """The paying account of each transaction of ``session`` that a batch resolves, by number."""
     return {
         number: payer

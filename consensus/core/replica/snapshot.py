@@ -16,7 +16,7 @@ from consensus.core.replica.transfer import Sending
 from consensus.protocol.messages.entries import Audit, Batch
 from consensus.protocol.messages.paxos import StateChunk
 
-IDLE_US: Final = 60_000_000
+IDLE_TIMEOUT_US: Final = 60_000_000
 """If a backup reads nothing for this long, its capture is dropped to free the memory."""
 
 
@@ -26,23 +26,23 @@ class Snapshot:
     def __init__(self) -> None:
         self.number = 0
         """The cut to wait for or to hand out; 0 if there is none."""
-        self._expected_us = 0
-        self._sending: Sending | None = None
+        self._expected_since_us = 0
+        self._stream: Sending | None = None
 
     def expect(self, number: int, now_us: int) -> None:
         """Capture the state before audit cut ``number`` (0: none), dropping any earlier capture."""
         self._drop()
         self.number = number
-        self._expected_us = now_us
+        self._expected_since_us = now_us
 
     def before_slot(self, state: BankState, batch: Batch, now_us: int) -> None:
         """Called before ``batch`` is applied to ``state``, while :attr:`number` is set."""
-        if self._sending is not None:
-            if now_us - self._sending.used_us > IDLE_US:
+        if self._stream is not None:
+            if now_us - self._stream.used_us > IDLE_TIMEOUT_US:
                 self._drop()
         elif any(type(entry) is Audit and entry.number >= self.number for entry in batch.entries):
-            self._sending = Sending(state.capture(everything=True), now_us)
-        elif now_us - self._expected_us > IDLE_US:
+            self._stream = Sending(state.capture(everything=True), now_us)
+        elif now_us - self._expected_since_us > IDLE_TIMEOUT_US:
             self._drop()
 
     def chunk(self, index: int, now_us: int) -> StateChunk | None:
@@ -50,16 +50,16 @@ class Snapshot:
 
         Returns None if it is not available.
         """
-        sending = self._sending
-        if sending is None:
+        stream = self._stream
+        if stream is None:
             return None
-        sending.used_us = now_us
-        if sending.chunk is None or sending.chunk.index == index - 1:
-            return sending.next_chunk(index)
-        return sending.chunk if sending.chunk.index == index else None
+        stream.used_us = now_us
+        if stream.chunk is None or stream.chunk.index == index - 1:
+            return stream.next_chunk(index)
+        return stream.chunk if stream.chunk.index == index else None
 
     def _drop(self) -> None:
-        if self._sending is not None:
-            self._sending.capture.close()
-            self._sending = None
+        if self._stream is not None:
+            self._stream.capture.close()
+            self._stream = None
         self.number = 0

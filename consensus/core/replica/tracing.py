@@ -16,7 +16,7 @@ from consensus.protocol.messages import entries
 from consensus.protocol.messages.client import Status
 from consensus.protocol.types import Slot, TxId
 
-_NAMES: Final[dict[type, str]] = {
+_ENTRY_NAMES: Final[dict[type, str]] = {
     entries.OpenSession: "session",
     entries.Transact: "transfer",
     entries.Abort: "abort",
@@ -53,24 +53,24 @@ def trace_applied(replica: Parts, slot: Slot, batch: entries.Batch, results: lis
     """Report the traced transactions of an applied slot, and the slot itself if it is traced or holds one."""
     events = replica.ctx.out.events
     traced = replica.acceptor.traced.applied(slot)
-    before = len(events)
+    first_new = len(events)
     for result in results:
         _trace_result(replica, slot, result)
-    if traced or replica.ctx.traces_every_slot() or len(events) > before:
-        events.insert(before, Event("paxos.applied", {"s": slot, **_contents(batch)}))
+    if traced or replica.ctx.traces_every_slot() or len(events) > first_new:
+        events.insert(first_new, Event("paxos.applied", {"s": slot, **_contents(batch)}))
 
 
 def _contents(batch: entries.Batch) -> dict[str, Any]:
     """The trace fields of a slot: the names of its entries (``has``) and its number of transactions."""
-    has: dict[str, None] = {}
+    names: dict[str, None] = {}  # an ordered set
     count = 0
     for entry in batch.entries:
-        has[_NAMES.get(type(entry), "move")] = None
+        names[_ENTRY_NAMES.get(type(entry), "move")] = None
         if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
             count += len(entry.items)
         elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
             count += len(entry.rows)
-    return {"has": list(has) or ["no-op"], "count": count}
+    return {"has": list(names) or ["no-op"], "count": count}
 
 
 def _trace_result(replica: Parts, slot: Slot, result: Result) -> None:
@@ -100,11 +100,12 @@ def _trace_outcomes(replica: Parts, slot: Slot, applied: Applied) -> None:
     numbers, outcomes = applied.numbers, applied.outcomes
     sampled = replica.ctx.sampled(applied.session, numbers)
     aborted = [i for i, outcome in enumerate(outcomes) if outcome.status]
-    for i in sorted({*sampled, *aborted}) if aborted else sampled:
+    indexes = sorted({*sampled, *aborted}) if aborted else sampled
+    for i in indexes:
         tx, status = str(TxId(applied.session, numbers[i])), outcomes[i].status
-        name = "aborted" if status else "committed"
+        outcome_name = "aborted" if status else "committed"
         why = Status(status).name.lower() if status else None
-        replica.ctx.event("tx.apply", tx=tx, s=slot, outcome=name, why=why)
+        replica.ctx.event("tx.apply", tx=tx, s=slot, outcome=outcome_name, why=why)
 
 
 def _trace_lock(replica: Parts, tx: TxId) -> None:

@@ -14,6 +14,8 @@ from consensus.protocol.messages.rows import Row, decode_rows, encode_rows
 from consensus.protocol.types import NodeId, Slot
 
 BLOCK_ROWS = 500
+LENGTH_BYTES = 4
+"""Size of the length prefix of a block."""
 CHUNK_STREAM_BYTES = 48 << 10
 SENDS_MAX = 2
 """Maximum transfers that a node sends at a time."""
@@ -25,27 +27,28 @@ TRIES_MAX = 10
 class Sending:
     """An outgoing transfer. It keeps the last chunk, which may be lost and requested again."""
 
-    __slots__ = ("_ended", "_stream", "capture", "chunk", "used_us")
+    __slots__ = ("_all_rows_encoded", "_stream", "capture", "chunk", "used_us")
 
     def __init__(self, capture: StateCapture, now_us: int) -> None:
         self.capture = capture
         self.chunk: StateChunk | None = None
         self.used_us = now_us
         self._stream = bytearray()
-        self._ended = False
+        self._all_rows_encoded = False
 
     def next_chunk(self, index: int) -> StateChunk:
         """The next piece of the stream, which becomes ``chunk``."""
         stream = self._stream
-        while len(stream) < CHUNK_STREAM_BYTES and not self._ended:
+        while len(stream) < CHUNK_STREAM_BYTES and not self._all_rows_encoded:
             rows = self.capture.take(BLOCK_ROWS)
-            self._ended = not rows
+            self._all_rows_encoded = not rows
             if rows:
                 block = encode_rows(rows)
-                stream += len(block).to_bytes(4, "big") + block
+                stream += len(block).to_bytes(LENGTH_BYTES, "big") + block
         piece = bytes(stream[:CHUNK_STREAM_BYTES])
         del stream[:CHUNK_STREAM_BYTES]
-        self.chunk = StateChunk(self.capture.slot, index, self._ended and not stream, piece)
+        is_last = self._all_rows_encoded and not stream
+        self.chunk = StateChunk(self.capture.slot, index, is_last, piece)
         return self.chunk
 
 
@@ -62,9 +65,12 @@ class StateReader:
         self.chunks += 1
         stream = self._stream
         stream += data
-        while len(stream) >= 4 and len(stream) >= 4 + (size := int.from_bytes(stream[:4], "big")):
-            self.rows.extend(decode_rows(bytes(stream[4 : 4 + size])))
-            del stream[: 4 + size]
+        while len(stream) >= LENGTH_BYTES:
+            block_end = LENGTH_BYTES + int.from_bytes(stream[:LENGTH_BYTES], "big")
+            if len(stream) < block_end:
+                break
+            self.rows.extend(decode_rows(bytes(stream[LENGTH_BYTES:block_end])))
+            del stream[:block_end]
 
     def finish(self) -> BankState:
         """The state, after the last chunk.
@@ -84,11 +90,11 @@ class Transfer:
         self.ctx = ctx
         self.retry_us = 0
         """When to request the next chunk again; 0 while this node is not receiving a transfer."""
-        self._sending: dict[NodeId, Sending] = {}
+        self._outgoing: dict[NodeId, Sending] = {}
         self._source: NodeId = 0
         self._slot: Slot = 0
         self._reader = StateReader()
-        self._index = 0
+        self._next_index = 0
         self._unanswered = 0
         self._restarted = False
 
@@ -100,7 +106,8 @@ class Transfer:
 
     def begin(self, source: NodeId) -> None:
         """Start to receive the state of ``source``."""
-        self._source, self._slot, self._index, self._unanswered = source, 0, 0, 0
+        self._source = source
+        self._slot = self._next_index = self._unanswered = 0
         self._restarted = False
         self.stop()
         self._ask()
@@ -108,7 +115,7 @@ class Transfer:
     def on_timer(self) -> None:
         """Request the chunk again; if the source seems to be down, restart from the next node."""
         self._unanswered += 1
-        if self._index and self._unanswered < TRIES_MAX:
+        if self._next_index and self._unanswered < TRIES_MAX:
             self._ask()
             return
         others = self.ctx.others
@@ -122,22 +129,23 @@ class Transfer:
             self._restarted = True
         else:
             self.stop()
-            self._index = 0
+            self._next_index = 0
             self.retry_us = self.ctx.now_us + 2 * self.ctx.resend_us
 
     def _ask(self) -> None:
         self.retry_us = self.ctx.now_us + 2 * self.ctx.resend_us
-        self.ctx.send((self._source,), StateRequest(self._slot, self._index))
+        self.ctx.send((self._source,), StateRequest(self._slot, self._next_index))
 
     def on_chunk(self, sender: NodeId, message: StateChunk) -> BankState | None:
         """Receive a chunk. Returns the whole state after the last one, else None."""
-        if not self.active or sender != self._source or message.index != self._index:
+        if not self.active or sender != self._source or message.index != self._next_index:
             return None
-        if message.slot == 0 or (self._index and message.slot != self._slot):
+        # Slot 0 is a refusal. Any other change of slot means that the chunk belongs to a different state.
+        if message.slot == 0 or (self._next_index and message.slot != self._slot):
             self._start_over()
             return None
         self._slot = message.slot
-        self._index += 1
+        self._next_index += 1
         self._unanswered = 0
         try:
             self._reader.add(message.rows)
@@ -160,23 +168,27 @@ class Transfer:
     # --- sending ---------------------------------------------------------------------
 
     def on_request(self, sender: NodeId, message: StateRequest, state: BankState) -> None:
+        """Send the requested chunk. A request for slot 0 starts a new transfer.
+
+        A reply with slot 0 is a refusal: the requested state or chunk is not available.
+        """
         now = self.ctx.now_us
-        for node, old in list(self._sending.items()):
+        for node, old in list(self._outgoing.items()):
             if now - old.used_us > SEND_IDLE_US:
                 old.capture.close()
-                del self._sending[node]
-        sending = self._sending.get(sender)
+                del self._outgoing[node]
+        sending = self._outgoing.get(sender)
         if message.index == 0 and message.slot == 0:
             if sending is not None:
                 sending.capture.close()
-                del self._sending[sender]
+                del self._outgoing[sender]
             if state.slot == 0:
                 self.ctx.send((sender,), StateChunk(0, 0, False, b""))
                 return
-            if len(self._sending) >= SENDS_MAX:
+            if len(self._outgoing) >= SENDS_MAX:
                 return
-            sending = self._sending[sender] = Sending(state.capture(everything=True), now)
-        if sending is None or sending.capture.slot != (message.slot or sending.capture.slot):
+            sending = self._outgoing[sender] = Sending(state.capture(everything=True), now)
+        if sending is None or (message.slot and message.slot != sending.capture.slot):
             self.ctx.send((sender,), StateChunk(0, message.index, False, b""))
             return
         sending.used_us = now

@@ -90,7 +90,7 @@ class Coordinator:
         self._state = state
         self._decide = decide
         self._finish = finish
-        self._deadline_us = int(ctx.topology.timings.twopc_ms * 1000)
+        self._vote_timeout_us = int(ctx.topology.timings.twopc_ms * 1000)
         self._open: dict[TxId, OpenTx] = {}
         self._unacked: dict[TxId, Unacked] = {}
         self._due_us = 0
@@ -109,7 +109,7 @@ class Coordinator:
         tx = TxId(session, item.number)
         rows = part_rows(session, item, attempt_slot, self._ctx.cluster.id)
         now = self._ctx.now_us
-        self._open[tx] = OpenTx(attempt_slot, rows, now, now + self._deadline_us)
+        self._open[tx] = OpenTx(attempt_slot, rows, now, now + self._vote_timeout_us)
         for cluster, row in rows.items():
             self._prepares.setdefault((cluster, False), []).append(row)
         self._ctx.counters["twopc_coordinator"] += 1
@@ -119,13 +119,13 @@ class Coordinator:
         prepared = self._state().cross.prepared.get(tx)
         if prepared is None:
             return
-        open_ = self._open.get(tx)
-        if open_ is None or open_.attempt_slot != prepared.attempt_slot:
+        open_tx = self._open.get(tx)
+        if open_tx is None or open_tx.attempt_slot != prepared.attempt_slot:
             self._adopt(prepared)
             return
-        open_.prepared = prepared
-        self._due_us = min(self._due_us, open_.deadline_us)
-        self._maybe_decide(tx, open_)
+        open_tx.prepared = prepared
+        self._due_us = min(self._due_us, open_tx.deadline_us)
+        self._maybe_decide(tx, open_tx)
 
     def drop(self, tx: TxId) -> None:
         """Forget a transaction whose P entry was applied but did not prepare it."""
@@ -144,7 +144,7 @@ class Coordinator:
         if unfinished is not None and unfinished.attempt_slot == attempt_slot:
             return
         for cluster in others_of(item.homes, self._ctx.cluster.id):
-            if verdict(state, tx, cluster, attempt_slot) is False:
+            if verdict(state, tx, cluster, attempt_slot) is False:  # aborted; None would mean still open
                 row = DecisionRow(tx.session, tx.number, attempt_slot, False)
                 self._decisions.setdefault((cluster, False), []).append(row)
 
@@ -152,37 +152,38 @@ class Coordinator:
         for row in message.rows:
             tx = TxId(row.session, row.number)
             if row.status == MOVED:
-                self._shards.update_all(row.legs)
-            open_ = self._open.get(tx)
+                self._shards.update_all(row.legs)  # in a MOVED vote, ``legs`` holds the new owners
+            open_tx = self._open.get(tx)
             if (
-                open_ is None
-                or open_.attempt_slot != row.attempt_slot
-                or message.participant not in open_.rows
+                open_tx is None
+                or open_tx.attempt_slot != row.attempt_slot
+                or message.participant not in open_tx.rows
             ):
                 continue
-            if message.participant not in open_.votes:
-                open_.votes[message.participant] = row
-                self._maybe_decide(tx, open_)
+            if message.participant not in open_tx.votes:
+                open_tx.votes[message.participant] = row
+                self._maybe_decide(tx, open_tx)
 
-    def _maybe_decide(self, tx: TxId, open_: OpenTx) -> None:
-        votes = open_.votes
-        if open_.prepared is None or not votes:
+    def _maybe_decide(self, tx: TxId, open_tx: OpenTx) -> None:
+        votes = open_tx.votes
+        if open_tx.prepared is None or not votes:
             return
         for vote in votes.values():
-            if vote.status:
-                self._propose(tx, DecideRow(tx.session, tx.number, vote.status, _legs(open_, commit=False)))
+            if vote.status:  # a no vote
+                self._propose(tx, DecideRow(tx.session, tx.number, vote.status, _legs(open_tx, commit=False)))
                 return
-        if len(votes) == len(open_.rows):
-            parts: list[int] = []
-            for cluster, vote in sorted(votes.items()) if len(votes) > 1 else votes.items():
+        if len(votes) == len(open_tx.rows):
+            parts: list[int] = []  # where each participant logged its prepare
+            votes_by_cluster = sorted(votes.items()) if len(votes) > 1 else votes.items()
+            for cluster, vote in votes_by_cluster:
                 parts += (cluster, vote.slot, vote.index, *vote.ballot)
-            legs = _legs(open_, commit=True)
+            legs = _legs(open_tx, commit=True)
             self._propose(tx, DecideRow(tx.session, tx.number, Status.COMMITTED, legs, tuple(parts)))
 
     def _propose(self, tx: TxId, row: DecideRow) -> None:
-        open_ = self._open.pop(tx)
+        open_tx = self._open.pop(tx)
         self._ctx.counters["twopc_time_ms_count"] += 1
-        self._ctx.counters["twopc_time_ms_sum"] += (self._ctx.now_us - open_.started_us) / 1000
+        self._ctx.counters["twopc_time_ms_sum"] += (self._ctx.now_us - open_tx.started_us) / 1000
         self._decide(row)
 
     # --- phase two -------------------------------------------------------------------
@@ -248,18 +249,18 @@ class Coordinator:
         # Any transaction that starts later will be due after this time.
         due_us = now + resend_us
         timed_out: list[TxId] = []
-        for tx, open_ in self._open.items():
-            if now >= open_.deadline_us and open_.prepared is not None:
+        for tx, open_tx in self._open.items():
+            if now >= open_tx.deadline_us and open_tx.prepared is not None:
                 timed_out.append(tx)
                 continue
-            if now - open_.sent_us >= resend_us:
-                open_.sent_us = now
-                for cluster, row in open_.rows.items():
-                    if cluster not in open_.votes:
+            if now - open_tx.sent_us >= resend_us:
+                open_tx.sent_us = now
+                for cluster, row in open_tx.rows.items():
+                    if cluster not in open_tx.votes:
                         self._prepares.setdefault((cluster, True), []).append(row)
-            due_us = min(due_us, open_.sent_us + resend_us)
-            if open_.prepared is not None:
-                due_us = min(due_us, open_.deadline_us)
+            due_us = min(due_us, open_tx.sent_us + resend_us)
+            if open_tx.prepared is not None:
+                due_us = min(due_us, open_tx.deadline_us)
         for tx in timed_out:
             status = Status.PARTICIPANT_UNAVAILABLE
             self._propose(tx, DecideRow(tx.session, tx.number, status, _legs(self._open[tx], commit=False)))
@@ -280,16 +281,18 @@ class Coordinator:
         """Send the prepares and decisions of this step, many in each message."""
         if not self._prepares and not self._decisions:
             return
-        below = self._state().cross.own_finished_below(self._state().slot + 1)
+        finished_below = self._state().cross.own_finished_below(self._state().slot + 1)
         own = self._ctx.cluster.id
         audit = self._state().audit
-        for (cluster, everyone), rows in self._prepares.items():
-            for i in range(0, len(rows), ROWS_MAX):
-                self._groups.send(cluster, TxPrepare(own, below, rows[i : i + ROWS_MAX], audit), everyone)
+        for (cluster, everyone), prepares in self._prepares.items():
+            for i in range(0, len(prepares), ROWS_MAX):
+                self._groups.send(
+                    cluster, TxPrepare(own, finished_below, prepares[i : i + ROWS_MAX], audit), everyone
+                )
         for (cluster, everyone), decisions in self._decisions.items():
             for i in range(0, len(decisions), ROWS_MAX):
                 self._groups.send(
-                    cluster, TxDecision(own, below, decisions[i : i + ROWS_MAX], audit), everyone
+                    cluster, TxDecision(own, finished_below, decisions[i : i + ROWS_MAX], audit), everyone
                 )
         self._prepares = {}
         self._decisions = {}
@@ -306,37 +309,39 @@ def _pairs(flat: tuple[int, ...]) -> list[tuple[int, int]]:
     return list(zip(flat[::2], flat[1::2], strict=True))
 
 
-def _before(legs: tuple[int, ...], after: tuple[int, ...]) -> list[tuple[int, int]]:
+def _values_before_prepare(legs: tuple[int, ...], after: tuple[int, ...]) -> list[tuple[int, int]]:
     """(version, balance) of prepared legs as they were before the prepare."""
     deltas = legs[1::2]
     pairs = zip(deltas, _pairs(after), strict=True)
     return [(version - (delta != 0), balance - delta) for delta, (version, balance) in pairs]
 
 
-def _legs(open_: OpenTx, commit: bool) -> tuple[int, ...]:
+def _legs(open_tx: OpenTx, commit: bool) -> tuple[int, ...]:
     """Version and balance of every leg, in order: after a commit, or before the prepare for an abort.
 
     A leg that no vote has reported gets :data:`UNKNOWN_LEG`.
     """
-    prepared = open_.prepared
+    prepared = open_tx.prepared
     assert prepared is not None
-    if commit and len(prepared.homes) == 2 and len(open_.votes) == 1:
+    if commit and len(prepared.homes) == 2 and len(open_tx.votes) == 1:
         # Fast path for a transfer between two clusters: one leg from each, in leg order.
-        (vote,) = open_.votes.values()
+        (vote,) = open_tx.votes.values()
         if len(prepared.after) == len(vote.legs) == 2:
-            first = prepared.homes[0] == prepared.coordinator
-            return prepared.after + vote.legs if first else vote.legs + prepared.after
-    values: dict[ClusterId, Iterator[tuple[int, int]]] = {}
-    for cluster, vote in open_.votes.items():
+            own_leg_first = prepared.homes[0] == prepared.coordinator
+            return prepared.after + vote.legs if own_leg_first else vote.legs + prepared.after
+    values_by_cluster: dict[ClusterId, Iterator[tuple[int, int]]] = {}
+    for cluster, vote in open_tx.votes.items():
         if vote.status == MOVED:
             continue
+        # A yes vote reports the values after a commit; a no vote reports the unchanged values.
         undo_needed = not vote.status and not commit
-        values[cluster] = iter(
-            _before(open_.rows[cluster].legs, vote.legs) if undo_needed else _pairs(vote.legs)
-        )
-    own = prepared.after
-    values[prepared.coordinator] = iter(_pairs(own) if commit else _before(prepared.legs, own))
+        legs = open_tx.rows[cluster].legs
+        pairs = _values_before_prepare(legs, vote.legs) if undo_needed else _pairs(vote.legs)
+        values_by_cluster[cluster] = iter(pairs)
+    own_pairs = _pairs(prepared.after) if commit else _values_before_prepare(prepared.legs, prepared.after)
+    values_by_cluster[prepared.coordinator] = iter(own_pairs)
     flat: list[int] = []
     for home in prepared.homes:
-        flat += next(values.get(home, iter(())), UNKNOWN_LEG)
+        values = values_by_cluster.get(home)
+        flat += UNKNOWN_LEG if values is None else next(values, UNKNOWN_LEG)
     return tuple(flat)

@@ -34,30 +34,30 @@ class Doubts:
         self._ctx = ctx
         self._groups = groups
         self._state = state
-        self._advance = advance
+        self._advance_log = advance
 
     def on_resolve(self, message: TxResolve) -> None:
         decisions: list[DecisionRow] = []
         pending: list[TxRow] = []
-        ahead = False
+        is_ahead_of_log = False
         for row in message.rows:
             commit = verdict(
                 self._state(), TxId(row.session, row.number), message.participant, row.attempt_slot
             )
             if commit is None:
                 pending.append(row)
-                ahead = ahead or row.attempt_slot > self._state().slot
+                is_ahead_of_log = is_ahead_of_log or row.attempt_slot > self._state().slot
             else:
                 decisions.append(DecisionRow(row.session, row.number, row.attempt_slot, commit))
-        if ahead:
+        if is_ahead_of_log:
             # A deposed leader assigned this slot to an entry that was not chosen. Propose entries until the
             # log has passed it; the slot is ahead by at most the window of slots in flight.
-            self._advance()
+            self._advance_log()
         own = self._ctx.cluster.id
         state = self._state()
         if decisions:
-            below = state.cross.own_finished_below(state.slot + 1)
-            self._groups.send(message.participant, TxDecision(own, below, decisions, state.audit))
+            finished_below = state.cross.own_finished_below(state.slot + 1)
+            self._groups.send(message.participant, TxDecision(own, finished_below, decisions, state.audit))
         if pending:
             self._groups.send(message.participant, TxPending(own, pending, state.audit))
 

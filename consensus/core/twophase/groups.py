@@ -16,8 +16,8 @@ class Groups:
 
     def note_leader(self, cluster: ClusterId, sender: NodeId) -> None:
         """Note ``sender`` as leader of ``cluster``, after a message that only leaders send."""
-        member = self._ctx.topology.cluster_by_node.get(sender)
-        if member is not None and member.id == cluster:
+        sender_cluster = self._ctx.topology.cluster_by_node.get(sender)
+        if sender_cluster is not None and sender_cluster.id == cluster:
             self._leaders[cluster] = sender
 
     def send(self, cluster: ClusterId, message: Message, everyone: bool = False) -> None:

@@ -63,10 +63,11 @@ class Participant:
         self._waiting = waiting
         self._queue = queue
         self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
-        self._doubt_us = int(ctx.topology.timings.twopc_ms * 1000)
+        self._decision_timeout_us = int(ctx.topology.timings.twopc_ms * 1000)
         self._proposed: dict[TxId, int] = {}
         """Attempt slots of prepares that are queued or in flight."""
         self._deciding: set[TxId] = set()
+        """Transactions whose decision entry is queued or in flight."""
         self._doubts: dict[TxId, int] = {}
         """When to ask for the decision of each prepared transaction."""
         self._due_us = 0
@@ -80,7 +81,7 @@ class Participant:
     def on_prepare(self, message: TxPrepare) -> None:
         cross = self._state().cross
         self._queue.note_finished_below(message.coordinator, message.finished_below)
-        below = max(cross.finished_below.get(message.coordinator, 0), message.finished_below)
+        finished_below = max(cross.finished_below.get(message.coordinator, 0), message.finished_below)
         for row in message.rows:
             tx = TxId(row.session, row.number)
             prepared = cross.prepared.get(tx)
@@ -93,7 +94,7 @@ class Participant:
                     self._proposed[tx] = row.attempt_slot
                     self._queue.add_part(message.coordinator, row, self._ctx.now_us)
             elif (
-                row.attempt_slot < below
+                row.attempt_slot < finished_below
                 or cross.is_over(tx, message.coordinator, row.attempt_slot)
                 or self._proposed.get(tx, 0) >= row.attempt_slot
                 or tx in self._waiting.waiters
@@ -103,24 +104,24 @@ class Participant:
                 self._new(message.coordinator, tx, row)
 
     def _new(self, coordinator: ClusterId, tx: TxId, row: PrepareRow) -> None:
+        """Handle the first prepare of an attempt: admit it, let it wait for its locks, or vote no."""
         self._ctx.counters["twopc_participant"] += 1
         accounts = row.legs[::2]
         if self._waiting.free(accounts):
             self.admit(coordinator, row)
             return
         age = Age(row.age_us, tx)
-        if any(age > other for other in self._holders(accounts)) or any(
-            age > other for other in self._waiting.ahead(accounts)
-        ):
+        # Wait-die: vote no if a holder or a waiter is older. The smaller Age is the older one.
+        older_holder = any(other < age for other in self._holder_ages(accounts))
+        if older_holder or any(other < age for other in self._waiting.ahead(accounts)):
             self._vote_no(coordinator, row, Status.LOCK_CONFLICT)
             return
         deadline = self._ctx.now_us + self._lock_wait_us
-        if not self._waiting.enter(
-            Waiter(tx, tuple(sorted(accounts)), age, deadline, PartWait(coordinator, row), holds=True)
-        ):
+        waiter = Waiter(tx, tuple(sorted(accounts)), age, deadline, PartWait(coordinator, row), holds=True)
+        if not self._waiting.enter(waiter):
             self._vote_no(coordinator, row, Status.LOCK_TIMEOUT)
 
-    def _holders(self, accounts: tuple[int, ...]) -> list[Age]:
+    def _holder_ages(self, accounts: tuple[int, ...]) -> list[Age]:
         """Ages of the transactions that hold or have claimed locks of ``accounts``."""
         cross = self._state().cross
         ages: list[Age] = []
@@ -151,7 +152,7 @@ class Participant:
         vote = no_vote(row, status)
         self._votes.setdefault(coordinator, []).append(vote)
         if self._ctx.traces_tx(vote.session, vote.number):
-            self._trace(vote)
+            self._trace_vote(vote)
 
     def on_prepared(self, result: PartPrepared) -> None:
         """Send the votes of a prepare entry that has just been applied.
@@ -159,16 +160,16 @@ class Participant:
         Rows blocked by a lock are retried.
         """
         acquired = 0
-        ask_us = self._ctx.now_us + self._doubt_us
+        ask_us = self._ctx.now_us + self._decision_timeout_us
         for vote in result.votes:
             tx = TxId(vote.session, vote.number)
             self._proposed.pop(tx, None)
-            if not vote.status:
+            if not vote.status:  # a yes vote
                 acquired += 1
                 self._doubts[tx] = ask_us
         self._ctx.counters["locks_acquired"] += acquired
         for vote in self._ctx.traced_rows(result.votes):
-            self._trace(vote)
+            self._trace_vote(vote)
         if result.votes:
             self._votes.setdefault(result.coordinator, []).extend(result.votes)
         for row in result.locked:
@@ -177,13 +178,14 @@ class Participant:
             self._waiting.unclaim(row.legs[::2], tx)
             self._new(result.coordinator, tx, row)
 
-    def _trace(self, vote: VoteRow) -> None:
+    def _trace_vote(self, vote: VoteRow) -> None:
         tx = TxId(vote.session, vote.number)
-        why = (
-            {"why": "moved" if vote.status == MOVED else Status(vote.status).name.lower()}
-            if vote.status
-            else {}
-        )
+        if vote.status == MOVED:
+            why = {"why": "moved"}
+        elif vote.status:
+            why = {"why": Status(vote.status).name.lower()}
+        else:
+            why = {}
         slot = {"s": vote.slot} if vote.slot else {}
         self._ctx.event("tx.vote", tx=str(tx), yes=not vote.status, **slot, **why)
 
@@ -206,9 +208,8 @@ class Participant:
             if tx in self._deciding:
                 continue
             if tx not in cross.prepared and tx not in self._proposed:
-                already_applied = tx in cross.finished or row.attempt_slot < cross.finished_below.get(
-                    message.coordinator, 0
-                )
+                finished_below = cross.finished_below.get(message.coordinator, 0)
+                already_applied = tx in cross.finished or row.attempt_slot < finished_below
                 if already_applied:
                     self._ack(message.coordinator, row)
                     continue
@@ -251,7 +252,7 @@ class Participant:
             return
         prepared = self._state().cross.prepared
         # Any transaction that is prepared or adopted later will be due after this time.
-        due_us = now + min(self._ctx.resend_us, self._doubt_us)
+        due_us = now + min(self._ctx.resend_us, self._decision_timeout_us)
         for tx, ask_us in self._doubts.items():
             if now < ask_us:
                 due_us = min(due_us, ask_us)

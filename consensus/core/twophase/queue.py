@@ -38,13 +38,19 @@ CONTROL_MAX: Final = 4_096
 ROW_BYTES: Final = 32
 INTEGER_BYTES: Final = 9
 """Upper bounds of the encoded size of a row, and of each of its integers."""
+FINISH_ROW_INTEGERS: Final = 3
+DECIDE_ROW_INTEGERS: Final = 4
+PART_DECIDE_ROW_INTEGERS: Final = 5
+"""The sizes that these rows count as, in integers. A Decide row's ``legs`` and ``parts`` are added."""
 RESERVE_DIVISOR: Final = 4
 """1/RESERVE_DIVISOR of a batch is reserved for prepares and control entries, if any are waiting."""
 
 
 def resolve_numbers_max(batch_bytes: int) -> int:
     """The maximum number of transactions in a Resolve entry. A longer one would not fit into any batch."""
-    return max(1, ((batch_bytes - ROW_BYTES) // INTEGER_BYTES - 3) // 3)
+    integers_max = (batch_bytes - ROW_BYTES) // INTEGER_BYTES
+    # A Resolve entry counts as 3 integers plus 3 per transaction (see _control_integers).
+    return max(1, (integers_max - 3) // 3)
 
 
 class Group:
@@ -98,25 +104,25 @@ class ProposalQueue:
         """Number of queued rows: transactions, prepares, decisions."""
         self.oldest_us = 0
         self._groups: deque[Group] = deque()
-        self._cross: deque[tuple[SessionId, int, CrossItem]] = deque()
-        self._parts: deque[tuple[ClusterId, PrepareRow]] = deque()
-        self._decides: deque[DecideRow] = deque()
-        self._part_decides: deque[tuple[ClusterId, DecisionRow]] = deque()
+        self._coordinator_prepares: deque[tuple[SessionId, int, CrossItem]] = deque()
+        self._participant_prepares: deque[tuple[ClusterId, PrepareRow]] = deque()
+        self._coordinator_decisions: deque[DecideRow] = deque()
+        self._participant_decisions: deque[tuple[ClusterId, DecisionRow]] = deque()
         self._finishes: deque[TxRow] = deque()
         self._control: dict[bytes, Entry] = {}
         """Control entries in arrival order. They are keyed by their encoding, so that duplicates collapse."""
         self._finished_below: dict[ClusterId, Slot] = {}
-        self._audit = 0
+        self._audit_cut = 0
 
     # --- adding --------------------------------------------------------------------
 
-    def _count(self, rows: int, now_us: int) -> None:
+    def _note_queued(self, rows: int, now_us: int) -> None:
         if not self.queued:
             self.oldest_us = now_us
         self.queued += rows
 
     def add_transactions(self, group: Group) -> None:
-        self._count(len(group.items), group.arrived_us)
+        self._note_queued(len(group.items), group.arrived_us)
         last = self._groups[-1] if self._groups else None
         if last is not None and last.session == group.session:
             last.items.extend(group.items)
@@ -125,20 +131,20 @@ class ProposalQueue:
             self._groups.append(group)
 
     def add_cross(self, session: SessionId, settled_below: int, item: CrossItem, now_us: int) -> None:
-        self._count(1, now_us)
-        self._cross.append((session, settled_below, item))
+        self._note_queued(1, now_us)
+        self._coordinator_prepares.append((session, settled_below, item))
 
     def add_part(self, coordinator: ClusterId, row: PrepareRow, now_us: int) -> None:
-        self._count(1, now_us)
-        self._parts.append((coordinator, row))
+        self._note_queued(1, now_us)
+        self._participant_prepares.append((coordinator, row))
 
     def add_decide(self, row: DecideRow, now_us: int) -> None:
-        self._count(1, now_us)
-        self._decides.append(row)
+        self._note_queued(1, now_us)
+        self._coordinator_decisions.append(row)
 
     def add_part_decide(self, coordinator: ClusterId, row: DecisionRow, now_us: int) -> None:
-        self._count(1, now_us)
-        self._part_decides.append((coordinator, row))
+        self._note_queued(1, now_us)
+        self._participant_decisions.append((coordinator, row))
 
     def add_finish(self, row: TxRow) -> None:
         """Queue a fully acknowledged transaction. It joins the next batch, but never triggers one."""
@@ -168,14 +174,14 @@ class ProposalQueue:
 
     def request_audit(self, number: int) -> None:
         """Log audit cut ``number`` before all queued entries."""
-        self._audit = max(self._audit, number)
+        self._audit_cut = max(self._audit_cut, number)
 
     # --- taking --------------------------------------------------------------------
 
     @property
     def pending(self) -> bool:
         """Whether an entry is queued that needs a slot. Finished transactions alone do not."""
-        return bool(self.queued or self._control or self._audit)
+        return bool(self.queued or self._control or self._audit_cut)
 
     @property
     def finishes(self) -> int:
@@ -193,13 +199,13 @@ class ProposalQueue:
         """Remove and return the entries of the next slot, within the limits of a batch."""
         room = Room(self._limits)
         entries: list[Entry] = []
-        if self._audit:
-            entries.append(Audit(self._audit))
-            self._audit = 0
+        if self._audit_cut:
+            entries.append(Audit(self._audit_cut))
+            self._audit_cut = 0
         self._take_decisions(room, entries)
         reserved = (
             room.set_aside(self._largest_after_transactions(), self._limits)
-            if self._cross or self._parts or self._control
+            if self._coordinator_prepares or self._participant_prepares or self._control
             else None
         )
         groups = self._take_groups(room, entries)
@@ -209,14 +215,14 @@ class ProposalQueue:
         self._take_prepares(room, entries)
         batched_keys = []
         for key, entry in self._control.items():
-            if not room.take(_integers(entry)):
+            if not room.take(_control_integers(entry)):
                 break
             batched_keys.append(key)
             entries.append(entry)
         for key in batched_keys:
             del self._control[key]
         finishes: list[TxRow] = []
-        while self._finishes and room.take(3):
+        while self._finishes and room.take(FINISH_ROW_INTEGERS):
             finishes.append(self._finishes.popleft())
         if finishes:
             entries.append(Finish(finishes))
@@ -225,23 +231,28 @@ class ProposalQueue:
 
     def _largest_after_transactions(self) -> int:
         """Size in integers of the largest entry that is next in line after the transactions."""
-        sizes = [_integers(next(iter(self._control.values())))] if self._control else []
-        if self._cross:
-            sizes.append(_cross_integers(self._cross[0][2]))
-        if self._parts:
-            sizes.append(_part_integers(self._parts[0][1]))
+        sizes = [_control_integers(next(iter(self._control.values())))] if self._control else []
+        if self._coordinator_prepares:
+            _, _, item = self._coordinator_prepares[0]
+            sizes.append(_cross_integers(item))
+        if self._participant_prepares:
+            _, row = self._participant_prepares[0]
+            sizes.append(_part_integers(row))
         return max(sizes)
 
     def _take_decisions(self, room: Room, entries: list[Entry]) -> None:
         decides: list[DecideRow] = []
-        while self._decides and room.take(4 + len(self._decides[0].legs) + len(self._decides[0].parts)):
-            decides.append(self._decides.popleft())
+        while self._coordinator_decisions:
+            first = self._coordinator_decisions[0]
+            if not room.take(DECIDE_ROW_INTEGERS + len(first.legs) + len(first.parts)):
+                break
+            decides.append(self._coordinator_decisions.popleft())
         if decides:
             self.queued -= len(decides)
             entries.append(Decide(decides))
         rows: dict[ClusterId, list[DecisionRow]] = {}
-        while self._part_decides and room.take(5):
-            coordinator, row = self._part_decides.popleft()
+        while self._participant_decisions and room.take(PART_DECIDE_ROW_INTEGERS):
+            coordinator, row = self._participant_decisions.popleft()
             rows.setdefault(coordinator, []).append(row)
             self.queued -= 1
         for coordinator, decisions in rows.items():
@@ -268,39 +279,51 @@ class ProposalQueue:
         return groups
 
     def _take_prepares(self, room: Room, entries: list[Entry]) -> None:
-        cross: dict[SessionId, tuple[int, list[CrossItem]]] = {}
-        while self._cross and room.take(_cross_integers(self._cross[0][2])):
-            session, settled_below, item = self._cross.popleft()
-            below, items = cross.get(session, (0, []))
+        by_session: dict[SessionId, tuple[int, list[CrossItem]]] = {}
+        while self._coordinator_prepares:
+            session, settled_below, item = self._coordinator_prepares[0]
+            if not room.take(_cross_integers(item)):
+                break
+            self._coordinator_prepares.popleft()
+            settled_so_far, items = by_session.get(session, (0, []))
             items.append(item)
-            cross[session] = (max(below, settled_below), items)
+            by_session[session] = (max(settled_so_far, settled_below), items)
             self.queued -= 1
-        for session, (settled_below, items) in cross.items():
+        for session, (settled_below, items) in by_session.items():
             entries.append(CrossPrepare(session, settled_below, items))
-        parts: dict[ClusterId, list[PrepareRow]] = {}
-        while self._parts and room.take(_part_integers(self._parts[0][1])):
-            coordinator, row = self._parts.popleft()
-            parts.setdefault(coordinator, []).append(row)
+        by_coordinator: dict[ClusterId, list[PrepareRow]] = {}
+        while self._participant_prepares:
+            coordinator, row = self._participant_prepares[0]
+            if not room.take(_part_integers(row)):
+                break
+            self._participant_prepares.popleft()
+            by_coordinator.setdefault(coordinator, []).append(row)
             self.queued -= 1
-        for coordinator, rows in parts.items():
+        for coordinator, rows in by_coordinator.items():
             entries.append(PartPrepare(coordinator, self._finished_below.get(coordinator, 0), rows))
 
     def clear(self) -> list[tuple[SessionId, list[int]]]:
         """Empty the queue. Returns the client transactions in it, by session."""
-        lost = [(group.session, [item.number for item in group.items]) for group in self._groups]
-        lost.extend((session, [item.number]) for session, _, item in self._cross)
-        for queue in (self._groups, self._cross, self._parts, self._decides, self._part_decides):
+        dropped = [(group.session, [item.number for item in group.items]) for group in self._groups]
+        dropped.extend((session, [item.number]) for session, _, item in self._coordinator_prepares)
+        for queue in (
+            self._groups,
+            self._coordinator_prepares,
+            self._participant_prepares,
+            self._coordinator_decisions,
+            self._participant_decisions,
+        ):
             queue.clear()
         self._finishes.clear()
         self._control.clear()
         self._finished_below.clear()
-        self._audit = 0
+        self._audit_cut = 0
         self.queued = 0
         self.oldest_us = 0
-        return lost
+        return dropped
 
 
-def _integers(entry: Entry) -> int:
+def _control_integers(entry: Entry) -> int:
     """Upper bound of a control entry's size, in integers."""
     if isinstance(entry, Resolve):
         return 3 + 3 * len(entry.numbers)

@@ -29,7 +29,7 @@ class Age(NamedTuple):
     tx: TxId
 
 
-_place = attrgetter("place")
+_sort_key = attrgetter("place")
 
 
 class Waiter:
@@ -114,12 +114,17 @@ class Waiting:
             return False
         self.waiters[waiter.tx] = waiter
         for account in waiter.accounts:
-            insort(self._queues.setdefault(account, []), waiter, key=_place)
+            insort(self._queues.setdefault(account, []), waiter, key=_sort_key)
         return True
 
     def ahead(self, accounts: Iterable[AccountId]) -> list[Age]:
         """Ages of transactions across clusters that wait for ``accounts``."""
-        return [w.age for a in accounts for w in self._queues.get(a, ()) if w.age is not None]
+        return [
+            waiter.age
+            for account in accounts
+            for waiter in self._queues.get(account, ())
+            if waiter.age is not None
+        ]
 
     def next_runnable(self, accounts: Iterable[AccountId]) -> Waiter | None:
         """Remove and return a waiter that can continue now that ``accounts`` may have become free.
@@ -132,9 +137,10 @@ class Waiting:
             if queue is None:
                 continue
             waiter = queue[0]
-            if not any(
+            is_blocked = any(
                 a in locks or a in self.claims or self._queues[a][0] is not waiter for a in waiter.accounts
-            ):
+            )
+            if not is_blocked:
                 self.leave(waiter)
                 return waiter
         return None
@@ -144,7 +150,7 @@ class Waiting:
         timed_out: list[Waiter] = []
         for waiter in self.waiters.values():
             if waiter.deadline_us > now_us:
-                break
+                break  # waiters are stored in arrival order, which is also the order of their deadlines
             timed_out.append(waiter)
         for waiter in timed_out:
             self.leave(waiter)

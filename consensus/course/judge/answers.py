@@ -25,7 +25,8 @@ from consensus.course.judge.protocol import (
 )
 
 FUNDS: Final = "funds"
-VALUES_SHOWN: Final = 6
+"""The reason that a bank gives when it aborts a transfer for insufficient funds."""
+VALUES_SHOWN_MAX: Final = 6
 
 
 class Wrong(NamedTuple):
@@ -51,20 +52,23 @@ def outcome_of(reply: Reply) -> str:
 def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
     """Judge the answer to a transfer, and update ``expected`` with what it reveals about the state."""
     outcome = outcome_of(reply)
+    accounts = (transfer.sender, transfer.receiver)
     if not expected.moves(transfer):
         # A bank may refuse a transfer to the same account or of amount 0, or commit it without an effect.
-        empty = transfer.sender == transfer.receiver or transfer.amount == 0
-        if outcome == COMMITTED and not (empty and all(map(expected.members, transfer[:2]))):
+        is_noop = transfer.sender == transfer.receiver or transfer.amount == 0
+        accounts_exist = all(expected.members(account) for account in accounts)
+        if outcome == COMMITTED and not (is_noop and accounts_exist):
             return Wrong("not committed: an account does not exist, or the amount is below 0")
         return None
-    no_majority, states = expected.without_majority(transfer[:2]), expected.states
-    can_decide = expected.can_decide(transfer[:2])
+    no_majority_text = expected.without_majority(accounts)
+    states = expected.states
+    can_decide = expected.can_decide(accounts)
     expected.sent(transfer, outcome)
     if outcome == COMMITTED:
-        if no_majority:
+        if no_majority_text:
             states.unknown(transfer)
-            return Wrong(f"not committed: {no_majority}")
-        possible = f"aborted: {_holds(expected, transfer.sender)}"
+            return Wrong(f"not committed: {no_majority_text}")
+        possible = f"aborted: {_balance_text(expected, transfer.sender)}"
         return None if states.committed(transfer) else Wrong(possible)
     if outcome == UNKNOWN:
         states.unknown(transfer)
@@ -75,7 +79,8 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
 
 def _judge_uncommitted(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
     """Judge a transfer that did not commit, although all its clusters were able to decide."""
-    possible = f"committed: {_holds(expected, transfer.sender)}, and every cluster it needs has a majority"
+    sender_balance = _balance_text(expected, transfer.sender)
+    possible = f"committed: {sender_balance}, and every cluster it needs has a majority"
     if isinstance(reply.value, Transferred) and reply.value.result == ABORTED:
         if reply.value.reason == FUNDS:
             return None if expected.states.too_little(transfer) else Wrong(possible)
@@ -103,7 +108,7 @@ def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | N
     """Judge the answer to PrintBalance, which lists the account's balance on each node of its cluster."""
     members = expected.members(account)
     printed = reply.value.nodes if isinstance(reply.value, Printed) else {}
-    if all(_fits(expected, node, account, printed.get(node)) for node in members):
+    if all(_is_allowed(expected, node, account, printed.get(node)) for node in members):
         return None
     allowed = (f"n{node} : {values_text(expected.held(node, account))}" for node in members)
     return Wrong(", ".join(allowed), again=True)
@@ -120,18 +125,18 @@ def judge_database(expected: Expectations, accounts: Iterable[int], reply: Reply
     for account in accounts:
         for node in expected.members(account):
             value = reply.value.nodes.get(node, {}).get(account, expected.topology.initial_balance)
-            if not _fits(expected, node, account, value):
+            if not _is_allowed(expected, node, account, value):
                 allowed = values_text(expected.held(node, account))
                 return Wrong(f"{allowed} for account {account} on n{node}", again=True, came=str(value))
     return None
 
 
-def _fits(expected: Expectations, node: int, account: int, value: int | None) -> bool:
+def _is_allowed(expected: Expectations, node: int, account: int, value: int | None) -> bool:
     allowed = expected.held(node, account)
     return value is not None and (allowed is None or value in allowed)
 
 
-def _holds(expected: Expectations, account: int) -> str:
+def _balance_text(expected: Expectations, account: int) -> str:
     return f"account {account} holds {values_text(expected.states.balances(account))}"
 
 
@@ -140,5 +145,5 @@ def values_text(values: set[int] | None) -> str:
     if values is None:
         return "any balance"
     ordered = sorted(values)
-    more = " or another" if len(ordered) > VALUES_SHOWN else ""
-    return " or ".join(map(str, ordered[:VALUES_SHOWN])) + more
+    more = " or another" if len(ordered) > VALUES_SHOWN_MAX else ""
+    return " or ".join(map(str, ordered[:VALUES_SHOWN_MAX])) + more

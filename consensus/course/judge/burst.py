@@ -70,7 +70,7 @@ class BurstLog:
     """Collects the answers of a burst on accounts that begin with ``balance``."""
 
     def __init__(self, accounts: Sequence[int], balance: int) -> None:
-        self._genesis = {account: Seen(0, balance) for account in accounts}
+        self._initial_state = {account: Seen(0, balance) for account in accounts}
         self._answered: list[Answered] = []
 
     def add(self, command: Command, sent_ns: int, reply: Reply) -> None:
@@ -86,19 +86,23 @@ class BurstLog:
         A later answer cannot resolve an earlier contradiction, so binary search works.
         """
         ended = sorted(self._answered, key=lambda answer: answer.ended_ns)
-        if self._fits(ended):
+        if self._is_linearizable(ended):
             return None
-        low, high = 0, len(ended)  # the first `low` answers fit, the first `high` do not
+        low, high = 0, len(ended)  # the first `low` answers are linearizable, the first `high` are not
         while high - low > 1:
             middle = (low + high) // 2
-            low, high = (middle, high) if self._fits(ended[:middle]) else (low, middle)
+            if self._is_linearizable(ended[:middle]):
+                low = middle
+            else:
+                high = middle
         before, wrong = ended[:low], ended[low]
+        answered_at_us = now_us() - (time.monotonic_ns() - wrong.ended_ns) // 1_000  # on the wall clock
         return Lost(
             f"answer {high} of {len(ended)}",
             wrong.command.text,
             self._possible(before, wrong),
             str(wrong.reply),
-            now_us() - (time.monotonic_ns() - wrong.ended_ns) // 1_000,
+            answered_at_us,
         )
 
     def _possible(self, before: list[Answered], wrong: Answered) -> str:
@@ -106,37 +110,40 @@ class BurstLog:
         if wrong.command.kind == "transfer":
             return "aborted: the sender has too little in every order of the operations"
         account = wrong.command.accounts[0]
-        values = {self._genesis[account].balance}
+        balances = {self._initial_state[account].balance}
         for answer in self._answered:
-            if _may_run(answer) and account in answer.command.accounts:
-                change = answer.command.amount * (1 if account == answer.command.accounts[1] else -1)
-                values |= {value + change for value in values}
-        replies = (msgspec.structs.replace(wrong, reply=Reply(Held(value))) for value in sorted(values))
-        correct = [str(answer.reply) for answer in replies if self._fits([*before, answer])]
+            if _may_take_effect(answer) and account in answer.command.accounts:
+                _, receiver = answer.command.accounts
+                change = answer.command.amount if account == receiver else -answer.command.amount
+                balances |= {balance + change for balance in balances}
+        candidates = (
+            msgspec.structs.replace(wrong, reply=Reply(Held(balance))) for balance in sorted(balances)
+        )
+        correct = [str(answer.reply) for answer in candidates if self._is_linearizable([*before, answer])]
         return f"{' or '.join(correct)}, whatever the order of the concurrent operations"
 
-    def _fits(self, ended: list[Answered]) -> bool:
+    def _is_linearizable(self, ended: list[Answered]) -> bool:
         """Whether these answers are linearizable.
 
         Transfers that were still in flight may or may not have run.
         """
         until_ns = max((answer.ended_ns for answer in ended), default=0)
-        known = {id(answer) for answer in ended}
-        operations = [operation for answer in ended if (operation := _operation(answer)) is not None]
+        ended_ids = {id(answer) for answer in ended}
+        operations = [operation for answer in ended if (operation := _to_operation(answer)) is not None]
         operations += [
-            _transfer(answer)
+            _to_open_transfer(answer)
             for answer in self._answered
-            if id(answer) not in known and answer.sent_ns < until_ns and _may_run(answer)
+            if id(answer) not in ended_ids and answer.sent_ns < until_ns and _may_take_effect(answer)
         ]
-        return linearizable(History(self._genesis, operations))
+        return linearizable(History(self._initial_state, operations))
 
 
-def _may_run(answered: Answered) -> bool:
+def _may_take_effect(answered: Answered) -> bool:
     value = answered.reply.value
     return answered.is_open or (isinstance(value, Transferred) and value.result == COMMITTED)
 
 
-def _operation(answered: Answered) -> Operation | None:
+def _to_operation(answered: Answered) -> Operation | None:
     """Convert an answer to a history operation; None if it says nothing about the state."""
     if isinstance(answered.reply.value, Held):
         (account,) = answered.command.accounts
@@ -145,15 +152,17 @@ def _operation(answered: Answered) -> Operation | None:
         return Operation(
             invoke, "ok", answered.ended_ns, Event("", "ok", READ, "", answered.ended_ns, accounts=seen)
         )
-    if not _may_run(answered):
+    if not _may_take_effect(answered):
         return None
     if answered.is_open:
-        return _transfer(answered)
+        return _to_open_transfer(answered)
     answer = Event("", "ok", TRANSFER, "", answered.ended_ns)
-    return msgspec.structs.replace(_transfer(answered), outcome="ok", end_ns=answered.ended_ns, answer=answer)
+    return msgspec.structs.replace(
+        _to_open_transfer(answered), outcome="ok", end_ns=answered.ended_ns, answer=answer
+    )
 
 
-def _transfer(answered: Answered) -> Operation:
+def _to_open_transfer(answered: Answered) -> Operation:
     """Convert a transfer to a history operation whose outcome is unknown."""
     sender, receiver = answered.command.accounts
     legs = [(sender, -answered.command.amount), (receiver, answered.command.amount)]
