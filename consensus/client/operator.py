@@ -21,7 +21,8 @@ CALLS_MAX: Final = 1_000
 class Operator:
     """An operator connection to one node, opened by the first call.
 
-    Commands are listed in docs/protocol.md; a node answers them even while it simulates a failure.
+    docs/protocol/operator-commands.md lists the commands. A node answers them even while it simulates a
+    failure.
 
     Args:
         host, port: the node's address.

@@ -1,7 +1,7 @@
 """Numbers and sends the commands of one operator connection, and matches the node's replies to them.
 
 Either this process opened the connection (:mod:`consensus.client.operator`), or the node opened it to the
-site's ``/ws/worker/``. Commands are listed in docs/protocol.md.
+site's ``/ws/worker/``. Commands are listed in docs/protocol/operator-commands.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The commands that operators and the site send to a node: names, arguments and replies.
 
 A node executes them even while it simulates a failure. Every reply is a JSON-like document; a refusal is
-``{"error": sentence}`` with ``ok`` false. docs/protocol.md describes them under "Operator commands".
+``{"error": sentence}`` with ``ok`` false. docs/protocol/operator-commands.md describes them.
 
 Each ``_Args`` subclass below holds the arguments of a command. An audit *cut* is a numbered, consistent
 snapshot across all clusters. A *part* is one step of a redistribution plan: accounts that migrate together.

@@ -122,7 +122,7 @@ class OperatorActions:
             self._switch_incarnation(incarnation, learner=False)
 
     def status(self) -> dict[str, Any]:
-        """The reply to the ``status`` command; docs/protocol.md lists its fields."""
+        """The reply to the ``status`` command; docs/protocol/operator-commands.md lists its fields."""
         return {
             **inspect.status(self.replica),
             **({"note": NOT_FORMED} if self.waits_for_formation else {}),

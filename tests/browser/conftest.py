@@ -86,7 +86,7 @@ class Visitor:
         context = browser.new_context(base_url=self.origin, **options)  # type: ignore[arg-type]
         context.set_default_timeout(WAIT_MS)
         CONTROLS.watch(context)
-        # This tab stays open, so that the tabs of later tests find a running renderer process with warm caches.
+        # This tab stays open, so that later tabs find a running renderer process with warm caches.
         context.new_page().goto("/static/js/theme.js")
         return context
 

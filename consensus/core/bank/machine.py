@@ -1,7 +1,7 @@
 """The replicated state machine: applies chosen batches in slot order, with the same result on every replica.
 
 It uses no clock and no randomness, and never waits: an entry that cannot run now has no effect. The table in
-docs/protocol.md has the rules of every entry.
+docs/protocol/log-entries.md has the rules of every entry.
 
 A transaction's *legs* are a flat tuple (account, delta, account, delta, …). Its *payer* is the first debited
 account; the payer's cluster stores the outcome. If the account migrates, the outcome goes with it. An audit

@@ -20,7 +20,7 @@ OUTCOMES_MAX: Final = 500
 
 
 def status(replica: Replica) -> dict[str, Any]:
-    """The node's status. The section "Status" of docs/protocol.md describes the keys."""
+    """The node's status. The section "Status" of docs/protocol/operator-commands.md describes the keys."""
     acceptor = replica.acceptor
     log = acceptor.log
     leader = replica.leader

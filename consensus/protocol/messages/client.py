@@ -44,7 +44,7 @@ class Refusal(IntEnum):
 
 
 class Level(IntEnum):
-    """Consistency level of a read; docs/protocol.md defines each."""
+    """Consistency level of a read; docs/protocol/reads.md defines each."""
 
     LINEARIZABLE = 0
     LEASE = 1

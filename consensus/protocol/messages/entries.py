@@ -1,7 +1,7 @@
 """Log entries. They are numbered independently of messages.
 
 A slot's value is an encoded :class:`Batch`. A batch without entries is a no-op. The meaning of an entry
-number is fixed forever (docs/protocol.md, "Log entries"): a changed entry gets a new number.
+number is fixed forever (docs/protocol/log-entries.md): a changed entry gets a new number.
 
 The ``Move…`` entries migrate a numbered *batch* of accounts, which is unrelated to :class:`Batch`. The
 destination reserves and installs it, the source *flips* it to hand over ownership, and the destination

@@ -1,4 +1,4 @@
-"""Messages inside a cluster (numbers 1–39). Names follow Lamport's; see docs/protocol.md.
+"""Messages inside a cluster (numbers 1–39). Names follow Lamport's; see docs/protocol/paxos.md.
 
 A node's ``watermark`` is the slot up to which its log is complete and known to be chosen.
 """
