@@ -42,15 +42,18 @@ class ReadingClient(ClientCore):
         deadline_s: float | None = None,
     ) -> None:
         """Start a read; ``on_done`` is called once, on the event loop. See :meth:`read` for errors."""
-        self.require_running()
+        if not self._running:
+            self.require_running()
         clusters = self.directory.clusters_of_accounts(accounts)
         if len(clusters) > 1:
             raise CrossClusterError(clusters)
         now = self.now()
-        until = now + (self._deadline_s if deadline_s is None else deadline_s)
-        wait_ms = max(1, int((until - now) * WAIT_SHARE * 1e3))
-        item = ReadItem(self._reads.new_request(), accounts, level, bound_ms, versions, wait_ms)
-        self._reads.submit(PendingRead(item, clusters[0], on_done, now, until))
+        timeout_s = self._deadline_s if deadline_s is None else deadline_s
+        wait_ms = int(timeout_s * WAIT_SHARE * 1e3)
+        item = ReadItem(
+            self._reads.new_request(), accounts, level, bound_ms, versions, wait_ms if wait_ms > 0 else 1
+        )
+        self._reads.submit(PendingRead(item, clusters[0], on_done, now, now + timeout_s))
 
     async def read(
         self,

@@ -8,6 +8,7 @@ retried freely and their result is never ``unknown``.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable
 from typing import Final
 
@@ -18,7 +19,7 @@ from consensus.client.connection import NodeLink
 from consensus.client.results import NO_MAJORITY, ReadValues, refusal_name, status_name
 from consensus.protocol import codec
 from consensus.protocol.messages.client import Level, Read, ReadItem, ReadRefused, ReadReplies, Refusal
-from consensus.protocol.types import ClusterId, NodeId
+from consensus.protocol.types import ClusterId
 
 READS_MAX: Final = 1_000
 """Maximum number of reads in one message."""
@@ -100,25 +101,29 @@ class Reads:
 
     def _send(self, reads: list[PendingRead]) -> None:
         resend_s = self._host.now() + RESEND_S
-        links: dict[NodeId, NodeLink] = {}
-        batches: dict[NodeId, list[ReadItem]] = {}
+        leader_links: dict[ClusterId, NodeLink | None] = {}
+        batches: defaultdict[NodeLink, list[ReadItem]] = defaultdict(list)
         for read in reads:
             read.resend_s = resend_s
-            link = self._link_for(read)
+            link = None
+            if read.item.level not in FOLLOWER_LEVELS:  # fast path: look up each leader's link only once
+                if read.cluster not in leader_links:
+                    leader_links[read.cluster] = self._channels[read.cluster].leader_link
+                link = leader_links[read.cluster]
+            link = link or self._link_for(read)
+            read.attempts += 1
             if link is not None:
-                links[link.node.id] = link
-                batches.setdefault(link.node.id, []).append(read.item)
-        for node, batch in batches.items():
+                batches[link].append(read.item)
+        for link, batch in batches.items():
             for first in range(0, len(batch), READS_MAX):
-                links[node].send(codec.encode(Read(batch[first : first + READS_MAX])))
+                link.send(codec.encode(Read(batch[first : first + READS_MAX])))
 
     def _link_for(self, read: PendingRead) -> NodeLink | None:
         """The connection for the next attempt. If followers may answer, retries rotate over the nodes."""
         channel = self._channels[read.cluster]
         rotation = read.item.request + read.attempts
-        read.attempts += 1
         if read.item.level in FOLLOWER_LEVELS and not read.to_leader:
-            return channel.follower_link(rotation) if read.attempts == 1 else channel.some_link(rotation)
+            return channel.some_link(rotation) if read.attempts else channel.follower_link(rotation)
         read.to_leader = False
         return channel.leader_link or channel.some_link(rotation)
 
@@ -136,7 +141,11 @@ class Reads:
             if read is None:
                 continue
             flat = result.values  # version and balance of each account, in the order of the request
-            values = {account: (flat[2 * i], flat[2 * i + 1]) for i, account in enumerate(read.item.accounts)}
+            accounts = read.item.accounts
+            if len(accounts) == 1:
+                values = {accounts[0]: (flat[0], flat[1])}
+            else:
+                values = {account: (flat[2 * i], flat[2 * i + 1]) for i, account in enumerate(accounts)}
             latency_ms = (now - read.started_s) * 1e3
             read.on_done(ReadValues("ok", None, read.cluster, result.slot, values, message.epoch, latency_ms))
 

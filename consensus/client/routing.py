@@ -58,6 +58,9 @@ class Directory(ShardMap):
 
     def clusters_of_accounts(self, accounts: Sequence[AccountId]) -> tuple[ClusterId, ...]:
         """The clusters that own any of ``accounts``, in the order of ``accounts``."""
+        if len(accounts) == 1:
+            owner = self.owner(accounts[0])
+            return self._fallback if owner is None else self._cluster_tuples[owner]
         clusters = dict.fromkeys(
             cluster for account in accounts if (cluster := self.owner(account)) is not None
         )

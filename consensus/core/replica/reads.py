@@ -46,6 +46,8 @@ from consensus.protocol.types import AccountId, NodeId, Slot
 READS_WAITING_MAX = 20_000
 WAIT_MS_MAX: Final = 60_000
 """Upper bound of a read's ``wait_ms``."""
+_LINEARIZABLE: Final = int(Level.LINEARIZABLE)
+"""For the fast paths, because looking up an enum member costs as much as a call."""
 
 
 class WaitingReads(NamedTuple):
@@ -102,7 +104,14 @@ class Reads:
         waiting: list[tuple[ReadItem, int]] = []
         refused: dict[int, list[int]] = {}
         refused_accounts: list[AccountId] = []
+        owned = state.accounts
+        leader_room = READS_WAITING_MAX - self._waiting_count if leads else 0
         for item in message.items:
+            accounts = item.accounts
+            is_simple = item.level == _LINEARIZABLE and len(accounts) == 1 and accounts[0] in owned
+            if is_simple and len(waiting) < leader_room:  # fast path for the usual read at the leader
+                waiting.append((item, self._deadline_us(item)))
+                continue
             reason = self._refusal(state, item)
             if reason:
                 refused.setdefault(reason, []).append(item.request)
@@ -198,6 +207,8 @@ class Reads:
         return bool(self._awaiting_round or self._held or self.queries.count)
 
     def _deadline_us(self, item: ReadItem) -> int:
+        if 0 < item.wait_ms <= WAIT_MS_MAX:
+            return self.ctx.now_us + item.wait_ms * 1000
         wait_ms = item.wait_ms if item.wait_ms > 0 else self.ctx.topology.timings.twopc_ms
         return self.ctx.now_us + int(min(wait_ms, WAIT_MS_MAX) * 1000)
 
@@ -236,6 +247,12 @@ class Reads:
         until_us: int,
         answers: dict[int, list[ReadResult]],
     ) -> None:
+        if item.level == _LINEARIZABLE and len(item.accounts) == 1:
+            account = state.accounts.get(item.accounts[0])
+            if account is not None and account.id not in state.cross.locks:  # fast path for the usual read
+                result = ReadResult(item.request, state.slot, (account.version, account.balance))
+                answers.setdefault(connection, []).append(result)
+                return
         reason = self._refusal(state, item)
         if reason:
             self._refuse(connection, [item.request], reason, self.ctx.me, item.accounts)
