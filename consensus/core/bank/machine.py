@@ -131,7 +131,7 @@ class Machine:
             number = item.number
             outcome = outcomes.get(number)
             if outcome is None:
-                if prepared and TxId(entry.session, number) in prepared:
+                if prepared and (entry.session, number) in prepared:  # a tuple is cheaper than a TxId
                     # The client used the number twice. The decision of the first transaction is its outcome.
                     refused.append((number, Refusal.IN_DOUBT))
                     index += 1
@@ -140,12 +140,16 @@ class Machine:
                     refused.append((number, Refusal.SESSION_EXPIRED))
                     index += 1
                     continue
-                run_result = self._run(item, slot, index, ballot)
-                if isinstance(run_result, Refusal):
-                    refused.append((number, run_result))
-                    index += 1
-                    continue
-                outcomes[number] = outcome = run_result
+                if len(item.legs) == 4 and not item.conditions:  # two legs: a simple transfer
+                    outcome = self._pay(item.legs, slot, index, ballot)
+                if outcome is None:
+                    run_result = self._run(item, slot, index, ballot)
+                    if isinstance(run_result, Refusal):
+                        refused.append((number, run_result))
+                        index += 1
+                        continue
+                    outcome = run_result
+                outcomes[number] = outcome
             numbers.append(number)
             outcomes_to_send.append(outcome)
             index += 1
@@ -163,10 +167,6 @@ class Machine:
     def _run(self, item: Item, slot: Slot, index: int, ballot: Ballot) -> Outcome | Refusal:
         """Execute one transaction, all legs or none."""
         legs = item.legs
-        if len(legs) == 4 and not item.conditions:  # two legs: a simple transfer
-            fast_outcome = self._pay(legs, slot, index, ballot)
-            if fast_outcome is not None:
-                return fast_outcome
         if not well_formed(legs, item.conditions):
             return Outcome(Status.INVALID, slot, index, ballot, ())
         payer = first_debited(legs)

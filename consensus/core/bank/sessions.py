@@ -50,7 +50,8 @@ class Session:
 
     def accepts(self, number: int) -> bool:
         """Whether a transaction with this number may run."""
-        return self.opened and self.in_window(number)
+        # This repeats `in_window`, to save a call per transaction on every replica.
+        return self.opened and 0 <= number - self.settled_below < OPEN_NUMBERS_MAX
 
     def in_window(self, number: int) -> bool:
         """Whether ``number`` may have an outcome: it is not settled, and not too far ahead."""

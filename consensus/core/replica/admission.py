@@ -68,6 +68,14 @@ class ItemWait:
         self.arrived_us = arrived_us
 
 
+def _is_local(owned: Mapping[AccountId, object], item: Item) -> bool:
+    """Whether a transaction has a valid size and some effect, and uses only accounts in ``owned``."""
+    legs = item.legs
+    if len(legs) == 4 and legs[1] and not item.conditions:  # two legs: a simple transfer
+        return legs[0] in owned and legs[2] in owned
+    return fits(item) and not moves_nothing(legs, item.conditions) and owned.keys() >= set(legs[::2])
+
+
 class Admission:
     """The leader's open requests. They are cleared when it steps down."""
 
@@ -122,13 +130,7 @@ class Admission:
             ):
                 # An earlier leader prepared it. The client is answered when it is decided; propose nothing.
                 open_numbers.add(number)
-            elif (
-                no_locks
-                and fits(item)
-                and not moves_nothing(item.legs, item.conditions)
-                and accounts.keys() >= set(item.legs[::2])
-            ):
-                # Fast path: no lock to wait for, a valid size, some effect, and only local accounts.
+            elif no_locks and _is_local(accounts, item):  # fast path: there is nothing to wait for
                 open_numbers.add(number)
                 runnable.append(item)
             else:

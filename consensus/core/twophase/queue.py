@@ -83,6 +83,19 @@ class Room:
         self.bytes -= size
         return True
 
+    def take_transactions(self, items: list[Item]) -> int:
+        """Use up room for as many of the first ``items`` as fit, and return their number."""
+        count, free_bytes = 0, self.bytes
+        for item in items[: max(0, self.rows)]:
+            size = ROW_BYTES + INTEGER_BYTES * (1 + len(item.legs) + len(item.conditions))
+            if free_bytes < size:
+                break
+            free_bytes -= size
+            count += 1
+        self.rows -= count
+        self.bytes = free_bytes
+        return count
+
     def set_aside(self, integers: int, limits: Limits) -> Room:
         """Reserve a share of the batch that fits a row with ``integers`` integers, and return it."""
         reserved = Room(limits)
@@ -263,9 +276,7 @@ class ProposalQueue:
         while self._groups:
             group = self._groups[0]
             items = group.items
-            count = 0
-            while count < len(items) and room.take(1 + len(items[count].legs) + len(items[count].conditions)):
-                count += 1
+            count = room.take_transactions(items)
             if not count:
                 break
             if count == len(items):
