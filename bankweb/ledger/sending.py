@@ -224,7 +224,7 @@ async def _claim(reservation: Reservation, actor: str, key: str, digest: str) ->
     if claimed is None:
         attempt = Claiming(actor, key, digest, spans_of(reservation.tx_ids))
         try:
-            claimed = await writer().write(records.claim, attempt)
+            claimed = await _write_claim(attempt)
         except StoreError as error:
             # The claim may have been stored despite the error. Queue its deletion, and keep the ids reserved
             # until that is done.
@@ -235,11 +235,32 @@ async def _claim(reservation: Reservation, actor: str, key: str, digest: str) ->
         reservation.drop()
         if claimed.body_hash != digest:
             raise _key_reused()
-        # A pending ``Claiming`` means that the earlier claim is about to be deleted.
-        if isinstance(unstored().under_key(actor, key), Claiming):
+        if _is_being_released(actor, key):
             detail = "the first request with this Idempotency-Key did nothing; send it again in a second"
             raise Problem("unavailable", detail)
     return claimed
+
+
+async def _write_claim(attempt: Claiming) -> Claimed:
+    """Store a claim, and return the claim that holds the key.
+
+    Raises:
+        StoreError: the write was not confirmed.
+    """
+    was_being_released = _is_being_released(attempt.actor, attempt.key)
+    if was_being_released:
+        unstored().retry()  # queues the release now
+    claimed = await writer().write(records.claim, attempt)
+    if was_being_released and not claimed.is_new and not _is_being_released(attempt.actor, attempt.key):
+        # A commit groups its writes by handler, so the release may have run after the claim and deleted the
+        # row that was found. The release is stored by now, so a second attempt finds what really remains.
+        claimed = await writer().write(records.claim, attempt)
+    return claimed
+
+
+def _is_being_released(actor: str, key: str) -> bool:
+    """Whether the deletion of the key's claim still waits to be stored."""
+    return isinstance(unstored().under_key(actor, key), Claiming)
 
 
 def _claimed_in_memory(actor: str, key: str) -> Claimed | None:
@@ -250,10 +271,6 @@ def _claimed_in_memory(actor: str, key: str) -> Claimed | None:
             return structs.replace(claimed, is_new=False, answer=answer, position=ended.position)
         case BatchEnded(claim=Claimed() as claimed) as batch:
             return structs.replace(claimed, is_new=False, answer=batch.body)
-        case Claiming():
-            # The key is waiting to be released. Queue that write now: writes keep their order, so the release
-            # precedes the new claim.
-            unstored().retry()
     return None
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import sqlite3
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -256,3 +257,32 @@ async def test_nothing_new_is_sent_when_too_much_waits(
     assert {answer.status for answer in answers} == {200, 503}
     assert (answers[0].status, answers[-1].json["code"]) == (200, "overloaded")
     assert 10 - bank.balances[1] == [answer.status for answer in answers].count(200)
+
+
+async def test_a_key_is_claimed_anew_when_its_release_shares_the_commit(
+    site: Site, bank: FakeBank, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Another request's claim leads the commit, so all claims of that commit run before the release."""
+    from bankweb import store
+    from bankweb.ledger import records
+    from bankweb.ledger.unstored import unstored
+
+    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 60.0)
+    database.fail("locked", 1, after=True)
+    assert (await site.post(URL, TRANSFER, headers=KEYED)).status == 503
+    await until(lambda: unstored()._to_retry, "the release has failed")
+    database.heal()
+
+    writer, may_go_on = store.writer(), threading.Event()
+    busy = writer.put(lambda _: [may_go_on.wait(10)], None)
+    await until(lambda: not writer._waiting, "the writer is busy")
+    other = writer.put(records.claim, records.Claiming("other", "other", "", []))
+    again = asyncio.ensure_future(site.post(URL, TRANSFER, headers=KEYED))
+    await until(lambda: len(writer._waiting) == 3, "the release and both claims wait")
+    may_go_on.set()
+    await asyncio.gather(busy, other)
+
+    answer = await again
+    assert (answer.status, answer.json.get("outcome")) == (200, "committed")
+    assert (await site.post(URL, TRANSFER, headers=KEYED)).body == answer.body
+    assert len(bank.submitted) == 1
