@@ -18,7 +18,7 @@ from urllib.request import urlopen
 import pytest
 
 from consensus.benchmark.engines import postgres
-from consensus.benchmark.engines.missing import MissingError
+from consensus.benchmark.engines.missing import MissingError, binaries
 from consensus.benchmark.options import BenchOptions
 from consensus.cli import against_floor, bench_engines
 from consensus.cli.bench_command import add_arguments, bench_options, floor_loads
@@ -218,3 +218,11 @@ async def test_what_a_served_bank_said_when_it_did_not_start() -> None:
     with taken, pytest.raises(StartError, match=f"port {topology.nodes[NodeId(1)].port}"):
         async with served_bank(topology):
             raise AssertionError("it runs")
+
+
+def test_the_newest_postgresql_is_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
+    found = [Path(f"/usr/lib/postgresql/{version}/bin/initdb") for version in ("9.6", "16", "10", "old")]
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "glob", lambda *_: found)
+        folder = binaries()
+    assert folder == Path("/usr/lib/postgresql/16/bin")

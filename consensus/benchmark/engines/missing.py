@@ -23,12 +23,17 @@ def binaries() -> Path:
     Raises:
         MissingError: PostgreSQL is not installed.
     """
-    # Debian has one folder for each version. The candidates are sorted by the name of that folder.
-    candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: path.parts[-3])
+    # Debian has one folder for each version.
+    candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=_version)
     initdb = str(candidates[-1]) if candidates else shutil.which("initdb")
     if initdb is None:
         raise MissingError("PostgreSQL is not installed here; on Debian: apt-get install postgresql")
     return Path(initdb).parent
+
+
+def _version(initdb: Path) -> list[int]:
+    """The numbers in the name of the version's folder, such as ``[9, 6]``."""
+    return [int(part) for part in initdb.parts[-3].split(".") if part.isdecimal()]
 
 
 def binary() -> str:
