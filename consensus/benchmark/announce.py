@@ -30,9 +30,10 @@ def announced(load: BenchOptions) -> str:
 
 def _pace(load: BenchOptions) -> str:
     clients = "1 client" if load.clients == 1 else f"{load.clients:,} clients"
+    begin, send = ("begins", "sends") if load.clients == 1 else ("begin", "send")
     if load.rate:
-        return f"{clients} begin {number(load.rate)} operations each second"
-    return f"{clients} send one operation after the other, each as soon as the last is answered"
+        return f"{clients} {begin} {number(load.rate)} operations each second"
+    return f"{clients} {send} one operation after the other, each as soon as the last is answered"
 
 
 def _duration(load: BenchOptions) -> str:

@@ -205,3 +205,13 @@ def test_how_busy_machine_and_generators_were() -> None:
     window = Window(10.0, 20.0, 4.0, 0.1, machine_s=9.5 * cores)
     assert machine_busy([window]) == 0.95
     assert generators([window])["bottleneck"] is False
+
+
+def test_the_announced_verb_agrees_with_the_number_of_clients() -> None:
+    from consensus.benchmark.announce import announced
+    from consensus.benchmark.options import BenchOptions
+
+    assert announced(BenchOptions(clients=1)).startswith("1 client sends one")
+    assert announced(BenchOptions(clients=1, rate=5)).startswith("1 client begins 5")
+    assert announced(BenchOptions(clients=2)).startswith("2 clients send one")
+    assert announced(BenchOptions(clients=2, rate=5)).startswith("2 clients begin 5")
