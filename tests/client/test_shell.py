@@ -407,3 +407,17 @@ def test_private_bank_from_a_pipe() -> None:
     assert "NEW-VIEW c1 ballot (2," in said
     assert "n2 at slot" in said
     assert "2: 10 (version 0" in said
+
+
+@pytest.mark.parametrize(("reason", "position"), [("version_unknown", "5=0"), ("no_majority", "5=4")])
+async def test_site_forgets_only_a_version_that_the_bank_lacks(
+    site: FakeSite, reason: str, position: str
+) -> None:
+    backend, path = SiteBackend(site.url, ""), "/api/accounts/5/?consistency=ryw"
+    site.answers[path] = (200, {"balance": 9, "version": 4, "position": {"slot": 7}, "latency_ms": 1.0})
+    await backend.balance(5, Level.RYW)
+    site.answers[path] = (409, {"detail": "not read", "reason": reason})
+    for _ in range(2):
+        with pytest.raises(BackendError, match="not read"):
+            await backend.balance(5, Level.RYW)
+    assert site.asked[-1][3]["Session-Position"] == position

@@ -27,6 +27,7 @@ from consensus.cli.shell.backend import (
 from consensus.cli.shell.local import log_entry
 from consensus.client.errors import UnreachableError
 from consensus.client.rest import RestApi
+from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
@@ -40,6 +41,14 @@ TIMEOUT_S: Final = 120.0
 PAGE_SIZE: Final = 1_000
 POLL_S: Final = 0.2
 """Polling interval while the site runs a test set."""
+
+
+class _ProblemError(BackendError):
+    """The site answered with an error. ``reason`` is the bank's reason for a refusal, if there is one."""
+
+    def __init__(self, message: str, reason: str | None) -> None:
+        super().__init__(message)
+        self.reason = reason
 
 
 class SiteBackend:
@@ -85,7 +94,13 @@ class SiteBackend:
         query += f"&max_age_ms={bound_ms}" if level == Level.BOUNDED else ""
         (version,) = self._seen_versions.versions([account])
         headers = {"Session-Position": f"{account}={version}"} if level == Level.RYW else None
-        body = await self._request("GET", f"accounts/{account}/{query}", None, headers)
+        try:
+            body = await self._request("GET", f"accounts/{account}/{query}", None, headers)
+        except _ProblemError as error:
+            if error.reason == VERSION_UNKNOWN:
+                # Otherwise, every later read-your-writes read would fail too.
+                self._seen_versions.forget([account])
+            raise
         self._seen_versions.note_versions([(account, body["version"])])
         return Balance(
             account, body["balance"], body["version"], body["position"]["slot"], body["latency_ms"]
@@ -250,7 +265,7 @@ class SiteBackend:
         if answer.status >= 400:
             detail = answer.body.get("detail") or answer.body.get("title") or "no reason given"
             hint = "; give --token or set PAXOS_BANK_TOKEN" if answer.status == 401 else ""
-            raise BackendError(f"{detail}{hint}")
+            raise _ProblemError(f"{detail}{hint}", answer.body.get("reason"))
         return answer.body
 
 
