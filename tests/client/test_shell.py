@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from prompt_toolkit.completion import CompleteEvent
@@ -24,12 +25,13 @@ from consensus.cli.shell.backend import (
     Transfer,
 )
 from consensus.cli.shell.commands import COMMANDS, Shell
-from consensus.cli.shell.local import log_entry
+from consensus.cli.shell.local import LocalBackend, log_entry
 from consensus.cli.shell.prompt import ShellCompleter, piped, toolbar
 from consensus.cli.shell.rest import SiteBackend
 from consensus.course.testset.parser import parse
 from consensus.course.testset.report import CommandResult, SetReport
 from consensus.protocol.messages.client import Level
+from consensus.protocol.topology_file import generate
 from consensus.redistribution.reshard import Reshard
 from tests.client.fake_site import FakeSite
 
@@ -421,3 +423,17 @@ async def test_site_forgets_only_a_version_that_the_bank_lacks(
         with pytest.raises(BackendError, match="not read"):
             await backend.balance(5, Level.RYW)
     assert site.asked[-1][3]["Session-Position"] == position
+
+
+async def test_site_shows_the_newest_slots_of_a_long_log(site: FakeSite) -> None:
+    site.answers["/api/nodes/1/"] = (200, {"slots": {"applied": 3_000}})
+    site.answers["/api/nodes/1/log/?after=2500&limit=500"] = (200, {"results": [], "next": None})
+    assert await SiteBackend(site.url, "").log(1, 2_000) == []
+
+
+async def test_a_private_bank_shows_the_newest_slots_of_a_long_log() -> None:
+    admin = AsyncMock()
+    admin.call.side_effect = [{"applied": 3_000}, {"entries": []}]
+    topology = generate(clusters=1, nodes=3, accounts=10)
+    await LocalBackend(topology, AsyncMock(), admin, "", 1.0).log(1, 2_000)
+    admin.call.assert_awaited_with(1, "log", after=2_500, limit=500)

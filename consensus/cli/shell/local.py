@@ -38,6 +38,7 @@ from consensus.redistribution.reshard import Reshard, reshard
 CHANGED_ACCOUNTS_MAX: Final = 1_000
 """The maximum number of changed accounts that ``printdb`` shows per node."""
 LOG_ENTRIES_MAX: Final = 500
+"""The maximum number of slots that a node returns at once, also through a site."""
 CATCH_UP_TIMEOUT_S: Final = 1.0
 """How long to wait for the replicas to catch up before their balances are shown."""
 
@@ -177,10 +178,11 @@ class LocalBackend:
         return clusters
 
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
+        limit = min(limit, LOG_ENTRIES_MAX)
         with _backend_errors():
             status = await self._admin.call(self._existing_node(node), "status")
             after = max(0, status["applied"] - limit)
-            body = await self._admin.call(node, "log", after=after, limit=min(limit, LOG_ENTRIES_MAX))
+            body = await self._admin.call(node, "log", after=after, limit=limit)
         return [log_entry(entry) for entry in body["entries"]]
 
     async def performance(self) -> list[dict[str, Any]]:

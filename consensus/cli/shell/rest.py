@@ -24,7 +24,7 @@ from consensus.cli.shell.backend import (
     Summary,
     Transfer,
 )
-from consensus.cli.shell.local import log_entry
+from consensus.cli.shell.local import LOG_ENTRIES_MAX, log_entry
 from consensus.client.errors import UnreachableError
 from consensus.client.rest import RestApi
 from consensus.client.results import VERSION_UNKNOWN
@@ -135,9 +135,10 @@ class SiteBackend:
         return [ClusterViews(row["cluster"], row["leader"] or 0, row["views"], row["nodes"]) for row in rows]
 
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
+        limit = min(limit, LOG_ENTRIES_MAX)
         status = await self._request("GET", f"nodes/{node}/")
         after = max(0, int(status["slots"]["applied"] or 0) - limit)
-        body = await self._request("GET", f"nodes/{node}/log/?after={after}&limit={min(limit, PAGE_SIZE)}")
+        body = await self._request("GET", f"nodes/{node}/log/?after={after}&limit={limit}")
         return [log_entry(entry) for entry in body["results"]]
 
     async def performance(self) -> list[dict[str, Any]]:
