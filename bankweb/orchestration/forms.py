@@ -36,7 +36,7 @@ class LinkForm(forms.Form):
         for name in ("source", "target"):
             if name in values and values[name] not in topology().nodes:
                 self.add_error(name, f"There is no node {values[name]}.")
-        if values.get("source") == values.get("target"):
+        if "source" in values and values["source"] == values.get("target"):
             self.add_error("target", "Choose a node other than the source.")
         return values
 

@@ -257,3 +257,12 @@ async def test_a_transfer_from_a_page_older_than_the_session_comes_back_filled_i
     assert len(bank.submitted) == 1
     odd = _filled(await _page(browser, "/transactions/?sender=x&receiver=-4&amount=%00&key=%FF"))
     assert (odd["sender"], odd["receiver"], odd["amount"], odd["key"][:5]) == ("", "", "", "form-")
+
+
+@pytest.mark.parametrize("nodes", [{}, {"source": 98, "target": 99}], ids=["missing", "unknown"])
+async def test_a_link_without_nodes_is_not_called_a_loop(site: Site, nodes: dict[str, int]) -> None:
+    from bankweb.orchestration.forms import LinkForm
+
+    errors = LinkForm(nodes).errors
+    assert set(errors) == {"source", "target"}
+    assert "other than the source" not in errors.as_text()
