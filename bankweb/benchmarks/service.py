@@ -107,7 +107,10 @@ def asked(parameters: dict[str, Any], bank: str) -> list[str]:
     for parameter in PARAMETERS:
         value = parameters.get(parameter.name)
         if value is not None and not (bank == SHOWN and parameter.group == BANK):
-            options += [parameter.flag, f"{value:g}" if isinstance(value, float) else str(value)]
+            options += [
+                parameter.flag,
+                repr(value).removesuffix(".0") if isinstance(value, float) else str(value),
+            ]
     if parameters.get("replay"):
         options += ["--replay", str(replays.path(parameters["replay"]))]
     if parameters.get("sweep"):

@@ -316,3 +316,10 @@ async def test_on_the_bank_on_show_they_wait_for_it(site: Site) -> None:
     experiments().give(story)
     assert (await ended(site, keys[1]))["status"] == "done"
     assert experiments().row() == {"running": [], "waiting": []}
+
+
+async def test_the_command_gets_numbers_unrounded(site: Site) -> None:
+    from bankweb.benchmarks.service import asked
+
+    assert asked({"rate": 123456.75}, "private") == ["--rate", "123456.75"]
+    assert asked({"rate": 200.0}, "private") == ["--rate", "200"]
