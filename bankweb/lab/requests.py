@@ -106,7 +106,7 @@ async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
     if bank == SHOWN:
         reason = misfit(scenario, topology())
         if reason:
-            raise Problem("conflict", f"cannot run on the live bank:  {reason}")
+            raise Problem("conflict", f"cannot run on the live bank: {reason}")
     parameters = {"scenario": name, "bank": bank} | ({"by_step": True} if request.by_step else {})
     row = Verdict(actor=actor, kind=SCENARIO, name=scenario.title, parameters=parameters)
     return await lab().queue(row)

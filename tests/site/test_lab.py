@@ -351,3 +351,8 @@ def test_a_scenario_says_what_it_does_before_its_first_step() -> None:
     from bankweb.lab.scenario_panel import _now
 
     assert _now(Verdict(status="running", progress={"prepares": "A bank starts."})) == "A bank starts."
+
+
+async def test_a_scenario_that_does_not_fit_is_refused_in_one_sentence(site: Site) -> None:
+    answer = await site.post("/api/scenarios/", {"name": "kill-the-leader", "bank": "shown"})
+    assert answer.json["detail"].startswith("cannot run on the live bank: it needs")
