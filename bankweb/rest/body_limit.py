@@ -7,6 +7,7 @@ that reads the whole body before it calls the application needs a limit in the s
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
 
@@ -24,8 +25,11 @@ SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
 ANONYMOUS_BYTES_MAX: Final = 64 << 10
 """The body limit for a client that has not signed in. It fits the sign-in form, but not file uploads."""
-CUT_HEADER: Final = b"x-body-cut"
-"""Set by ``daphne_http`` on a request whose body it has refused. The value is the exceeded limit."""
+CUT_HEADER: Final = b"x-body-cut-" + secrets.token_hex(8).encode()
+"""Set by ``daphne_http`` on a request whose body it has refused. The value is the exceeded limit.
+
+The name is random in each process, so that a client cannot send this header, under any server.
+"""
 
 
 class _TooLargeError(Exception):

@@ -241,3 +241,7 @@ async def test_keys_are_forgotten_after_a_day(
     await site.post(URL, TRANSFER)
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     assert len(bank.submitted) == 3
+
+
+async def test_only_the_server_can_mark_a_body_as_cut(site: Site, bank: FakeBank) -> None:
+    assert (await site.post(URL, TRANSFER, headers={"x-body-cut": "5"})).status == 200
