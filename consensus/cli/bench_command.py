@@ -64,6 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             add_parameter(run_length_group if is_length else parser, parameter)
     parser.set_defaults(engine=PAXOS)
     add_sizes(parser, balance=SIZES["balance"])
+    parser.set_defaults(accounts=None)  # a file may decide the size, unless the user gives one
     _add_file_options(parser)
     parser.add_argument(
         "--bank", metavar="DIR", default="", help="measure the bank that runs in this data folder"
@@ -132,7 +133,7 @@ async def _main(options: dict[str, Any]) -> int:
     if options["site"]:
         return await _measure_via_site(options)
     running = running_bank(options["bank"]) if options["bank"] else None
-    accounts = running[0].accounts if running else options["accounts"]
+    accounts = running[0].accounts if running else bench_replay.accounts_of(options)
     with bench_replay.prepared(options, accounts) as trace:
         return await _measure_locally(options, bench, trace, running)
 
@@ -222,10 +223,7 @@ def with_workload(options: dict[str, Any]) -> dict[str, Any]:
         if options[name]:
             raise UsageError(f"--workload: the file decides the load; leave out --{name}")
     workload = PropertyFile(read_workload(options["workload"]), impossible=[], ignored=[])
-    given = {name: value for name, value in options.items() if value is not None}
-    if given["accounts"] == SIZES["accounts"]:
-        del given["accounts"]  # the default must not override the file's recordcount
-    return {**options, **workload.under(given)}
+    return {**options, **workload.under(options)}
 
 
 def bench_options(options: dict[str, Any]) -> BenchOptions:
@@ -349,7 +347,7 @@ async def _against_floor(options: dict[str, Any]) -> int:
     duration_s = options["duration"] or (floor.QUICK_DURATION_S if quick else floor.DURATION_S)
     rounds = options["rounds"] or (floor.QUICK_ROUNDS if quick else floor.ROUNDS)
     report = await floor.against_floor(
-        accounts=options["accounts"],
+        accounts=bench_replay.accounts_of(options),
         balance=options["balance"],
         duration_s=duration_s,
         loads=floor_loads(options),

@@ -92,16 +92,22 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
             f"--replay: a site takes files of up to {SITE_BYTES_MAX >> 20} MB; replay a part of this one, or "
             "all of it with --bank FOLDER in place of --site, on the machine of the site"
         )
-    with prepared(options, options["accounts"]):
+    with prepared(options, accounts_of(options)):
         return {"replay": text}
+
+
+def accounts_of(options: dict[str, Any]) -> int:
+    """The value of ``--accounts``, or its default if it was not given."""
+    accounts: int | None = options["accounts"]
+    return SIZES["accounts"] if accounts is None else accounts
 
 
 def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
     """Accounts and balance of a private bank: as given in the options, or more if the trace needs more."""
-    accounts, balance = options["accounts"], options["balance"]
+    accounts, balance = accounts_of(options), options["balance"]
     if trace is None:
         return {"accounts": accounts, "balance": balance}
-    if trace.numbered and accounts == SIZES["accounts"]:
+    if trace.numbered and options["accounts"] is None:
         # A small bank, so that the accounts of the trace are spread over all clusters.
         accounts = 2 * options["clusters"]
     return {"accounts": max(accounts, trace.highest), "balance": max(balance, trace.balance)}

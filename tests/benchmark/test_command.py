@@ -11,6 +11,7 @@ import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlsplit
 from urllib.request import urlopen
@@ -20,7 +21,7 @@ import pytest
 from consensus.benchmark.engines import postgres
 from consensus.benchmark.engines.missing import MissingError, binaries
 from consensus.benchmark.options import BenchOptions
-from consensus.cli import against_floor, bench_engines
+from consensus.cli import against_floor, bench_engines, bench_replay
 from consensus.cli.bench_command import add_arguments, bench_options, floor_loads
 from consensus.cli.command import UsageError
 from consensus.cli.served_bank import ServedBank, served_bank
@@ -226,3 +227,10 @@ def test_the_newest_postgresql_is_chosen(monkeypatch: pytest.MonkeyPatch) -> Non
         patch.setattr(Path, "glob", lambda *_: found)
         folder = binaries()
     assert folder == Path("/usr/lib/postgresql/16/bin")
+
+
+def test_a_replay_keeps_accounts_that_equal_the_default() -> None:
+    trace: Any = SimpleNamespace(numbered=True, highest=40, balance=1)
+    assert bench_replay.sizes(parsed("--accounts", "9000"), trace)["accounts"] == 9_000
+    assert bench_replay.sizes(parsed(), trace)["accounts"] == 40
+    assert bench_replay.sizes(parsed(), None)["accounts"] == 9_000

@@ -81,3 +81,8 @@ def test_what_a_bank_does_not_do_is_named(tmp_path: Path, change: tuple[str, str
     file.write_text(TEXT.replace(*change))
     with pytest.raises(LoadError, match=words):
         read_workload(str(file))
+
+
+def test_accounts_that_equal_the_default_override_the_file(tmp_path: Path) -> None:
+    options, _ = options_of(tmp_path, TEXT, "--accounts", "9000")
+    assert options["accounts"] == 9_000
