@@ -64,7 +64,8 @@ def parse_url(url: str, certificates: str = "") -> Target:
 
 def site_target(url: str, certificates: str = "") -> Target:
     """The address of the control socket of the site at ``url`` (``https://host:port``)."""
-    socket_url = f"ws{url.removeprefix('http').rstrip('/')}{WORKER_PATH}"
+    base_url = "ws" + url.removeprefix("http").rstrip("/")  # http becomes ws, and https becomes wss
+    socket_url = base_url + WORKER_PATH
     return parse_url(socket_url, certificates)._replace(name=f"the site {url}")
 
 
@@ -99,9 +100,14 @@ class Control:
     def _on_up(self, wire: Wire) -> None:
         wire.allowed = frozenset((Command, Welcome))
         wire.incarnation = self._owner.incarnation
-        name, incarnation = f"node-{self._me}", wire.incarnation
         hello = Hello(
-            PROTOCOL_VERSION, Role.OPERATOR, self._me, incarnation, name, None, self._place, FEATURE_LEVEL
+            PROTOCOL_VERSION,
+            Role.OPERATOR,
+            self._me,
+            wire.incarnation,
+            name=f"node-{self._me}",
+            place=self._place,
+            feature_level=FEATURE_LEVEL,
         )
         wire.send(codec.encode(hello))
         wire.flush()  # a hello must be alone in its frame

@@ -7,6 +7,8 @@ from typing import Final
 
 _MACOS_MAX: Final = 10_240
 """The actual maximum on macOS, which reports an infinite hard limit."""
+_UNLIMITED: Final = 1 << 30
+"""The number that :func:`limit` returns if there is no limit."""
 
 
 def raise_limit() -> int:
@@ -31,4 +33,4 @@ def raise_limit() -> int:
 def limit() -> int:
     """The maximum number of descriptors of this process."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return 1 << 30 if soft == resource.RLIM_INFINITY else soft
+    return _UNLIMITED if soft == resource.RLIM_INFINITY else soft

@@ -19,8 +19,8 @@ from consensus.protocol.messages.control import Role
 
 ROLE_HEADER: Final = "Paxos-Bank-Role"
 """The handshake header that carries the role, so that a node at its client limit can accept other roles."""
-_quiet = logging.getLogger("consensus.net.wire.protocol")
-_quiet.setLevel(logging.WARNING)
+_protocol_log = logging.getLogger("consensus.net.wire.protocol")
+_protocol_log.setLevel(logging.WARNING)
 
 
 class DialError(Exception):
@@ -52,9 +52,9 @@ async def dial(
         DialError: the handshake or the certificate was rejected; the message gives the reason.
     """
     scheme = "ws" if tls is None else "wss"
-    name = f"[{host}]" if ":" in host else host
+    url_host = f"[{host}]" if ":" in host else host  # an IPv6 address needs brackets
     protocol = ClientProtocol(
-        parse_uri(f"{scheme}://{name}:{port}{path}"), max_size=codec.FRAME_BYTES_MAX, logger=_quiet
+        parse_uri(f"{scheme}://{url_host}:{port}{path}"), max_size=codec.FRAME_BYTES_MAX, logger=_protocol_log
     )
     request = protocol.connect()
     request.headers["Authorization"] = f"Bearer {secret}"
@@ -64,9 +64,9 @@ async def dial(
     opened: asyncio.Future[None] = loop.create_future()
 
     lost_reason = ""
-    handed_over = False
+    handed_over = False  # whether the caller has received the connection
 
-    def lost(reason: str) -> None:
+    def handle_lost(reason: str) -> None:
         nonlocal lost_reason
         if handed_over:
             on_lost(reason)
@@ -75,14 +75,14 @@ async def dial(
             if failure is None and tls is None:
                 reason += " without an answer; if it uses TLS, this host needs the same topology file"
             opened.set_exception(ConnectionError(reason) if failure is None else _dial_error(failure))
-        else:
+        else:  # lost after the handshake, but before dial() could return
             lost_reason = reason
 
     def on_open() -> None:
         if not opened.done():
             opened.set_result(None)
 
-    wire = Wire(protocol, on_frame, lost, queue_bytes_max=queue_bytes_max)
+    wire = Wire(protocol, on_frame, handle_lost, queue_bytes_max=queue_bytes_max)
     wire.on_open = on_open
     sock = await sockets.connect(host, port)
     try:

@@ -22,6 +22,7 @@ PONG: Final = 0x8A
 CONTROL_BYTES_MAX: Final = 125
 """Maximum payload of a control frame."""
 _MASKED: Final = 0x80
+"""The bit in a frame's second byte that marks a masked payload. The other seven bits are the length."""
 _KEYS_PER_BATCH: Final = 1_024
 
 
@@ -35,26 +36,27 @@ INVALID: Final[FrameBounds] = (-1, 0, 0)
 
 def find_frame(data: bytes, offset: int, masked: bool, length_max: int) -> FrameBounds:
     """Find the frame that starts at ``offset``. A payload above ``length_max`` is invalid."""
-    size = len(data) - offset
-    if size < 2:
+    available = len(data) - offset
+    if available < 2:
         return INCOMPLETE
-    second = data[offset + 1]
-    length = second & 0x7F
+    second_byte = data[offset + 1]
+    length = second_byte & 0x7F
     start = offset + 2
-    if length == 126:
-        if size < 4:
+    if length == 126:  # the actual length follows in 2 bytes
+        if available < 4:
             return INCOMPLETE
         length = data[start] << 8 | data[start + 1]
         start += 2
-    elif length == 127:
-        if size < 10:
+    elif length == 127:  # the actual length follows in 8 bytes
+        if available < 10:
             return INCOMPLETE
         length = int.from_bytes(data[start : start + 8], "big")
         start += 8
-    if (second >= _MASKED) is not masked or length > length_max:
+    has_mask = second_byte >= _MASKED
+    if has_mask is not masked or length > length_max:
         return INVALID
     if masked:
-        start += 4
+        start += 4  # skip the mask key
     end = start + length
     return (data[offset], start, end) if end <= len(data) else INCOMPLETE
 

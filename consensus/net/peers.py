@@ -85,22 +85,22 @@ class Peers:
         self._lease = lease
         self._owner = owner
         self._counters = counters
-        self._start = time.time_ns() // 1_000_000
-        self._connections = 0
+        self._started_ms = time.time_ns() // 1_000_000
+        self._connection_count = 0
         self._wires: dict[NodeId, Wire] = {}
         self._names: dict[NodeId, str] = {}
         nodes = list(others)
-        least_s, most_s = BACK_OFF_S
-        self._back_off_s = least_s, max(most_s, len(nodes) / DIALS_PER_S)
-        self._dials = {node.id: self._dial(node, secret, queue_bytes_max) for node in nodes}
+        min_s, max_s = BACK_OFF_S
+        self._back_off_s = min_s, max(max_s, len(nodes) / DIALS_PER_S)
+        self._dialers = {node.id: self._make_dialer(node, secret, queue_bytes_max) for node in nodes}
 
     def start(self) -> None:
-        for dial in self._dials.values():
-            dial.start()
+        for dialer in self._dialers.values():
+            dialer.start()
 
     async def stop(self) -> None:
-        for dial in self._dials.values():
-            await dial.stop()
+        for dialer in self._dialers.values():
+            await dialer.stop()
 
     @property
     def connections(self) -> dict[NodeId, tuple[str, Wire]]:
@@ -137,18 +137,18 @@ class Peers:
 
     def move(self, place: Place) -> None:
         """Dial a replaced node at its new address."""
-        self._dials[place.node].move(place.host, place.port)
+        self._dialers[place.node].move(place.host, place.port)
 
     def check_alive(self) -> None:
         for wire in list(self._wires.values()):
             wire.check_alive()
 
-    def _dial(self, node: Node, secret: str, queue_bytes_max: int) -> Reconnecting:
-        def up(wire: Wire) -> None:
+    def _make_dialer(self, node: Node, secret: str, queue_bytes_max: int) -> Reconnecting:
+        def on_up(wire: Wire) -> None:
             wire.allowed = frozenset((Welcome,))
             wire.incarnation = self._owner.incarnation
-            self._connections += 1
-            name = f"{self._start:x}.{self._connections}"
+            self._connection_count += 1
+            name = f"{self._started_ms:x}.{self._connection_count}"
             incarnation = wire.incarnation
             hello = Hello(
                 PROTOCOL_VERSION,
@@ -168,30 +168,29 @@ class Peers:
             self._names[node.id] = name
             self._owner.peer_connected(node.id, name, wire)
 
-        def down(wire: Wire) -> None:
+        def on_down(wire: Wire) -> None:
             self._wires.pop(node.id, None)
             if wire.close_code == OVERLOADED:
                 self._counters["connections_overloaded"] += 1
             elif wire.close_code == REPLACED:
                 self._owner.was_replaced(wire.close_reason)
 
-        def frame(incarnation: int, messages: list[Any]) -> None:
-            dial.accepted()
+        def on_frame(incarnation: int, messages: list[Any]) -> None:
+            dialer.accepted()
             for welcome in messages:
-                if dial.wire is not None:
-                    dial.wire.takes_pongs = welcome.takes_pongs
+                if dialer.wire is not None:
+                    dialer.wire.takes_pongs = welcome.takes_pongs
                 self._owner.learn_places(welcome.places)
                 self._owner.peer_incarnation(node.id, welcome.incarnation)
 
-        dial = Reconnecting(
-            Target(
-                f"node {node.id}", node.host, node.port, tls=client_context(node.tls) if node.tls else None
-            ),
+        tls = client_context(node.tls) if node.tls else None
+        dialer = Reconnecting(
+            Target(f"node {node.id}", node.host, node.port, tls=tls),
             secret,
-            up,
-            frame,
-            down,
+            on_up,
+            on_frame,
+            on_down,
             self._back_off_s,
             queue_bytes_max,
         )
-        return dial
+        return dialer

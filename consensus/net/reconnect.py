@@ -81,10 +81,10 @@ class Reconnecting:
         self._dial_timeout_s = dial_timeout_s
         self._on_failure = on_failure
         self._log_level = log_level
-        self._down: asyncio.Event = asyncio.Event()
+        self._disconnected: asyncio.Event = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._logged_failure = ""
-        self._accepted = False
+        self._hello_accepted = False
         self._refused = False
         """Whether the other end refused the last handshake or hello."""
 
@@ -106,7 +106,7 @@ class Reconnecting:
             if wait_s:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(wait_s):
-                        await self._down.wait()
+                        await self._disconnected.wait()
 
     def move(self, host: str, port: int) -> None:
         """Dial another address from now on. An open connection to the old address is closed."""
@@ -118,46 +118,47 @@ class Reconnecting:
 
     def accepted(self) -> None:
         """Record that the other end accepted the hello, which resets the back-off to its minimum."""
-        self._accepted = True
+        self._hello_accepted = True
         if self._logged_failure:
             _log.log(self._log_level, "connected to %s", self._target.name)
             self._logged_failure = ""
 
     async def _run(self) -> None:
-        min_wait, max_wait = self._back_off_s
-        wait = min_wait
+        min_s, max_s = self._back_off_s
+        back_off_s = min_s
         loop = asyncio.get_running_loop()
         while True:
             started = loop.time()
             await self._connect_once()
-            if self._accepted:
-                self._accepted = False
-                wait = min_wait
+            if self._hello_accepted:
+                self._hello_accepted = False
+                back_off_s = min_s
             if self.failure != self._logged_failure:
                 self._logged_failure = self.failure
                 _log.log(self._log_level, "no connection to %s: %s", self._target.name, self.failure)
             # The attempt's duration counts towards the back-off: after a timeout, there is no wait.
-            pause = max(wait, REFUSED_WAIT_S) if self._refused else wait
-            await asyncio.sleep(started + pause * random.uniform(0.5, 1.0) - loop.time())
-            wait = min(wait * 2, max_wait)
+            interval_s = max(back_off_s, REFUSED_WAIT_S) if self._refused else back_off_s
+            next_attempt = started + interval_s * random.uniform(0.5, 1.0)
+            await asyncio.sleep(next_attempt - loop.time())
+            back_off_s = min(back_off_s * 2, max_s)
 
     async def _connect_once(self) -> None:
         """Make one attempt; if it succeeds, return when the connection has ended. Sets :attr:`failure`."""
-        self._down.clear()
+        self._disconnected.clear()
         self._refused = False
-        limit_s = DIAL_TIMEOUT_S if self._dial_timeout_s is None else self._dial_timeout_s
+        timeout_s = DIAL_TIMEOUT_S if self._dial_timeout_s is None else self._dial_timeout_s
         try:
-            async with asyncio.timeout(limit_s):
+            async with asyncio.timeout(timeout_s):
                 wire = await self._dial()
         except TimeoutError:
-            self.failure = f"no answer within {limit_s:g} s"
+            self.failure = f"no answer within {timeout_s:g} s"
         except (OSError, DialError) as error:
             self._refused = isinstance(error, DialError)
             self.failure = str(error)
         else:
             self.wire = wire
             self._on_up(wire)
-            await self._down.wait()
+            await self._disconnected.wait()
             self._refused = wire.close_code in (UNKNOWN_VERSION, DISAGREES, REPLACED)
             return
         if self._on_failure is not None:
@@ -168,7 +169,7 @@ class Reconnecting:
             self.failure = reason
             self.wire = None
             self._on_down(wire)
-            self._down.set()
+            self._disconnected.set()
 
         wire = await dial(
             self._target.host,

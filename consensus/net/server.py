@@ -59,15 +59,15 @@ OPERATORS_MAX: Final = 16
 HELLO_TIMEOUT_S: Final = 5.0
 TLS_TIMEOUT_S: Final = 4.0
 """Timeout of a TLS handshake. It is shorter than ``HELLO_TIMEOUT_S``, so that it expires first."""
-_MALFORMED: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
+_MALFORMED_CODES: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
 """Close codes that count as malformed frames. In RFC 6455, 1002 is a protocol error, 1007 invalid data."""
-_FROM_OTHER_CLUSTER: Final = frozenset((*get_args(TxnMessage), *get_args(MigrationMessage)))
-_FROM_MEMBER: Final = frozenset(get_args(PaxosMessage)) | _FROM_OTHER_CLUSTER
-_ALLOWED: Final = {
+_ALLOWED_FROM_OTHER_CLUSTER: Final = frozenset((*get_args(TxnMessage), *get_args(MigrationMessage)))
+_ALLOWED_FROM_MEMBER: Final = frozenset(get_args(PaxosMessage)) | _ALLOWED_FROM_OTHER_CLUSTER
+_ALLOWED_BY_ROLE: Final = {
     Role.CLIENT: frozenset(get_args(ClientRequest)),
     Role.OPERATOR: frozenset((Command,)),
 }
-_HELLO: Final = frozenset((Hello,))
+_HELLO_ONLY: Final = frozenset((Hello,))
 _PRIORITY_ROLES: Final = frozenset((Role.PEER, Role.OPERATOR))
 """Roles that the node accepts even when it has too many clients."""
 
@@ -151,16 +151,16 @@ class Server:
         self._owner = owner
         self._counters = counters
         self._queue_bytes_max = queue_bytes_max
-        others = len(topology.nodes) - 1
-        spare_descriptors = descriptors.limit() - OWN_DESCRIPTORS - PEER_DESCRIPTORS * others
+        peer_count = len(topology.nodes) - 1
+        spare_descriptors = descriptors.limit() - OWN_DESCRIPTORS - PEER_DESCRIPTORS * peer_count
         self._clients_max = max(min(spare_descriptors, CONNECTIONS_MAX), 1)
-        self._wires_max = self._clients_max + 2 * others + OPERATORS_MAX
+        self._wires_max = self._clients_max + 2 * peer_count + OPERATORS_MAX
         self._wires: set[Wire] = set()
         self._deadlines: dict[Wire, asyncio.TimerHandle] = {}
         """The timeout of each connection whose hello has not arrived yet."""
         self._held: dict[Wire, Hello] = {}
         """Hellos that arrived while :attr:`silent` was set, and are not answered yet."""
-        self._connections = 0
+        self._last_client_number = 0
         self._server: asyncio.Server | None = None
         self._certificate = ServerCertificate(me.tls) if me.tls else None
 
@@ -211,7 +211,7 @@ class Server:
         """Drop the unsent messages, and announce the node's new incarnation on every connection."""
         welcome = self._welcome()
         for wire in self._wires:
-            if wire not in self._deadlines and wire not in self._held:
+            if self._hello_was_answered(wire):
                 wire.discard()
                 wire.incarnation = incarnation
                 wire.send(welcome)
@@ -220,8 +220,11 @@ class Server:
         """Send the addresses of replaced members on every connection, so that clients find them."""
         welcome = self._welcome()
         for wire in self._wires:
-            if wire not in self._deadlines and wire not in self._held:
+            if self._hello_was_answered(wire):
                 wire.send(welcome)
+
+    def _hello_was_answered(self, wire: Wire) -> bool:
+        return wire not in self._deadlines and wire not in self._held
 
     def send_incarnation(self, connection: int) -> None:
         """Send the node's incarnation to a client whose frame is stamped with a different incarnation."""
@@ -254,24 +257,24 @@ class Server:
             _ignore,
             _ignore,
             queue_bytes_max=self._queue_bytes_max,
-            on_request=lambda wire, request: self._check(protocol, wire, request),
+            on_request=lambda wire, request: self._answer_handshake(protocol, wire, request),
         )
         self._wires.add(wire)
-        wire.on_frame = partial(self._hello, wire)
+        wire.on_frame = partial(self._on_hello, wire)
         wire.on_lost = partial(self._lost, wire)
         wire.on_undecodable = partial(self._undecodable_hello, wire)
-        wire.allowed = _HELLO
+        wire.allowed = _HELLO_ONLY
         loop = asyncio.get_running_loop()
         self._deadlines[wire] = loop.call_later(HELLO_TIMEOUT_S, self._hello_timed_out, wire)
         return wire
 
-    def _check(self, protocol: ServerProtocol, wire: Wire, request: Request) -> Response:
+    def _answer_handshake(self, protocol: ServerProtocol, wire: Wire, request: Request) -> Response:
         """The response to a handshake: 403, 401, 404 or 503, or the result of websockets' own checks."""
         headers = request.headers
         if headers.get_all("Origin"):
             return self._refuse(protocol, wire, http.HTTPStatus.FORBIDDEN, "browsers talk to the site")
-        given = headers.get_all("Authorization")
-        if len(given) != 1 or not hmac.compare_digest(given[0].encode(), self._authorization):
+        credentials = headers.get_all("Authorization")
+        if len(credentials) != 1 or not hmac.compare_digest(credentials[0].encode(), self._authorization):
             response = self._refuse(protocol, wire, http.HTTPStatus.UNAUTHORIZED, "the secret is wrong")
             response.headers["WWW-Authenticate"] = "Bearer"
             return response
@@ -313,7 +316,7 @@ class Server:
         else:
             wire.refuse(str(error))
 
-    def _hello(self, wire: Wire, incarnation: int, messages: list[Any]) -> None:
+    def _on_hello(self, wire: Wire, incarnation: int, messages: list[Any]) -> None:
         if len(messages) != 1:
             wire.refuse("the first frame has to be one hello")
             return
@@ -322,13 +325,13 @@ class Server:
             wire.refuse(f"version {hello.version} is not supported, only {PROTOCOL_VERSION}", UNKNOWN_VERSION)
         elif hello.role is Role.PEER and (hello.node not in self._nodes or hello.node == self._me.id):
             wire.refuse(f"node {hello.node} is not a peer of node {self._me.id}", UNKNOWN_VERSION)
-        elif self._disagrees(hello):
+        elif self._lease_differs(hello):
             self._counters["connections_refused"] += 1
             here, there = ("on", "off") if self._lease else ("off", "on")
             wire.refuse(
                 f"leases are {there} at node {hello.node} and {here} at node {self._me.id}", DISAGREES
             )
-        elif hello.role is Role.PEER and self._life(hello) < self._owner.life_of(hello.node):
+        elif hello.role is Role.PEER and self._sender_life(hello) < self._owner.life_of(hello.node):
             self._counters["connections_refused"] += 1
             wire.refuse(f"node {hello.node} was replaced: another process has its id now", REPLACED)
         else:
@@ -341,13 +344,13 @@ class Server:
             else:
                 self._accept_hello(wire, hello)
 
-    def _disagrees(self, hello: Hello) -> bool:
+    def _lease_differs(self, hello: Hello) -> bool:
         """Whether the sender is a member of this cluster whose lease setting differs from this node's."""
-        member = hello.role is Role.PEER and hello.node in self._cluster.members
-        return member and hello.lease is not None and hello.lease is not self._lease
+        is_member = hello.role is Role.PEER and hello.node in self._cluster.members
+        return is_member and hello.lease is not None and hello.lease is not self._lease
 
     @staticmethod
-    def _life(hello: Hello) -> int:
+    def _sender_life(hello: Hello) -> int:
         return hello.place.life if hello.place is not None else 0
 
     def _accept_hello(self, wire: Wire, hello: Hello) -> None:
@@ -356,46 +359,45 @@ class Server:
         role = hello.role
         wire.on_dirty = self._owner.wire_dirty
         if role is Role.PEER:
-            member = hello.node in self._cluster.members
-            wire.allowed = _FROM_MEMBER if member else _FROM_OTHER_CLUSTER
+            is_member = hello.node in self._cluster.members
+            wire.allowed = _ALLOWED_FROM_MEMBER if is_member else _ALLOWED_FROM_OTHER_CLUSTER
             if hello.place is not None:
                 self._owner.learn_places([hello.place])
             self._owner.peer_incarnation(hello.node, hello.incarnation)
-            wire.life = self._life(hello)
+            wire.life = self._sender_life(hello)
             previous = self.peers.get(hello.node)
             if previous is not None:
-                if previous[1].life != wire.life:
-                    previous[1].on_frame = _ignore  # ignore further frames from the replaced process
-                previous[1].close(NORMAL, "there is a newer connection")
+                _, old_wire = previous
+                if old_wire.life != wire.life:
+                    old_wire.on_frame = _ignore  # ignore further frames from the replaced process
+                old_wire.close(NORMAL, "there is a newer connection")
             self.peers[hello.node] = (hello.name, wire)
             wire.clock = self._owner.clock
             wire.on_frame = partial(self._owner.peer_frame, hello.node)
         elif role is Role.CLIENT:
-            wire.allowed = _ALLOWED[role]
-            self._connections += 1
-            number = self._connections
+            wire.allowed = _ALLOWED_BY_ROLE[role]
+            self._last_client_number += 1
+            number = self._last_client_number
             self.clients[number] = wire
             wire.on_frame = partial(self._owner.client_frame, number)
             wire.on_lost = partial(self._client_lost, wire, number)
         else:
-            wire.allowed = _ALLOWED[role]
+            wire.allowed = _ALLOWED_BY_ROLE[role]
             wire.on_frame = partial(self._operator_frame, wire)
             wire.on_lost = partial(self._operator_lost, wire)
         wire.incarnation = self._owner.incarnation
         wire.send(self._welcome())
 
     def _welcome(self) -> bytes:
-        incarnation = self._owner.incarnation
-        places = self._owner.places
         return codec.encode(
             Welcome(
                 PROTOCOL_VERSION,
                 self._me.id,
                 self._cluster.id,
-                incarnation,
-                True,
-                places,
-                self._added_clusters,
+                self._owner.incarnation,
+                takes_pongs=True,
+                places=self._owner.places,
+                added=self._added_clusters,
             )
         )
 
@@ -422,7 +424,7 @@ class Server:
         for node, (_, peer_wire) in list(self.peers.items()):
             if peer_wire is wire:
                 del self.peers[node]
-        if wire.close_code in _MALFORMED:
+        if wire.close_code in _MALFORMED_CODES:
             self._counters["frames_malformed"] += 1
         elif wire.close_code == OVERLOADED:
             self._counters["connections_overloaded"] += 1
@@ -436,4 +438,4 @@ class _RejectedConnection(asyncio.Protocol):
 
 
 def _ignore(*_: object) -> None:
-    """Ignore the frames of a connection whose hello was not accepted yet."""
+    """A callback that does nothing."""

@@ -29,8 +29,8 @@ _cached_addresses: dict[tuple[str, int], Addresses] = {}
 """The last result for each host name, since lookups often fail while the network is down."""
 _pending_lookups: set[tuple[str, int]] = set()
 """The names that are being looked up. Each lookup blocks a thread, so there is at most one per name."""
-_TCP_INFO: Final[int | None] = getattr(socket, "TCP_INFO", None)  # Linux
-_INFO: Final = struct.Struct("=2xBB52xI")
+_TCP_INFO_OPTION: Final[int | None] = getattr(socket, "TCP_INFO", None)  # Linux
+_TCP_INFO_LAYOUT: Final = struct.Struct("=2xBB52xI")
 """The fields ``tcpi_retransmits``, ``tcpi_probes`` and ``tcpi_last_ack_recv`` of ``struct tcp_info``."""
 
 
@@ -42,27 +42,27 @@ async def connect(host: str, port: int) -> socket.socket:
     """
     loop = asyncio.get_running_loop()
     attempts: list[asyncio.Task[socket.socket]] = []
-    first: asyncio.Task[socket.socket] | None = None
+    winner: asyncio.Task[socket.socket] | None = None
     try:
-        while first is None:
+        while winner is None:
             attempts.append(loop.create_task(_attempt(host, port, len(attempts))))
             done, _ = await asyncio.wait(
                 attempts, timeout=CONNECT_EVERY_S, return_when=asyncio.FIRST_COMPLETED
             )
-            first = done.pop() if done else None
-        return first.result()
+            winner = done.pop() if done else None
+        return winner.result()
     finally:
         for attempt in attempts:
-            finished = not attempt.cancel()
-            if finished and attempt is not first and attempt.exception() is None:
+            finished = not attempt.cancel()  # cancel() returns False if the task is done already
+            if finished and attempt is not winner and attempt.exception() is None:
                 attempt.result().close()
 
 
-async def _attempt(host: str, port: int, number: int) -> socket.socket:
+async def _attempt(host: str, port: int, attempt_number: int) -> socket.socket:
     """Try the addresses in turn. Each attempt starts at a different one, as some may be unreachable."""
     loop = asyncio.get_running_loop()
     addresses = await _look_up(host, port)
-    first = number % len(addresses)
+    first = attempt_number % len(addresses)
     failure: OSError | None = None
     for family, kind, protocol, _, address in addresses[first:] + addresses[:first]:
         sock = socket.socket(family, kind, protocol)
@@ -82,7 +82,7 @@ async def _attempt(host: str, port: int, number: int) -> socket.socket:
 
 
 async def _look_up(host: str, port: int) -> Addresses:
-    with suppress(socket.gaierror):
+    with suppress(socket.gaierror):  # a numeric address needs no DNS lookup, so this call does not block
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     loop, name = asyncio.get_running_loop(), (host, port)
     cached = _cached_addresses.get(name)
@@ -92,6 +92,7 @@ async def _look_up(host: str, port: int) -> Addresses:
     lookup = loop.create_task(loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     lookup.add_done_callback(partial(_looked_up, name))
     await asyncio.wait([lookup], timeout=None if cached is None else LOOKUP_S)
+    # If the lookup has succeeded, _looked_up has refreshed the cache.
     return _cached_addresses[name] if cached is not None else lookup.result()
 
 
@@ -123,10 +124,10 @@ def unanswered(sock: Any) -> bool:
     Args:
         sock: a socket, or an asyncio transport's substitute for it.
     """
-    if _TCP_INFO is None:
+    if _TCP_INFO_OPTION is None:
         return False
-    info = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _INFO.size)
-    if len(info) < _INFO.size:  # some sandboxes implement only a part of it
+    info = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO_OPTION, _TCP_INFO_LAYOUT.size)
+    if len(info) < _TCP_INFO_LAYOUT.size:  # some sandboxes implement only a part of it
         return False
-    retransmits, probes, since_ms = _INFO.unpack(info)
-    return bool(retransmits + probes >= 2 and since_ms >= UNANSWERED_MS)
+    retransmits, probes, since_last_ack_ms = _TCP_INFO_LAYOUT.unpack(info)
+    return bool(retransmits + probes >= 2 and since_last_ack_ms >= UNANSWERED_MS)

@@ -18,7 +18,7 @@ from consensus import project
 CA_FILE: Final = "ca.crt"
 CERTIFICATE_FILE: Final = "host.crt"
 KEY_FILE: Final = "host.key"
-MAKE: Final = f"`{project.command('certificates')}`"
+MAKE_CERTIFICATES: Final = f"`{project.command('certificates')}`"
 """The command that creates the certificates, quoted for use in error messages."""
 # OpenSSL's certificate verification codes (X509_V_ERR_*).
 _EXPIRED: Final = 10
@@ -43,20 +43,20 @@ class ServerCertificate:
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.minimum_version = ssl.TLSVersion.TLSv1_3
         self._folder = Path(folder)
-        self._changed_ns = 0
+        self._loaded_mtime_ns = 0
         self.refresh()
 
     def refresh(self) -> bool:
         """Reload the files if they have changed, and return whether they had. May raise CertificateError."""
         certificate, key = self._folder / CERTIFICATE_FILE, self._folder / KEY_FILE
-        changed_ns = max(_modified_ns(certificate), _modified_ns(key))
-        if changed_ns == self._changed_ns:
+        mtime_ns = max(_modified_ns(certificate), _modified_ns(key))
+        if mtime_ns == self._loaded_mtime_ns:
             return False
         try:
             self.context.load_cert_chain(certificate, key)
         except (OSError, ValueError) as error:
             raise _unusable(certificate, error) from error
-        self._changed_ns = changed_ns
+        self._loaded_mtime_ns = mtime_ns
         return True
 
 
@@ -72,6 +72,7 @@ def client_context(folder: str) -> ssl.SSLContext:
 
 @lru_cache(maxsize=16)
 def _client_context(path: Path, modified_ns: int) -> ssl.SSLContext:
+    """``modified_ns`` is only a part of the cache key, so that a renewed file is loaded again."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     try:
@@ -86,7 +87,7 @@ def site_context(folder: str) -> ssl.SSLContext:
     context = ssl.create_default_context()
     if folder:
         path = Path(folder) / CA_FILE
-        _modified_ns(path)
+        _modified_ns(path)  # raises CertificateError if the file is missing
         try:
             context.load_verify_locations(path)
         except (OSError, ValueError) as error:
@@ -100,7 +101,7 @@ def explain(error: ssl.SSLError, host: str) -> str:
         if error.reason in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):
             return f"{host} uses plain sockets; give every host the same topology file and restart its nodes"
         return f"TLS with {host} failed: {error.reason or error}"
-    remedy = f"run {MAKE} again and copy the new files to {host}"
+    remedy = f"run {MAKE_CERTIFICATES} again and copy the new files to {host}"
     code = error.verify_code
     if code == _EXPIRED:
         return f"the certificate of {host} has expired; {remedy}"
@@ -108,8 +109,8 @@ def explain(error: ssl.SSLError, host: str) -> str:
         return f"the certificate of {host} is not valid yet; set the clocks of both hosts"
     if code in _UNTRUSTED_CHAIN:
         return (
-            f"the certificate of {host} is not from this bank's authority; copy the files that {MAKE} has "
-            f"made for {host} there, and those for this host here"
+            f"the certificate of {host} is not from this bank's authority; copy the files that "
+            f"{MAKE_CERTIFICATES} has made for {host} there, and those for this host here"
         )
     if code in _HOST_MISMATCH:
         return f"the certificate that {host} shows is for another host; copy the files made for {host} there"
@@ -125,7 +126,10 @@ def _modified_ns(path: Path) -> int:
 
 def _unusable(path: Path, error: Exception) -> CertificateError:
     if isinstance(error, FileNotFoundError):
-        text = f"there is no {path}; make the certificates with {MAKE}, and copy the files for this host here"
+        text = (
+            f"there is no {path}; make the certificates with {MAKE_CERTIFICATES}, "
+            "and copy the files for this host here"
+        )
     elif isinstance(error, PermissionError):
         text = f"{path.parent}: this user may not read the certificates; change their owner (chown)"
     else:

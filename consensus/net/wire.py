@@ -36,7 +36,7 @@ REASON_BYTES_MAX: Final = 100
 _HIGH_WATER_BYTES: Final = 1 << 18
 """Size limit of the transport's buffer. The rest waits in :class:`Wire`, where urgent messages go first."""
 ALIVE_CHECK_S: Final = 10.0
-_SILENT_CHECKS_MAX: Final = 3
+_SILENT_CHECKS_MAX: Final = 3  # consecutive calls of Wire.check_alive with nothing received in between
 NETWORK_CHECK_S: Final = 0.5
 """Interval between checks for TCP acknowledgements while messages are being sent."""
 _QUIET_CHECKS_MAX: Final = 10
@@ -85,8 +85,7 @@ class Wire(asyncio.Protocol):
         self.on_lost = on_lost
         self.on_open: Callable[[], None] | None = None
         self.on_sent: Callable[[list[bytes], int], None] | None = None
-        """Called for each outgoing frame, with its encoded messages and the number sent before them.
-        """
+        """Called for each outgoing frame, with its encoded messages and the number sent before them."""
         self.on_dirty: Callable[[Wire], None] | None = None
         """Called when the first message is queued. It must schedule :meth:`flush` for the end of this
         event-loop iteration.
@@ -115,12 +114,13 @@ class Wire(asyncio.Protocol):
         self._flush_due = False
         self._paused = False
         self._masker = Masker() if isinstance(protocol, ClientProtocol) else None
+        """Set only on the dialling side: a websocket client masks its frames, and a server does not."""
         self._fast_path = False
         self._buffer = b""
         self._fragments: list[bytes] = []
         self._beats: list[tuple[bytes, int, int, float]] = []
         """Unprocessed idle messages, each as (received bytes, payload start, payload end, arrival time)."""
-        self.beat_s = 0.0
+        self.idle_arrived_s = 0.0
         """Arrival time (``time.monotonic``) of the idle message that is being processed; otherwise 0."""
         self._abort_timer: asyncio.TimerHandle | None = None
         self._network_check: asyncio.TimerHandle | None = None
@@ -180,9 +180,9 @@ class Wire(asyncio.Protocol):
             self.send_urgent(message)
             return
         payload = self._next_frame([message])
-        first = framing.PONG if len(payload) <= framing.CONTROL_BYTES_MAX else framing.BINARY
+        first_byte = framing.PONG if len(payload) <= framing.CONTROL_BYTES_MAX else framing.BINARY
         assert self._transport is not None
-        self._transport.write(self._masker.frame(payload, first))
+        self._transport.write(self._masker.frame(payload, first_byte))
 
     def discard(self) -> None:
         """Drop the unsent messages."""
@@ -206,10 +206,10 @@ class Wire(asyncio.Protocol):
                 self._queue = []
                 self._queued_bytes = 0
             else:
-                queue = self._chunk()
+                queue = self._take_chunk()
             self._send_frame(self._next_frame(queue))
         if self._network_check is None and self._socket is not None:
-            self._watch_network()
+            self._schedule_network_check()
 
     def _next_frame(self, messages: list[bytes]) -> bytes:
         """Build the next outgoing frame from ``messages``, and count them as sent."""
@@ -228,10 +228,9 @@ class Wire(asyncio.Protocol):
         else:
             transport.write(framing.binary_header(len(payload)) + payload)
 
-    def _chunk(self) -> list[bytes]:
+    def _take_chunk(self) -> list[bytes]:
         """Remove as many messages as fit one frame from the queue, at least one."""
-        size = 0
-        count = 0
+        size = count = 0
         for message in self._queue:
             size += len(message)
             if count and size > codec.CHUNK_BYTES:
@@ -252,7 +251,7 @@ class Wire(asyncio.Protocol):
             self.abort(f"silent for {_SILENT_CHECKS_MAX * ALIVE_CHECK_S:.0f} s")
         elif not self._received_data:
             self._protocol.send_ping(b"")
-            self._write()
+            self._write_protocol_data()
         self._received_data = False
 
     def close(self, code: int = NORMAL, reason: str = "") -> None:
@@ -265,7 +264,7 @@ class Wire(asyncio.Protocol):
             self._paused = False
             self.flush()
             self._protocol.send_close(code, reason)
-            self._write()
+            self._write_protocol_data()
         elif self._transport is not None and self._protocol.state is State.CONNECTING:
             self._transport.abort()
         self.close_code, self.close_reason = code, reason
@@ -278,13 +277,13 @@ class Wire(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def _write(self) -> None:
+    def _write_protocol_data(self) -> None:
         transport = self._transport
         assert transport is not None
         for data in self._protocol.data_to_send():
             if data:
                 transport.write(data)
-            else:
+            else:  # with empty data, websockets signals the end of the stream
                 transport.close()
 
     def _schedule_abort(self) -> None:
@@ -297,49 +296,49 @@ class Wire(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
         self._transport.set_write_buffer_limits(high=_HIGH_WATER_BYTES)
         if isinstance(self._protocol, ClientProtocol):
-            self._write()
+            self._write_protocol_data()
         self._socket = transport.get_extra_info("socket")
 
-    def _watch_network(self, quiet: int = 0) -> None:
+    def _schedule_network_check(self, quiet: int = 0) -> None:
         """Schedule a check for TCP acknowledgements. ``quiet`` counts the checks since the last send."""
         self._network_check = self._loop.call_later(
             NETWORK_CHECK_S, self._check_network, self.sent, self.received, quiet
         )
 
-    def _check_network(self, sent: int, received: int, quiet: int) -> None:
+    def _check_network(self, sent_before: int, received_before: int, quiet: int) -> None:
         """Abort the connection if the network is down, so that a new one opens as soon as it is back."""
         self._network_check = None
         assert self._transport is not None
         if self._transport.is_closing():
             return
-        if received == self.received and sockets.unanswered(self._socket):
+        if self.received == received_before and sockets.unanswered(self._socket):
             self.abort(f"nothing was acknowledged for {sockets.UNANSWERED_MS / 1e3:g} s")
             return
-        quiet = quiet + 1 if sent == self.sent else 0
+        quiet = quiet + 1 if self.sent == sent_before else 0
         if quiet < _QUIET_CHECKS_MAX:
-            self._watch_network(quiet)
+            self._schedule_network_check(quiet)
 
     def data_received(self, data: bytes) -> None:
         self._received_data = True
         if self._buffer:
             data = self._buffer + data
             self._buffer = b""
-        masked = self._masker is None
+        masked = self._masker is None  # the listening side receives masked frames
         offset = 0
         while self._fast_path:
-            head, start, end = framing.find_frame(data, offset, masked, codec.FRAME_BYTES_MAX)
-            if head == framing.BINARY and not self._fragments:
+            first_byte, start, end = framing.find_frame(data, offset, masked, codec.FRAME_BYTES_MAX)
+            if first_byte == framing.BINARY and not self._fragments:
                 if self._beats:
                     self.process_idle()
-                self._message(framing.unmask(data, start, end) if masked else data[start:end])
-            elif head == framing.PONG and end > start and self._stores_idle():
+                self._handle_message(framing.unmask(data, start, end) if masked else data[start:end])
+            elif first_byte == framing.PONG and end > start and self._can_buffer_idle():
                 self._beats.append((data, start, end, time.monotonic()))
-            elif head >= 0:
+            elif first_byte >= 0:  # any other complete frame
                 self._feed(data[offset:end])
-            elif head == framing.INCOMPLETE[0]:
+            elif first_byte == framing.INCOMPLETE[0]:
                 self._buffer = data[offset:] if offset else data
                 return
-            else:
+            else:  # framing.INVALID
                 self._fast_path = False
                 break
             offset = end
@@ -347,7 +346,7 @@ class Wire(asyncio.Protocol):
                 return
         self._feed(data[offset:] if offset else data)
 
-    def _stores_idle(self) -> bool:
+    def _can_buffer_idle(self) -> bool:
         """Whether to buffer a pong as an idle message. Only the dialling node sends idle messages."""
         return self._masker is None and self.clock is not None and len(self._beats) < _IDLE_MESSAGES_MAX
 
@@ -360,9 +359,10 @@ class Wire(asyncio.Protocol):
         if not self._beats:
             return False
         buffered, self._beats = self._beats, []
-        for data, start, end, self.beat_s in buffered:
-            self._message(framing.unmask(data, start, end))
-        self.beat_s = 0.0
+        for data, start, end, arrived_s in buffered:
+            self.idle_arrived_s = arrived_s
+            self._handle_message(framing.unmask(data, start, end))
+        self.idle_arrived_s = 0.0
         return True
 
     def _feed(self, data: bytes) -> None:
@@ -375,13 +375,13 @@ class Wire(asyncio.Protocol):
         for event in protocol.events_received():
             if isinstance(event, Frame):
                 if not self.close_code:
-                    self._frame(event)
+                    self._handle_frame(event)
             else:
-                self._handshake(event)
-                # The fast path starts now, unless the data has a part of a frame after the handshake.
+                self._handle_handshake(event)
+                # The fast path starts now, unless frame data follows the blank line that ends the handshake.
                 self._fast_path = self.open and data.find(b"\r\n\r\n") == len(data) - 4
         if protocol.writes:
-            self._write()
+            self._write_protocol_data()
         if protocol.close_expected():
             self._fast_path = False
             self._on_closing()
@@ -393,10 +393,10 @@ class Wire(asyncio.Protocol):
         self._transport.write(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
         self._transport.close()
 
-    def _frame(self, frame: Frame) -> None:
+    def _handle_frame(self, frame: Frame) -> None:
         """Process a frame that ``websockets`` has parsed."""
         if frame.opcode is Opcode.BINARY and frame.fin:
-            self._message(bytes(frame.data))
+            self._handle_message(bytes(frame.data))
         elif frame.opcode is Opcode.BINARY:
             self._fragments = [bytes(frame.data)]
         elif frame.opcode is Opcode.CONT and self._fragments:
@@ -404,11 +404,11 @@ class Wire(asyncio.Protocol):
             if frame.fin:
                 data = b"".join(self._fragments)
                 self._fragments = []
-                self._message(data)
+                self._handle_message(data)
         elif frame.opcode in (Opcode.TEXT, Opcode.CONT):
             self.refuse("a text frame; messages are binary")
 
-    def _message(self, data: bytes) -> None:
+    def _handle_message(self, data: bytes) -> None:
         """Process a whole websocket message: one frame of the codec."""
         try:
             incarnation, messages, lamport = codec.decode_stamped(data)
@@ -432,11 +432,11 @@ class Wire(asyncio.Protocol):
         _log.warning("closing the connection with %s: %s", self.peer, reason)
         self.close(code, reason.encode()[:REASON_BYTES_MAX].decode(errors="ignore"))
 
-    def _handshake(self, event: Request | Response) -> None:
+    def _handle_handshake(self, event: Request | Response) -> None:
         if isinstance(event, Request):
             assert isinstance(self._protocol, ServerProtocol) and self._on_request is not None
             self._protocol.send_response(self._on_request(self, event))
-            self._write()
+            self._write_protocol_data()
         if self._protocol.state is OPEN:
             if self.on_open is not None:
                 self.on_open()

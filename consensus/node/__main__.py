@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> int:
         return _report_failure(EXIT_DISK, str(error))
     except OSError as error:
         me = topology.nodes[args.node]
-        if error.errno and not isinstance(error, socket.gaierror):  # its codes are not errno values
+        if error.errno and not isinstance(error, socket.gaierror):  # DNS error codes are not errno values
             reason = os.strerror(error.errno).lower()
         else:
             reason = error.strerror or str(error)
@@ -94,8 +94,8 @@ async def _run(
     try:
         node = Node(me, topology, folder, bootstrap, secret, sites)
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, node.stop)
+        for signal_number in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(signal_number, node.stop)
         return await node.run()
     finally:
         folder.close()
@@ -149,7 +149,7 @@ def _configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target
         sites = [control.parse_url(url, topology.tls) for url in args.control]
         sites += [control.site_target(url, topology.tls) for url in topology.sites]
         if topology.tls:
-            ServerCertificate(topology.tls)
+            ServerCertificate(topology.tls)  # raises CertificateError if the files are unusable
             for site in sites:
                 if site.tls is None and not is_local(site.host):
                     raise ConfigError(
@@ -160,7 +160,8 @@ def _configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target
         raise ConfigError(str(error)) from error
     except CertificateError as error:
         raise ConfigError(str(error.strerror)) from error
-    return topology, secret, list({(site.host, site.port): site for site in sites}.values())
+    unique_sites = {(site.host, site.port): site for site in sites}
+    return topology, secret, list(unique_sites.values())
 
 
 def _report_failure(status: int, reason: str) -> int:

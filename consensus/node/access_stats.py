@@ -27,13 +27,14 @@ PAIRS: Final = 1 << 17
 SETS: Final = 1 << 12
 """Capacity for transactions with more legs."""
 READS: Final = 1 << 17
-MARK_US: Final = 250_000
+"""Capacity for the accounts of reads."""
+MARK_INTERVAL_US: Final = 250_000
 """Time between two marks, which is the precision with which the age of an entry is known."""
-MARKS: Final = 2_048
+MARKS_MAX: Final = 2_048
 ROWS_MAX: Final = 8_192
 """Maximum number of entries of one kind in a reply."""
-SHIFT: Final = 32
-"""A pair is packed into one integer as ``payer << SHIFT | payee``."""
+ACCOUNT_BITS: Final = 32
+"""A pair is packed into one integer as ``payer << ACCOUNT_BITS | payee``."""
 
 Position = tuple[int, int, int]
 """Counts since startup: (two-leg transactions, transactions with more legs, reads)."""
@@ -55,24 +56,28 @@ class Ring:
 
     def add(self, values: Iterable[int]) -> None:
         """Append ``values``. Those that do not fit the array's type are skipped: they are not accounts."""
-        buffer, at, mask = self._values, self.position, self._capacity - 1
+        buffer, position, mask = self._values, self.position, self._capacity - 1
         for value in values:
             try:
-                buffer[at & mask] = value
+                buffer[position & mask] = value
             except OverflowError:
                 continue
-            at += 1
-        self.position = at
+            position += 1
+        self.position = position
 
     def since(self, position: int, limit: int) -> tuple[int, bytes]:
         """Read up to ``limit`` integers from ``position`` on. Returns the actual start and the bytes."""
-        first = max(position, self.position - self._capacity)
-        last = min(self.position, first + limit)
-        start, end = first & (self._capacity - 1), last & (self._capacity - 1)
-        if first >= last:
+        first = max(position, self.position - self._capacity)  # older values have been overwritten
+        stop = min(self.position, first + limit)
+        if first >= stop:
             return self.position, b""
+        mask = self._capacity - 1
+        start_index, stop_index = first & mask, stop & mask
         buffer = self._values
-        part = buffer[start:end] if start < end else buffer[start:] + buffer[:end]
+        if start_index < stop_index:
+            part = buffer[start_index:stop_index]
+        else:  # the range wraps around
+            part = buffer[start_index:] + buffer[:stop_index]
         return first, part.tobytes()
 
 
@@ -85,8 +90,8 @@ class AccessCounts:
         self._reads = Ring("I", READS)
         self._sets: deque[tuple[int, ...]] = deque(maxlen=SETS)
         self._sets_total = 0
-        self._marks: deque[tuple[int, int, int, int]] = deque(maxlen=MARKS)
-        """Rows of a time and the positions of pairs, sets and reads, added at most every :data:`MARK_US`."""
+        self._marks: deque[tuple[int, int, int, int]] = deque(maxlen=MARKS_MAX)
+        """Each mark is a time followed by the positions of pairs, sets and reads."""
         self._next_mark_us = 0
 
     def submitted(self, items: list[Item], now_us: int) -> None:
@@ -98,8 +103,8 @@ class AccessCounts:
             legs = item.legs
             if len(legs) == 4:  # two legs, flattened as account, delta, account, delta
                 payer, _, payee, _ = legs
-                if not payee >> SHIFT:
-                    pairs.append(payer << SHIFT | payee)
+                if not payee >> ACCOUNT_BITS:  # the payee fits into the lower half
+                    pairs.append(payer << ACCOUNT_BITS | payee)
             elif 4 < len(legs) <= 2 * LEGS_MAX:
                 self._sets.append(tuple(legs[::2]))
                 self._sets_total += 1
@@ -112,7 +117,7 @@ class AccessCounts:
         self._reads.add([account for item in items for account in item.accounts])
 
     def _mark(self, now_us: int) -> None:
-        self._next_mark_us = now_us + MARK_US
+        self._next_mark_us = now_us + MARK_INTERVAL_US
         now_ms = time.time_ns() // 1_000_000
         self._marks.append((now_ms, self._pairs.position, self._sets_total, self._reads.position))
 
@@ -139,19 +144,20 @@ class AccessCounts:
         * ``reads.data``: accounts as 32-bit integers;
         * ``marks``: rows of a time and the positions at that time.
         """
-        first, data = self._pairs.since(pairs, limit)
-        first_read, data_read = self._reads.since(reads, limit)
-        first_set = max(sets, self._sets_total - len(self._sets))
-        skip = first_set - (self._sets_total - len(self._sets))
+        first_pair, pair_data = self._pairs.since(pairs, limit)
+        first_read, read_data = self._reads.since(reads, limit)
+        oldest_set = self._sets_total - len(self._sets)
+        first_set = max(sets, oldest_set)
+        skip = first_set - oldest_set
         rows = [list(row) for row in list(self._sets)[skip : skip + limit]]
         return {
             "started_ms": self.started_ms,
             "now_ms": time.time_ns() // 1_000_000,
             "pairs": {
-                "first": first,
-                "next": first + len(data) // 8,
+                "first": first_pair,
+                "next": first_pair + len(pair_data) // 8,
                 "total": self._pairs.position,
-                "data": data,
+                "data": pair_data,
             },
             "sets": {
                 "first": first_set,
@@ -161,9 +167,13 @@ class AccessCounts:
             },
             "reads": {
                 "first": first_read,
-                "next": first_read + len(data_read) // 4,
+                "next": first_read + len(read_data) // 4,
                 "total": self._reads.position,
-                "data": data_read,
+                "data": read_data,
             },
-            "marks": [list(mark) for mark in self._marks if mark[1] >= first or mark[3] >= first_read],
+            "marks": [
+                [time_ms, pair_position, set_position, read_position]
+                for time_ms, pair_position, set_position, read_position in self._marks
+                if pair_position >= first_pair or read_position >= first_read
+            ],
         }

@@ -12,14 +12,15 @@ from typing import Final
 
 
 def _choose() -> int:
-    boot: int | None = getattr(time, "CLOCK_BOOTTIME", None)
-    if boot is not None:
+    """The id of the system clock to read."""
+    boot_clock: int | None = getattr(time, "CLOCK_BOOTTIME", None)
+    if boot_clock is not None:
         try:
-            time.clock_gettime_ns(boot)
+            time.clock_gettime_ns(boot_clock)
         except OSError:  # some sandboxes do not provide this clock
             pass
         else:
-            return boot
+            return boot_clock
     return time.CLOCK_MONOTONIC  # on macOS it includes suspensions
 
 

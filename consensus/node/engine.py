@@ -32,14 +32,14 @@ from consensus.storage.journal import Journal
 
 STOP_TIMEOUT_S: Final = 5.0
 _NEVER: Final = float("inf")
-_FAR_US: Final = 1 << 61
+_NO_DEADLINE_US: Final = 1 << 61
 """A replica whose next deadline is later than this needs no timer."""
-_MOVE_TIMER_US: Final = 80_000
+_REARM_WITHIN_US: Final = 80_000
 """An outdated timer is re-armed when it is this close to firing.
 
 A follower hears from its leader more often than this, so its timer is normally re-armed before it fires.
 """
-_URGENT: Final = frozenset((Heartbeat, HeartbeatAck))
+_URGENT_TYPES: Final = frozenset((Heartbeat, HeartbeatAck))
 
 _log = logging.getLogger(__name__)
 
@@ -86,21 +86,21 @@ class Engine:
         self._queued: list[Input] = []
         """The inputs of this turn."""
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_us: float = _NEVER
+        self._timer_due_us: float = _NEVER
         self._loop = asyncio.get_running_loop()
-        post = self._loop.call_soon_threadsafe
+        post_to_loop = self._loop.call_soon_threadsafe
         self.journal = Journal(
             files,
             opened.journal_folder,
             opened.journal,
             topology.limits.segment_bytes,
-            post,
-            self._synced,
+            post_to_loop,
+            self._on_synced,
             self._disk_failed,
             self._loop.call_soon,
         )
         self._checkpoints = CheckpointWriter(
-            opened.checkpoint_path, post, self._checkpoint_done, self._disk_failed
+            opened.checkpoint_path, post_to_loop, self._checkpoint_done, self._disk_failed
         )
         seed = int.from_bytes(os.urandom(8), "big")
         self.replica = Replica(me, topology, opened.recovered, seed, wall_offset_us())
@@ -157,7 +157,7 @@ class Engine:
                 data = encode(message)
                 if send.after > synced:
                     self._gate.hold(send.after, to, data)
-                elif type(message) in _URGENT:
+                elif type(message) in _URGENT_TYPES:
                     transmit(to, data, urgent=True, is_idle=send.is_idle)
                 else:
                     transmit(to, data)
@@ -172,8 +172,8 @@ class Engine:
         wake_us = replica.wake_at_us
         if wake_us <= now_us:
             host.end_turn_soon()
-        elif wake_us < self._timer_us or self._timer_is_stale(wake_us, now_us):
-            self._arm(wake_us, now_us)
+        elif wake_us < self._timer_due_us or self._timer_is_stale(wake_us, now_us):
+            self._arm_timer(wake_us, now_us)
 
     def _timer_is_stale(self, wake_us: int, now_us: int) -> bool:
         """Whether the timer would fire soon although the deadline has moved.
@@ -181,7 +181,9 @@ class Engine:
         Nearly every message moves the deadline. Re-arming the timer each time would cost too much under load,
         but re-arming it occasionally is cheaper than a needless wakeup.
         """
-        return self._timer_us - now_us < min(_MOVE_TIMER_US, (wake_us - now_us) * 3 // 4)
+        until_timer_us = self._timer_due_us - now_us
+        until_deadline_us = wake_us - now_us
+        return until_timer_us < min(_REARM_WITHIN_US, until_deadline_us * 3 // 4)
 
     def wake_if_due(self) -> None:
         """Step the replica if its deadline has passed.
@@ -201,7 +203,8 @@ class Engine:
         if self._closed:
             return
         now_us = read_us()
-        self.journal.flush(now_us, at_once=self.replica.leader is None)
+        may_block = self.replica.leader is None  # ``leader`` is set only while this node leads
+        self.journal.flush(now_us, at_once=may_block)
         if self.replica.wake_at_us <= now_us:
             self._host.end_turn_soon()
 
@@ -218,12 +221,12 @@ class Engine:
         self._gate.clear()
         if self._timer is not None:
             self._timer.cancel()
-        stopped = self._checkpoints.stop(STOP_TIMEOUT_S)
-        return self.journal.close(STOP_TIMEOUT_S) and stopped
+        checkpoints_stopped = self._checkpoints.stop(STOP_TIMEOUT_S)
+        return self.journal.close(STOP_TIMEOUT_S) and checkpoints_stopped
 
     # --- callbacks -------------------------------------------------------------------
 
-    def _synced(self, position: Position) -> None:
+    def _on_synced(self, position: Position) -> None:
         """Called after a journal sync. Sends the messages that waited for it, then steps the replica."""
         if self._closed:
             return
@@ -242,26 +245,27 @@ class Engine:
             self._gate.clear()
             self._host.disk_failed(error)
 
-    def _arm(self, wake_us: float, now_us: int) -> None:
+    def _arm_timer(self, wake_us: float, now_us: int) -> None:
         """Set the timer to ``wake_us``. If it fires before the replica's deadline, it is set again."""
         if self._timer is not None:
             self._timer.cancel()
-        self._timer_us = wake_us
+        self._timer_due_us = wake_us
         # Round up: the loop's clock truncates to milliseconds, and a timer that fires early fires twice.
-        wait_ms = max(1, -(-wake_us // 1_000) - now_us // 1_000)
+        wake_ms = -(-wake_us // 1_000)
+        wait_ms = max(1, wake_ms - now_us // 1_000)
         self._timer = self._loop.call_later(wait_ms / 1e3, self._on_timer)
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._timer_us = _NEVER
+        self._timer_due_us = _NEVER
         now_us = read_us()
         wake_us = self.replica.wake_at_us
         if self._closed:
             return
         if wake_us <= now_us:
             self._host.end_turn()
-        elif wake_us < _FAR_US:
-            self._arm(wake_us, now_us)
+        elif wake_us < _NO_DEADLINE_US:
+            self._arm_timer(wake_us, now_us)
 
 
 def wall_offset_us() -> int:

@@ -12,7 +12,7 @@ from consensus.protocol.types import NodeId, Position
 
 Held = tuple[Position, tuple[NodeId, ...], bytes]
 """A waiting message: the journal position that it waits for, its destinations, and its encoded bytes."""
-_position: Final = itemgetter(0)
+_position_of: Final = itemgetter(0)
 
 
 class Gate:
@@ -27,8 +27,8 @@ class Gate:
     def hold(self, after: Position, to: tuple[NodeId, ...], message: bytes) -> None:
         """Queue a message until :meth:`release` reaches the position ``after``."""
         held = self._held
-        if held and held[-1][0] > after:
-            insort(held, (after, to, message), key=_position)
+        if held and held[-1][0] > after:  # the last message waits for a later position
+            insort(held, (after, to, message), key=_position_of)
         else:
             held.append((after, to, message))
 

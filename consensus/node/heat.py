@@ -16,6 +16,7 @@ from consensus.protocol.types import AccountId
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
 
 TOP: Final = 10
+"""The number of most used accounts that an event lists."""
 
 
 class Heat:
@@ -29,7 +30,7 @@ class Heat:
     """
 
     def __init__(self, access: Callable[[], AccessCounts], accounts: int) -> None:
-        self._access = access
+        self._current_records = access
         self._accounts = accounts
         self._bins = heat_bins(accounts)
         self._records = access()
@@ -39,7 +40,7 @@ class Heat:
 
     def restart(self) -> None:
         """Discard all uses so far. Called when the first operator starts to watch the node."""
-        self._records = self._access()
+        self._records = self._current_records()
         self._counted_up_to = self._records.position
         self._uses.clear()
 
@@ -49,7 +50,8 @@ class Heat:
         Returns the fields of an event if the window is over or ``ending`` is set, else None. Call it several
         times per window, to spread the counting over time.
         """
-        if self._records is not self._access():
+        if self._records is not self._current_records():
+            # The bank was reset: count the new records from their beginning.
             self.restart()
             self._counted_up_to = (0, 0, 0)
         self._counted_up_to = self._records.count(self._uses, self._counted_up_to)
@@ -66,8 +68,9 @@ class Heat:
                 heat[bin_index] = heat.get(bin_index, 0) + count
         if not heat:
             return None
+        # Accounts are negated so that the lower one wins a tie.
         ranked = ((count, -account) for account, count in uses.items() if 0 < account <= accounts)
         return {
             "heat": {str(bin_index): count for bin_index, count in sorted(heat.items())},
-            "topk": [[-account, count] for count, account in nlargest(TOP, ranked)],
+            "topk": [[-negated, count] for count, negated in nlargest(TOP, ranked)],
         }

@@ -32,10 +32,13 @@ class Latencies:
     def replied(self, connection: int, message: Replies, now_us: int) -> int:
         """Return the histogram bucket of the measured transaction if these replies answer it, else -1."""
         measured = self._measured.get(connection)
-        if measured is None or measured[0] != message.session or measured[1] not in message.numbers:
+        if measured is None:
+            return -1
+        session, number, arrived_us = measured
+        if session != message.session or number not in message.numbers:
             return -1
         del self._measured[connection]
-        latency_us = now_us - measured[2]
+        latency_us = now_us - arrived_us
         bucket = hist_index(latency_us)
         self.buckets[bucket] += 1
         self.sum_us += latency_us
@@ -44,7 +47,10 @@ class Latencies:
     def refused(self, connection: int, message: Refused) -> None:
         """Stop measuring a transaction that is being refused, since another node may answer it."""
         measured = self._measured.get(connection)
-        if measured is not None and measured[0] == message.session and measured[1] in message.numbers:
+        if measured is None:
+            return
+        session, number, _ = measured
+        if session == message.session and number in message.numbers:
             del self._measured[connection]
 
     def forget(self, connection: int) -> None:

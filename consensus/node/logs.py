@@ -13,13 +13,13 @@ from typing import Any, Final
 
 import msgspec
 
-_NOT_NEEDED: Final = ("rich", "better_exceptions", "colorama", "greenlet", "twisted")
+_UNNEEDED_MODULES: Final = ("rich", "better_exceptions", "colorama", "greenlet", "twisted")
 _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
 
 
 def configure(node: int, level: str = "INFO") -> None:
     """Write all logs to stderr as JSON lines with the node's id."""
-    structlog = _load()
+    structlog = _import_structlog()
 
     def add_node(logger: Any, method: str, event: dict[str, Any]) -> dict[str, Any]:
         return {"node": node, **event}
@@ -48,8 +48,8 @@ def _serialize(event: dict[str, Any], **_: Any) -> str:
     return _encode(event).decode()
 
 
-def _load() -> Any:
-    hidden = [name for name in _NOT_NEEDED if name not in sys.modules]
+def _import_structlog() -> Any:
+    hidden = [name for name in _UNNEEDED_MODULES if name not in sys.modules]
     for name in hidden:
         sys.modules[name] = None  # type: ignore[assignment]  # the documented way to make an import fail
     try:

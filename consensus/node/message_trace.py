@@ -22,16 +22,18 @@ from consensus.trace.electiontrace import ElectionTrace
 from consensus.trace.message_summary import ELECTION_KINDS, ELECTION_TAGS
 from consensus.trace.slottrace import SlotTrace
 
-_NAMES: Final = {**paxos.TRACE_NAMES, **txn.TRACE_NAMES, **migration.TRACE_NAMES}
-_NAME_BY_TAG: Final[dict[Any, str]] = {kind.__struct_config__.tag: name for kind, name in _NAMES.items()}
+_NAME_BY_TYPE: Final = {**paxos.TRACE_NAMES, **txn.TRACE_NAMES, **migration.TRACE_NAMES}
+_NAME_BY_TAG: Final[dict[Any, str]] = {
+    kind.__struct_config__.tag: name for kind, name in _NAME_BY_TYPE.items()
+}
 _TWO_PHASE_BY_TAG: Final = {
     kind.__struct_config__.tag: kind for kind in (txn.TxPrepare, txn.TxVote, txn.TxDecision, txn.TxAck)
 }
 _TWO_PHASE_KINDS: Final = frozenset(_TWO_PHASE_BY_TAG.values())
-_RARE_TAGS: Final = ELECTION_TAGS | _TWO_PHASE_BY_TAG.keys()
-_RARE_KINDS: Final = ELECTION_KINDS | _TWO_PHASE_KINDS
+_INSPECTED_TAGS: Final = ELECTION_TAGS | _TWO_PHASE_BY_TAG.keys()
+_INSPECTED_KINDS: Final = ELECTION_KINDS | _TWO_PHASE_KINDS
 """Messages that are inspected one by one, even in heavy traffic."""
-_HEARTBEATS: Final = bytes(tag for tag, name in _NAME_BY_TAG.items() if name == "heartbeat")
+_HEARTBEAT_TAGS: Final = bytes(tag for tag, name in _NAME_BY_TAG.items() if name == "heartbeat")
 _two_phase_decoder: Final = msgspec.msgpack.Decoder(txn.TxnMessage)
 
 
@@ -75,7 +77,8 @@ class MessageTrace:
     @property
     def only_heartbeats(self) -> bool:
         """Whether all messages sent since the last :meth:`take_counts` are heartbeats."""
-        return not any(tags.translate(None, _HEARTBEATS) for tags in self._tags.values())
+        # translate() deletes the heartbeats' tags; anything that remains is another message.
+        return not any(tags.translate(None, _HEARTBEAT_TAGS) for tags in self._tags.values())
 
     def take_counts(self) -> dict[str, dict[str, int]]:
         """Counts of the messages sent since the last call, by link and message name."""
@@ -93,74 +96,85 @@ class MessageTrace:
         tags = bytes([message[1] for message in messages])
         if self.level >= 1:
             self._tags.setdefault(to, bytearray()).extend(tags)
-        done = () if _RARE_TAGS.isdisjoint(tags) else self._sent_rare(to, connection, messages, first)
+        recorded = (
+            () if _INSPECTED_TAGS.isdisjoint(tags) else self._inspect_sent(to, connection, messages, first)
+        )
         self._slots.sent(to, connection, messages, first)
         if self.level >= 2:
             for index, message in enumerate(messages, first):
-                if index not in done:
-                    self._any_message("msg.send", self._sent_fields(to, connection, index, message))
+                if index not in recorded:
+                    self._record_at_level_2("msg.send", self._sent_fields(to, connection, index, message))
 
-    def _sent_rare(self, to: NodeId, connection: str, messages: list[bytes], first: int) -> Collection[int]:
+    def _inspect_sent(
+        self, to: NodeId, connection: str, messages: list[bytes], first: int
+    ) -> Collection[int]:
         """Record sent election messages and 2PC messages of kept transactions; returns their indices."""
-        done = set()
+        recorded = set()
         for index, message in enumerate(messages, first):
             tag = message[1]
             if tag in ELECTION_TAGS:
                 self._elections.sent(to, f"{connection}.{self._node}.{to}.{index}", message)
-                done.add(index)
+                recorded.add(index)
             elif tag in _TWO_PHASE_BY_TAG and KEPT_PREFIX in message:
                 fields = self._sent_fields(to, connection, index, message)
-                self._kept_message("msg.send", kept_in(_two_phase_decoder.decode(message)), fields)
-                done.add(index)
-        return done
+                self._record_kept("msg.send", kept_in(_two_phase_decoder.decode(message)), fields)
+                recorded.add(index)
+        return recorded
 
     def _sent_fields(self, to: NodeId, connection: str, index: int, message: bytes) -> dict[str, Any]:
-        mid = f"{connection}.{self._node}.{to}.{index}"
-        return {"mid": mid, "to": to, "m": _NAME_BY_TAG.get(message[1], ""), "bytes": len(message)}
+        message_id = f"{connection}.{self._node}.{to}.{index}"
+        return {"mid": message_id, "to": to, "m": _NAME_BY_TAG.get(message[1], ""), "bytes": len(message)}
 
     def received(self, sender: NodeId, connection: str, messages: list[Message], first: int) -> None:
         """Trace a frame from ``sender``. ``first`` is the index of its first message on ``connection``."""
-        rare = not _RARE_KINDS.isdisjoint(map(type, messages))
-        done = self._received_rare(sender, connection, messages, first) if rare else ()
+        needs_inspection = not _INSPECTED_KINDS.isdisjoint(map(type, messages))
+        recorded = self._inspect_received(sender, connection, messages, first) if needs_inspection else ()
         self._slots.received(sender, connection, messages, first)
         if self.level >= 2:
             for index, message in enumerate(messages, first):
-                if index not in done:
-                    self._any_message("msg.recv", self._received_fields(sender, connection, index, message))
+                if index not in recorded:
+                    self._record_at_level_2(
+                        "msg.recv", self._received_fields(sender, connection, index, message)
+                    )
 
-    def _received_rare(
+    def _inspect_received(
         self, sender: NodeId, connection: str, messages: list[Message], first: int
     ) -> Collection[int]:
         """Record received election messages and 2PC messages of kept transactions; returns their indices."""
-        done = set()
+        recorded = set()
         for index, message in enumerate(messages, first):
             kind = type(message)
             if kind in ELECTION_KINDS:
                 self._elections.received(sender, f"{connection}.{sender}.{self._node}.{index}", message)
-                done.add(index)
+                recorded.add(index)
             elif kind in _TWO_PHASE_KINDS and (kept := kept_in(message)):
-                self._kept_message(
-                    "msg.recv", kept, self._received_fields(sender, connection, index, message)
-                )
-                done.add(index)
-        return done
+                self._record_kept("msg.recv", kept, self._received_fields(sender, connection, index, message))
+                recorded.add(index)
+        return recorded
 
     def _received_fields(
         self, sender: NodeId, connection: str, index: int, message: Message
     ) -> dict[str, Any]:
-        mid = f"{connection}.{sender}.{self._node}.{index}"
+        message_id = f"{connection}.{sender}.{self._node}.{index}"
         size = len(codec.encode(message))
-        return {"n": sender, "mid": mid, "to": self._node, "m": _NAMES.get(type(message), ""), "bytes": size}
+        return {
+            "n": sender,
+            "mid": message_id,
+            "to": self._node,
+            "m": _NAME_BY_TYPE.get(type(message), ""),
+            "bytes": size,
+        }
 
-    def _kept_message(self, kind: str, kept: list[str], fields: dict[str, Any]) -> None:
+    def _record_kept(self, kind: str, kept: list[str], fields: dict[str, Any]) -> None:
         """Record a message once for each kept transaction in it."""
         for tx in kept:
             if self._admit_kept(tx):
                 self._note(kind, 0, {**fields, "tx": tx})
 
-    def _any_message(self, kind: str, fields: dict[str, Any]) -> None:
+    def _record_at_level_2(self, kind: str, fields: dict[str, Any]) -> None:
         """Record a message for watchers of level 2, unless it is in the trace already."""
-        if fields["m"] and not self._slots.was_traced(fields["mid"]):
+        has_trace_name = fields["m"] != ""
+        if has_trace_name and not self._slots.was_traced(fields["mid"]):
             self._note(kind, 2, fields)
 
     def lost(self, to: NodeId, message: bytes, why: str) -> None:

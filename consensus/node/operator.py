@@ -40,7 +40,7 @@ class _Args(msgspec.Struct, forbid_unknown_fields=True):
     """No arguments."""
 
 
-class _Process(_Args):
+class _AllowFormation(_Args):
     process: str
 
 
@@ -111,7 +111,7 @@ class _SnapshotRows(_Args):
     index: Count
 
 
-class _Ends(_Args):
+class _Outcomes(_Args):
     txs: list[Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{32}-[0-9]{1,18}$")]] = []
 
 
@@ -153,7 +153,7 @@ class CommandHandler:
             "recover": (_Args, lambda args, wire: node.recover()),
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, lambda args, wire: node.formation()),
-            "allow_formation": (_Process, lambda args, wire: node.allow_formation(args.process)),
+            "allow_formation": (_AllowFormation, lambda args, wire: node.allow_formation(args.process)),
             "form": (_Form, lambda args, wire: node.form(args.incarnation)),
             "hold": (_Hold, lambda args, wire: node.hold(args.span_ms)),
             "reset": (_Reset, self._reset),
@@ -169,7 +169,7 @@ class CommandHandler:
             "views": (_Args, lambda args, wire: inspect.views(node.replica)),
             "locks": (_Args, lambda args, wire: inspect.locks(node.replica)),
             "wal": (_Args, lambda args, wire: inspect.wal(node.replica)),
-            "ends": (_Ends, lambda args, wire: inspect.ends(node.replica, args.txs)),
+            "ends": (_Outcomes, lambda args, wire: inspect.ends(node.replica, args.txs)),
             "cut": (_Cut, lambda args, wire: node.cut(args.number)),
             "audit": (_Cut, self._audit),
             "cut_accounts": (_CutAccounts, self._cut_accounts),
@@ -227,13 +227,14 @@ class CommandHandler:
         while (
             isinstance(args, _Log | _Accounts | _CutAccounts | _Access)
             and args.limit > 1
-            and _size(body) > REPLY_BYTES_MAX
+            and _reply_bytes(body) > REPLY_BYTES_MAX
         ):
             args.limit //= 2
             body = handler(args, wire)
         if isinstance(body, dict) and isinstance(body.get("views"), list):
-            while len(body["views"]) > 1 and _size(body) > REPLY_BYTES_MAX:
-                body = {**body, "views": body["views"][len(body["views"]) // 2 :], "truncated": True}
+            while len(body["views"]) > 1 and _reply_bytes(body) > REPLY_BYTES_MAX:
+                second_half = body["views"][len(body["views"]) // 2 :]
+                body = {**body, "views": second_half, "truncated": True}
         return body
 
     def _reset(self, args: _Reset, wire: Wire) -> None:
@@ -246,9 +247,12 @@ class CommandHandler:
 
     def _nemesis(self, args: Tampering, wire: Wire) -> None:
         """Simulate faults of the disk or the wall clock, if the process was started with them enabled."""
-        done = args.disk is None or self._node.break_disk(args.disk, args.span_ms)
-        done = done and (args.skew_ms is None or self._node.skew_clock(args.skew_ms))
-        if not done:
+        allowed = True
+        if args.disk is not None:
+            allowed = self._node.break_disk(args.disk, args.span_ms)
+        if allowed and args.skew_ms is not None:
+            allowed = self._node.skew_clock(args.skew_ms)
+        if not allowed:
             raise CommandError(
                 "this bank does not allow disk and clock faults; the command verify starts one that does"
             )
@@ -285,7 +289,8 @@ class CommandHandler:
         replica = self._node.replica
         cut = replica.machine.account_cuts.get(args.number)
         rows, next_after = (None, None) if cut is None else cut.rows(args.after, args.limit)
-        arriving = [] if cut is None or args.after else cut.arriving
+        is_first_page = args.after == 0
+        arriving = cut.arriving if cut is not None and is_first_page else []
         return {
             "incarnation": replica.incarnation,
             "accounts": rows,
@@ -302,5 +307,6 @@ def _refusal(command: Command, reason: str) -> CommandReply:
     return CommandReply(command.id, False, {"error": reason})
 
 
-def _size(body: Any) -> int:
+def _reply_bytes(body: Any) -> int:
+    """The size of a reply with ``body``, allowing 32 bytes for the reply's other fields."""
     return len(codec.encode(body)) + 32

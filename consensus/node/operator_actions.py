@@ -24,7 +24,8 @@ from consensus.net.server import Server
 from consensus.net.wire import Wire
 from consensus.node.access_stats import AccessCounts
 from consensus.node.clock import read_us
-from consensus.node.engine import Engine, describe, wall_offset_us
+from consensus.node.engine import Engine, wall_offset_us
+from consensus.node.engine import describe as journal_status
 from consensus.node.faults import Faults
 from consensus.node.latency import Latencies
 from consensus.node.telemetry import Telemetry
@@ -37,8 +38,7 @@ from consensus.storage.errors import StorageError
 from consensus.storage.folder import UNKNOWN, NodeFolder
 
 EXIT_STOPPED: Final = 0
-FIRST: Final = 1
-"""The incarnation with which a bank begins."""
+FIRST_INCARNATION: Final = 1
 NOT_FORMED: Final = (
     f"this node has no data and has found no bank; once all nodes run, `{project.command('init')}` forms it"
 )
@@ -61,15 +61,16 @@ class OperatorActions:
     _peers: Peers
     _server: Server
     _telemetry: Telemetry
-    _counts: Counter[str]
+    _node_counters: Counter[str]
+    """Counters of connections and frames. The replica has separate counters."""
     _latencies: Latencies
-    _started: float
+    _started_s: float
     _skew_us: int
     _exit_status: asyncio.Future[int]
     _restoring: StateReader | None = None
     _exposed: bool
     """Whether other machines can reach this node without TLS."""
-    _process: str
+    _process_name: str
     """A random name, which distinguishes this process from a later one."""
 
     @property
@@ -95,7 +96,7 @@ class OperatorActions:
             "waits": self.waits_for_formation,
             "incarnation": self.incarnation,
             "destinations": sorted(self.replica.shards.destinations()),
-            "process": self._process,
+            "process": self._process_name,
             "members": topology_hosts.fingerprint(self.topology),
         }
 
@@ -107,7 +108,7 @@ class OperatorActions:
         """
         if not self.waits_for_formation:
             raise CommandError("this node belongs to a bank already")
-        if process != self._process:
+        if process != self._process_name:
             raise CommandError("this node has been restarted during formation")
         try:
             self._folder.allow_begin()
@@ -117,7 +118,7 @@ class OperatorActions:
     def form(self, incarnation: int) -> None:
         """Form the bank or an added cluster, after :meth:`allow_formation` has run on all its nodes."""
         if self.waits_for_formation:
-            if not self._folder.may_begin():
+            if not self._folder.may_begin():  # allow_formation has not run on this node
                 raise CommandError("not every node is known to be empty")
             self._switch_incarnation(incarnation, learner=False)
 
@@ -126,9 +127,9 @@ class OperatorActions:
         return {
             **inspect.status(self.replica),
             **({"note": NOT_FORMED} if self.waits_for_formation else {}),
-            **describe(self._engine),
+            **journal_status(self._engine),
             "counters": self.counters(reset=False),
-            "uptime_s": round(time.monotonic() - self._started, 3),
+            "uptime_s": round(time.monotonic() - self._started_s, 3),
             "exposed": self._exposed,
             "clusters": len(self.topology.clusters),
             "formed": not self.waits_for_formation,
@@ -137,13 +138,13 @@ class OperatorActions:
 
     def counters(self, reset: bool) -> dict[str, float]:
         """The values of all counters; ``reset`` then sets them to zero."""
-        counters = self.replica.ctx.counters
-        values: dict[str, float] = {**counters, **self._counts}
-        values["uptime_s"] = round(time.monotonic() - self._started, 3)
+        replica_counters = self.replica.ctx.counters
+        values: dict[str, float] = {**replica_counters, **self._node_counters}
+        values["uptime_s"] = round(time.monotonic() - self._started_s, 3)
         if reset:
-            for name in counters:
-                counters[name] = 0
-            self._counts.clear()
+            for name in replica_counters:
+                replica_counters[name] = 0
+            self._node_counters.clear()
             self._latencies = Latencies()
         return values
 
@@ -167,7 +168,7 @@ class OperatorActions:
 
     def skew_clock(self, offset_ms: float) -> bool:
         """Shift the wall clock by ``offset_ms``. Returns False if clock faults are disabled."""
-        if not isinstance(self._folder.files, BreakableFiles):
+        if not isinstance(self._folder.files, BreakableFiles):  # one setting enables disk and clock faults
             return False
         self._skew_us = int(offset_ms * 1_000)
         self.replica.ctx.wall_offset_us = wall_offset_us() + self._skew_us
@@ -226,7 +227,7 @@ class OperatorActions:
         """Start a new incarnation. It has no effect if the node is in that incarnation already."""
         if incarnation < self.incarnation:
             raise CommandError(f"the node is in incarnation {self.incarnation} already")
-        if self.waits_for_formation and incarnation == FIRST:
+        if self.waits_for_formation and incarnation == FIRST_INCARNATION:
             raise CommandError(f"not formed: {NOT_FORMED}")
         if incarnation > self.incarnation:
             self._switch_incarnation(incarnation, learner=False)

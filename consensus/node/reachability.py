@@ -8,7 +8,7 @@ import logging
 import socket
 from collections.abc import Iterable
 
-from consensus.net.tls import MAKE
+from consensus.net.tls import MAKE_CERTIFICATES
 from consensus.protocol.topology import Node
 
 _log = logging.getLogger(__name__)
@@ -24,7 +24,7 @@ def is_exposed(me: Node, listening: Iterable[str]) -> bool:
         "certificates with %s.",
         me.id,
         me.bind,
-        MAKE,
+        MAKE_CERTIFICATES,
     )
     return True
 
@@ -51,4 +51,5 @@ async def warn(me: Node, listening: Iterable[str], hosts: Iterable[str]) -> None
 
 
 def _is_loopback(address: str) -> bool:
-    return ipaddress.ip_address(address.partition("%")[0]).is_loopback
+    without_zone = address.partition("%")[0]  # an IPv6 address may end in a zone, as in fe80::1%eth0
+    return ipaddress.ip_address(without_zone).is_loopback

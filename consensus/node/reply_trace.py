@@ -46,19 +46,20 @@ class ReplyTrace:
         self._class_limits = class_limits
         self._note = note
         self._drop = drop
-        self._submitted: dict[SessionId, dict[int, int]] = {}
+        self._arrivals: dict[SessionId, dict[int, int]] = {}
         """Arrival times of traced transactions without a reply, by session and number."""
-        self._submitted_count = 0
+        self._arrival_count = 0
 
     def expect(self, tx: TxId) -> None:
         """Note the arrival of ``tx``, so that its reply is recorded."""
-        if self._submitted_count >= SUBMITTED_MAX:
+        if self._arrival_count >= SUBMITTED_MAX:
             # Evict the oldest session. Its transactions were probably refused, or answered by another node.
-            self._submitted_count -= len(self._submitted.pop(next(iter(self._submitted))))
-        numbers = self._submitted.setdefault(tx.session, {})
-        if tx.number not in numbers:
-            numbers[tx.number] = read_us()
-            self._submitted_count += 1
+            oldest_session = next(iter(self._arrivals))
+            self._arrival_count -= len(self._arrivals.pop(oldest_session))
+        arrivals = self._arrivals.setdefault(tx.session, {})
+        if tx.number not in arrivals:
+            arrivals[tx.number] = read_us()
+            self._arrival_count += 1
 
     def submitted(self, message: Submit, now_us: int) -> None:
         """Note the arrival of a client's transactions, so that slow replies can be detected."""
@@ -67,39 +68,40 @@ class ReplyTrace:
 
     def replied(self, message: Replies, now_us: int) -> None:
         """Record outgoing replies that are slow or belong to traced transactions."""
-        submitted = self._submitted.get(message.session)
+        arrivals = self._arrivals.get(message.session)
         if self.level > 0 and not self._sampler.includes_all():
-            for index, took_us in self.slow.replied(message, now_us):
-                if submitted is not None and message.numbers[index] in submitted:
-                    continue
+            for index, latency_us in self.slow.replied(message, now_us):
+                if arrivals is not None and message.numbers[index] in arrivals:
+                    continue  # it is traced anyway, and recorded below
                 if self._class_limits.admits("late"):
-                    self._reply(message, index, took_us)
+                    self._record_reply(message, index, latency_us)
                 else:
                     self._drop(1)
-        if submitted is None or submitted.keys().isdisjoint(message.numbers):
+        if arrivals is None or arrivals.keys().isdisjoint(message.numbers):
             return
         for index, number in enumerate(message.numbers):
-            since_us = submitted.pop(number, None)
-            if since_us is not None:
-                self._submitted_count -= 1
-                self._reply(message, index, now_us - since_us)
-        if not submitted:
-            del self._submitted[message.session]
+            arrived_us = arrivals.pop(number, None)
+            if arrived_us is not None:
+                self._arrival_count -= 1
+                self._record_reply(message, index, now_us - arrived_us)
+        if not arrivals:
+            del self._arrivals[message.session]
 
-    def _reply(self, message: Replies, index: int, took_us: int) -> None:
+    def _record_reply(self, message: Replies, index: int, latency_us: int) -> None:
         """Record the reply at index ``index`` of a message."""
         tx, outcome = str(TxId(message.session, message.numbers[index])), message.outcomes[index]
-        keep = is_kept(tx)
+        kept = is_kept(tx)
+        aborted = outcome.status != Status.COMMITTED
         fields = {
             "tx": tx,
-            "outcome": "aborted" if outcome.status else "committed",
-            "why": Status(outcome.status).name.lower() if outcome.status else None,
-            "ms": round(took_us / 1e3, 3),
+            "outcome": "aborted" if aborted else "committed",
+            "why": Status(outcome.status).name.lower() if aborted else None,
+            "ms": round(latency_us / 1e3, 3),
             "s": outcome.slot,
             "b": list(outcome.ballot),
-            "keep": keep or None,
+            "keep": kept or None,
         }
-        self._note("tx.reply", 0 if keep else 1, fields)
+        self._note("tx.reply", 0 if kept else 1, fields)
 
     def refused(self, message: Refused) -> None:
         """Record transactions that were refused because of a migrating account."""

@@ -47,7 +47,7 @@ from consensus.protocol.types import NodeId, Slot
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import UNKNOWN, NodeFolder, Opened
 
-EXIT_BROKEN: Final = 1
+EXIT_REPLICA_FAILED: Final = 1
 EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
 GC_THRESHOLDS: Final = (50_000, 20, 50)
@@ -89,17 +89,17 @@ class Node(OperatorActions):
         self.faults = Faults()
         self._loop = asyncio.get_running_loop()
         self._exit_status: asyncio.Future[int] = self._loop.create_future()
-        self._started = time.monotonic()
+        self._started_s = time.monotonic()
         self._folder = folder
-        self._counts: Counter[str] = Counter()
+        self._node_counters: Counter[str] = Counter()
         self._latencies = Latencies()
         self.access = AccessCounts()
-        self._process = secrets.token_hex(8)
+        self._process_name = secrets.token_hex(8)
         self._exposed = False
         self._skew_us = 0
         """Simulated error of the wall clock."""
-        self._dirty: list[Wire] = []
-        self._turn_due = False
+        self._unflushed: list[Wire] = []
+        self._end_turn_pending = False
         limits = topology.limits
         others = [node for node in topology.nodes.values() if node.id != me]
         self.clock = LamportClock()
@@ -107,19 +107,17 @@ class Node(OperatorActions):
         self._places = {
             node.id: Place(node.id, node.life, node.host, node.port) for node in others if node.life
         }
-        life, here = opened.life_of(me), topology.nodes[me]
+        life, own_node = opened.life_of(me), topology.nodes[me]
         if life:
-            self._places[me] = Place(me, life, here.host, here.port)
+            self._places[me] = Place(me, life, own_node.host, own_node.port)
         place = self._places.get(me)
         self._peers = Peers(
-            me, others, secret, self, self._counts, limits.peer_queue_bytes, topology.lease, place
+            me, others, secret, self, self._node_counters, limits.peer_queue_bytes, topology.lease, place
         )
-        self._server = Server(
-            topology.nodes[me], topology, secret, self, self._counts, limits.peer_queue_bytes
-        )
-        self._controls = [Control(site, secret, me, self, place) for site in sites]
+        self._server = Server(own_node, topology, secret, self, self._node_counters, limits.peer_queue_bytes)
+        self._sites = [Control(site, secret, me, self, place) for site in sites]
         self._site_hosts = [site.host for site in sites]
-        self._operators = CommandHandler(self)
+        self._command_handler = CommandHandler(self)
         self._telemetry = Telemetry(
             me,
             topology.cluster_by_node[me].id,
@@ -130,14 +128,14 @@ class Node(OperatorActions):
             self._level_changed,
             self._outcomes_applied,
             self._slot_applied,
-            self._sample,
+            self._sample_changed,
             Heat(lambda: self.access, topology.accounts),
         )
         # Cached for the hot path, which then needs one attribute lookup instead of two.
-        self._wires = self._peers.wires
+        self._peer_wires = self._peers.wires
         self._clients = self._server.clients
         if topology.init and opened.recovered.incarnation == UNKNOWN:
-            opened = opened._replace(loss="")
+            opened = opened._replace(loss="")  # before the bank is formed, an empty folder is no data loss
             _log.warning("not formed: %s", NOT_FORMED)
         self._engine = self._start_engine(opened)
 
@@ -162,8 +160,8 @@ class Node(OperatorActions):
         """
         await self._server.start()
         self._peers.start()
-        for control in self._controls:
-            control.start()
+        for site in self._sites:
+            site.start()
         self._loop.call_later(ALIVE_CHECK_S, self._check_alive)
         self._engine.step(Wake())
         gc.collect()
@@ -171,16 +169,17 @@ class Node(OperatorActions):
         gc.set_threshold(*GC_THRESHOLDS)
         me = self.topology.nodes[self.me]
         _log.info("serving on %s:%d", me.bind, me.port)
-        others = [node.host for node in self.topology.nodes.values()] + self._site_hosts
+        hosts = [node.host for node in self.topology.nodes.values()] + self._site_hosts
         self._exposed = reachability.is_exposed(me, self._server.addresses)
-        check = self._loop.create_task(reachability.warn(me, self._server.addresses, others))
+        reachability_check = self._loop.create_task(reachability.warn(me, self._server.addresses, hosts))
         status = await self._exit_status
-        check.cancel()
+        reachability_check.cancel()
         await self._server.stop()
         await self._peers.stop()
-        for control in self._controls:
-            await control.stop()
-        if not await asyncio.to_thread(self._engine.close) and status == EXIT_STOPPED:
+        for site in self._sites:
+            await site.stop()
+        closed_in_time = await asyncio.to_thread(self._engine.close)
+        if not closed_in_time and status == EXIT_STOPPED:
             _log.critical("the disk did not finish writing within %g s", STOP_TIMEOUT_S)
             return EXIT_DISK
         _log.info("stopped")
@@ -191,27 +190,27 @@ class Node(OperatorActions):
         self._exit(EXIT_DISK)
 
     def replica_failed(self) -> None:
-        self._exit(EXIT_BROKEN)
+        self._exit(EXIT_REPLICA_FAILED)
 
     def _check_alive(self) -> None:
         self._loop.call_later(ALIVE_CHECK_S, self._check_alive)
         self.replica.ctx.wall_offset_us = wall_offset_us() + self._skew_us
         self._server.check_alive()
         self._peers.check_alive()
-        for control in self._controls:
-            control.check_alive()
+        for site in self._sites:
+            site.check_alive()
 
     # --- turns of the event loop -----------------------------------------------------
 
     def wire_dirty(self, wire: Wire) -> None:
-        self._dirty.append(wire)
-        if not self._turn_due:
-            self._turn_due = True
+        self._unflushed.append(wire)
+        if not self._end_turn_pending:
+            self._end_turn_pending = True
             self._loop.call_soon(self.end_turn)
 
     def end_turn_soon(self) -> None:
-        if not self._turn_due:
-            self._turn_due = True
+        if not self._end_turn_pending:
+            self._end_turn_pending = True
             self._loop.call_soon(self.end_turn)
 
     def end_turn(self) -> None:
@@ -219,12 +218,12 @@ class Node(OperatorActions):
 
         The connections come first, so that followers write at the same time as the leader.
         """
-        self._turn_due = True
+        self._end_turn_pending = True  # so that the two steps below do not schedule another call
         self._engine.process_queued()
         self._engine.wake_if_due()
-        dirty, self._dirty = self._dirty, []
-        self._turn_due = False
-        for wire in dirty:
+        unflushed, self._unflushed = self._unflushed, []
+        self._end_turn_pending = False
+        for wire in unflushed:
             wire.flush()
         self._engine.flush_journal()
 
@@ -236,7 +235,7 @@ class Node(OperatorActions):
         faults = self.faults
         if faults.failed:
             return
-        wires = self._wires
+        wires = self._peer_wires
         for node in to:
             if faults.links and node in faults.links:
                 self._transmit_with_fault(node, data)
@@ -251,9 +250,9 @@ class Node(OperatorActions):
                     wire.send(data)
 
     def _transmit_with_fault(self, node: NodeId, data: bytes) -> None:
-        why, delay_s = self.faults.decide(node, len(data))
-        if why:
-            self._telemetry.messages.lost(node, data, why)
+        loss_reason, delay_s = self.faults.decide(node, len(data))
+        if loss_reason:
+            self._telemetry.messages.lost(node, data, loss_reason)
         elif delay_s:
             self.faults.delayed_bytes += len(data)
             self._loop.call_later(delay_s, self._transmit_delayed, node, data, self.incarnation)
@@ -311,7 +310,7 @@ class Node(OperatorActions):
         return tuple(self._places.values())
 
     def life_of(self, node: NodeId) -> int:
-        return max(self._life(node), self.replica.lives.known.get(node, 0))
+        return max(self._life_with_address(node), self.replica.lives.known.get(node, 0))
 
     def learn_places(self, places: Iterable[Place]) -> None:
         """Dial replaced members at their new addresses, and announce these addresses to clients."""
@@ -320,7 +319,7 @@ class Node(OperatorActions):
             for place in places
             if place.node in self.topology.nodes
             and place.node != self.me
-            and place.life > self._life(place.node)
+            and place.life > self._life_with_address(place.node)
         ]
         for place in updates:
             _log.info("node %d was replaced; it is at %s:%d now", place.node, place.host, place.port)
@@ -329,7 +328,7 @@ class Node(OperatorActions):
         if updates:
             self._server.announce_places()
 
-    def _life(self, node: NodeId) -> int:
+    def _life_with_address(self, node: NodeId) -> int:
         """The latest life of ``node`` for which an address is known."""
         known = self._places.get(node)
         return known.life if known is not None else 0
@@ -350,17 +349,18 @@ class Node(OperatorActions):
             return
         if incarnation != self.incarnation:
             if incarnation < self.incarnation:
-                self._counts["frames_stale"] += 1
+                self._node_counters["frames_stale"] += 1
                 return
             self.peer_incarnation(node, incarnation)
-            if incarnation != self.incarnation:
+            if incarnation != self.incarnation:  # this node has not switched
                 return
         name, wire = self._server.peers[node]
         if self._telemetry.level >= 0:
             self._telemetry.messages.received(node, name, messages, wire.received - len(messages))
         arrived_us = 0
-        if wire.beat_s:
-            arrived_us = read_us() - int(1e6 * (time.monotonic() - wire.beat_s))
+        if wire.idle_arrived_s:
+            buffered_us = int(1e6 * (time.monotonic() - wire.idle_arrived_s))
+            arrived_us = read_us() - buffered_us
         elif PreVote in map(type, messages):
             self.process_idle()  # idle messages may show that the leader is alive
         self._engine.enqueue(Receive(node, messages, arrived_us, wire.life))
@@ -373,8 +373,8 @@ class Node(OperatorActions):
         leads = self.replica.leads
         if not leads:
             self.process_idle()  # buffered heartbeats show how fresh a follower's state is
-        if incarnation not in (self.incarnation, 0):
-            self._counts["frames_stale"] += 1
+        if incarnation not in (self.incarnation, 0):  # a frame stamped with 0 is always accepted
+            self._node_counters["frames_stale"] += 1
             self._server.send_incarnation(connection)
             return
         now_us = read_us()
@@ -395,7 +395,7 @@ class Node(OperatorActions):
     # --- in: operators ---------------------------------------------------------------
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
-        self._operators.execute(wire, messages)
+        self._command_handler.execute(wire, messages)
 
     def operator_lost(self, wire: Wire) -> None:
         self._telemetry.forget(wire)
@@ -419,8 +419,8 @@ class Node(OperatorActions):
         self._latencies = Latencies()
         self._peers.set_incarnation(incarnation)
         self._server.set_incarnation(incarnation)
-        for control in self._controls:
-            control.set_incarnation(incarnation)
+        for site in self._sites:
+            site.set_incarnation(incarnation)
         if self.faults.failed:
             self._engine.step(Freeze())
         self._engine.step(Wake())
@@ -438,7 +438,7 @@ class Node(OperatorActions):
     def _slot_applied(self) -> Slot:
         return self.replica.machine.state.slot
 
-    def _sample(self, every: int, slots: bool) -> None:
+    def _sample_changed(self, every: int, slots: bool) -> None:
         self.replica.sample(every, slots)
 
     def _level_changed(self, level: int) -> None:

@@ -23,10 +23,10 @@ KEPT_EVENTS_PER_S: Final = 1_000
 """Maximum number of recorded events of kept transactions per second; the others count as dropped."""
 CLASS_PER_S: Final = 20
 """Maximum number of transactions per second and class that are recorded in addition to the sample."""
-TIMEOUTS: Final = frozenset(("lock_timeout", "coordinator_timeout", "participant_unavailable"))
+TIMEOUT_REASONS: Final = frozenset(("lock_timeout", "coordinator_timeout", "participant_unavailable"))
 _SAMPLED_PER_S_MAX: Final = 2 * SAMPLED_PER_S
 _KEPT_HEX: Final = KEPT_PREFIX.hex()
-_HASHES: Final = 1 << 32
+_HASH_VALUES: Final = 1 << 32
 """Number of values of a CRC-32."""
 
 
@@ -49,7 +49,7 @@ class KeptLimit:
     """
 
     def __init__(self) -> None:
-        self._hash_threshold = _HASHES
+        self._hash_threshold = _HASH_VALUES
         self._events_this_second = 0
         self._second = 0
 
@@ -59,7 +59,7 @@ class KeptLimit:
         if second != self._second:
             per_s = self._events_this_second / max(1, second - self._second)
             share = min(1.0, KEPT_EVENTS_PER_S / per_s) if per_s else 1.0
-            self._hash_threshold = int(_HASHES * share)
+            self._hash_threshold = int(_HASH_VALUES * share)
             self._events_this_second = 0
             self._second = second
         self._events_this_second += 1
@@ -90,7 +90,7 @@ def class_of(fields: Mapping[str, Any]) -> str:
     """The class (see :class:`ClassLimits`) of a transaction's trace event, or "" if it has none."""
     if fields.get("outcome") != "aborted":
         return ""
-    return "timeout" if fields.get("why") in TIMEOUTS else "abort"
+    return "timeout" if fields.get("why") in TIMEOUT_REASONS else "abort"
 
 
 class Sampler:
@@ -123,10 +123,11 @@ class Sampler:
         every = self.every
         if second != self._second:
             per_s = (applied - self._applied_before) / max(1, second - self._second)
-            every = 1 << round(math.log2(per_s / SAMPLED_PER_S)) if per_s > _SAMPLED_PER_S_MAX else 1
+            exponent = round(math.log2(per_s / SAMPLED_PER_S)) if per_s > _SAMPLED_PER_S_MAX else 0
+            every = 2**exponent
             self._applied_before, self._second = applied, second
         while applied - self._applied_before > every * _SAMPLED_PER_S_MAX:
-            every <<= 1
+            every *= 2
         if every != self.every:
             self.every = every
             self._on_change(every)

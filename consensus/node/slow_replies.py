@@ -15,7 +15,7 @@ FRAMES_MAX: Final = 64
 """Maximum number of timed frames per session; the oldest are dropped first."""
 SAMPLES_MIN: Final = 200
 """Number of latencies that are measured before the 99th percentile is recomputed."""
-SHARE: Final = 0.99
+QUANTILE: Final = 0.99
 """A reply is slow if it is slower than this share of the measured replies."""
 
 
@@ -45,15 +45,15 @@ class SlowReplies:
         self._histogram[bucket] += 1
         self._sample_count += 1
         if self._sample_count >= SAMPLES_MIN:
-            self.above_us = self._bound_us()
+            self.above_us = self._quantile_us()
             self._histogram.clear()
             self._sample_count = 0
 
-    def _bound_us(self) -> int:
-        left = self._sample_count * (1 - SHARE)
+    def _quantile_us(self) -> int:
+        slow_samples_left = self._sample_count * (1 - QUANTILE)
         for bucket in sorted(self._histogram, reverse=True):
-            left -= self._histogram[bucket]
-            if left < 0:
+            slow_samples_left -= self._histogram[bucket]
+            if slow_samples_left < 0:
                 return int(hist_bound_us(bucket))
         raise AssertionError("the histogram has fewer samples than were counted")
 
@@ -64,7 +64,7 @@ class SlowReplies:
         frames = self._frames.get(message.session)
         if frames is None:
             if len(self._frames) >= SESSIONS_MAX:
-                del self._frames[next(iter(self._frames))]
+                del self._frames[next(iter(self._frames))]  # the oldest session
             frames = self._frames[message.session] = deque(maxlen=FRAMES_MAX)
         last = message.items[-1].number
         while frames and frames[0].last < message.settled_below:
@@ -79,11 +79,11 @@ class SlowReplies:
         if not frames or not self.above_us or now_us - frames[0].arrived_us <= self.above_us:
             return []
         slow = []
-        lasts = [frame.last for frame in frames]
+        last_numbers = [frame.last for frame in frames]
         for index, number in enumerate(message.numbers):
-            at = bisect_left(lasts, number)
-            if at < len(lasts) and now_us - frames[at].arrived_us > self.above_us:
-                slow.append((index, now_us - frames[at].arrived_us))
+            frame_index = bisect_left(last_numbers, number)
+            if frame_index < len(last_numbers) and now_us - frames[frame_index].arrived_us > self.above_us:
+                slow.append((index, now_us - frames[frame_index].arrived_us))
         return slow
 
     def forget(self) -> None:

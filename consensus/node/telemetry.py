@@ -42,7 +42,9 @@ WINDOW_MS: Final = 100
 IDLE_WINDOWS: Final = 5
 """Number of windows that are merged while a node sends only heartbeats."""
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
-_PER_TRANSACTION: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
+_TRANSACTION_EVENTS: Final = frozenset(
+    ("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply")
+)
 
 
 class Watcher:
@@ -105,10 +107,10 @@ class Telemetry:
         self._cluster = cluster
         self._clock = clock
         self._status = status
-        self._counts = counts
+        self._read_totals = counts
         self._on_level = on_level
         self._watchers: dict[Wire, Watcher] = {}
-        self._sequence = 0
+        self._event_count = 0
 
         self._latencies: Counter[int] = Counter()
         self._counted: dict[str, float] = {}
@@ -117,7 +119,7 @@ class Telemetry:
         self._window_started_s = 0.0
         self._on_sample = on_sample
         self._heat = heat
-        self._slot = slot
+        self._read_applied_slot = slot
         self._measured_slot = 0
         """The last applied slot when the traffic was last measured."""
         self._sampler = Sampler(applied, lambda every: on_sample(every, self._slots.light_traffic))
@@ -135,13 +137,13 @@ class Telemetry:
 
         Buffered events survive a change, so that none is lost when a page opens or closes.
         """
-        before = self._remove(wire)
+        previous = self._remove(wire)
         if hz > 0:
             watcher = Watcher(wire, min(hz, HZ_MAX), level)
-            if before is not None:
-                watcher.events, watcher.dropped, watcher.seq = before.events, before.dropped, before.seq
+            if previous is not None:
+                watcher.events, watcher.dropped, watcher.seq = previous.events, previous.dropped, previous.seq
             self._watchers[wire] = watcher
-            self._tick(watcher)
+            self._report(watcher)
         self._update_level()
 
     @property
@@ -166,14 +168,15 @@ class Telemetry:
         return watcher
 
     def _update_level(self) -> None:
-        before, level = self.level, max((watcher.level for watcher in self._watchers.values()), default=-1)
-        if level == before:
+        old_level = self.level
+        level = max((watcher.level for watcher in self._watchers.values()), default=-1)
+        if level == old_level:
             return
         self.level = self.messages.level = self.replies.level = level
         self._on_level(level)
         self._slots.watched(level)
-        if before < 0:
-            self._counted = dict(self._counts())
+        if old_level < 0:  # the first watcher: start all counts from zero
+            self._counted = dict(self._read_totals())
             self.messages.take_counts()
             self._latencies.clear()
             self._heat.restart()
@@ -182,14 +185,15 @@ class Telemetry:
         if level >= 0 and self._window is None:
             self._start_window()
 
-    def _tick(self, watcher: Watcher) -> None:
+    def _report(self, watcher: Watcher) -> None:
         """Send the status and the buffered events to a watcher."""
         loop = asyncio.get_running_loop()
         period_s = watcher.period_s if self._sampler.includes_all() else max(watcher.period_s, BUSY_PERIOD_S)
-        watcher.timer = loop.call_later(_time_to_next(period_s), self._tick, watcher)
+        watcher.timer = loop.call_later(_aligned_delay_s(period_s), self._report, watcher)
         events, watcher.events = watcher.events, []
         dropped, watcher.dropped = watcher.dropped, 0
         status = self._status()
+        # At least one message is sent, because it carries the status.
         for start in range(0, max(1, len(events)), MESSAGE_EVENTS_MAX):
             watcher.seq += 1
             chunk = events[start : start + MESSAGE_EVENTS_MAX]
@@ -210,31 +214,33 @@ class Telemetry:
                 self._slots.on_event(kind, fields, includes_all)
             elif kind in ELECTION_EVENTS:
                 self._elections.on_event(kind, fields)
-            elif kind in _PER_TRANSACTION:
+            elif kind in _TRANSACTION_EVENTS:
                 self._record_step(kind, fields)
             else:
                 self.note(kind, **fields)
 
     def _measure_traffic(self) -> None:
         """Adapt the samples of transactions and slots to the traffic, including untraced traffic."""
-        light_traffic, slot = self._slots.light_traffic, self._slot()
+        was_light, slot = self._slots.light_traffic, self._read_applied_slot()
         self._sampler.roll()
         self._slots.passed(max(0, slot - self._measured_slot))
         self._measured_slot = slot
-        if self._slots.light_traffic is not light_traffic:
+        if self._slots.light_traffic is not was_light:
             self._on_sample(*self.sample)
 
     def _record_step(self, kind: str, fields: Mapping[str, Any]) -> None:
         """Record a step of a transaction if the transaction is kept or sampled."""
         tx: str = fields["tx"]
         kept = is_kept(tx)
-        if not (self._admit_kept(tx) if kept else self._admit_step(tx, class_of(fields))):
+        admitted = self._admit_kept(tx) if kept else self._admit_step(tx, class_of(fields))
+        if not admitted:
             return
+        min_level = 0 if kept else 1
         if kind == "tx.submit":
             self.replies.expect(parse_tx_id(tx))
         elif kind in ("tx.apply", "tx.lock"):
-            self._slots.touched(fields["s"], 0 if kept else 1)
-        self._note(kind, 0 if kept else 1, fields)
+            self._slots.touched(fields["s"], min_level)  # "s" is the slot
+        self._note(kind, min_level, fields)
 
     def _admit_step(self, tx: str, class_name: str) -> bool:
         """Whether to record a step of a transaction that is not kept.
@@ -263,7 +269,8 @@ class Telemetry:
     def _drop(self, min_level: int) -> None:
         """Count a rate-limited event as dropped, for watchers of level ``min_level`` or above."""
         for watcher in self._watchers.values():
-            watcher.dropped += watcher.level >= min_level
+            if watcher.level >= min_level:
+                watcher.dropped += 1
 
     def note(self, kind: str, **fields: Any) -> None:
         """Record one event. Message events go to watchers of level 2 only, other events to all watchers."""
@@ -277,13 +284,14 @@ class Telemetry:
         """
         if self.level < min_level:
             return 0
-        self._sequence += 1
+        self._event_count += 1
+        # The keys are kind, node, cluster, incarnation, the node's sequence number, Lamport clock and time.
         event = {
             "k": kind,
             "n": self._node,
             "cl": self._cluster,
             "inc": self.incarnation,
-            "ns": self._sequence,
+            "ns": self._event_count,
             "lc": self._clock.tick(),
             "ts": ts or time.time_ns() // 1_000,
             **{name: value for name, value in fields.items() if value is not None},
@@ -295,7 +303,7 @@ class Telemetry:
                 watcher.events.append(event)
             else:
                 watcher.dropped += 1
-        return self._sequence
+        return self._event_count
 
     def latency(self, bucket: int) -> None:
         """Count a reply's latency. ``bucket`` comes from :func:`consensus.trace.events.hist_index`."""
@@ -314,7 +322,7 @@ class Telemetry:
         self._arm_window()
 
     def _arm_window(self) -> None:
-        delay_s = _time_to_next(WINDOW_MS / 1e3)
+        delay_s = _aligned_delay_s(WINDOW_MS / 1e3)
         self._window = asyncio.get_running_loop().call_later(delay_s, self._close_window)
 
     def _close_window(self) -> None:
@@ -323,34 +331,37 @@ class Telemetry:
         if self.level < 0:
             return
         self._measure_traffic()
-        totals = dict(self._counts())
-        tx = {name: round(_growth(self._counted.get(name, 0), value)) for name, value in totals.items()}
-        answered = bool(self._latencies or any(tx.values()))
+        totals = dict(self._read_totals())
+        tx_counts = {
+            name: round(_growth(self._counted.get(name, 0), value)) for name, value in totals.items()
+        }
+        answered = bool(self._latencies or any(tx_counts.values()))
         busy = answered or self.messages.has_counts
         heat = self._heat.collect(time.time_ns() // 1_000, ending=not busy)
         if heat is not None:
             self._note("agg", 0, {"window": HEAT_WINDOW_US // 1_000, **heat})
-        may_extend = round(time.time() * 1e3 / WINDOW_MS) % IDLE_WINDOWS != 0
+        window_number = round(time.time() * 1e3 / WINDOW_MS)
+        may_extend = window_number % IDLE_WINDOWS != 0
         if busy and not answered and may_extend and self.messages.only_heartbeats:
             self._arm_window()
             return
         self._counted = totals
         if busy:
-            self._record_window(tx)
+            self._record_window(tx_counts)
         elif self.level < 1:
             # An idle node has no timer; the next reply starts a window.
             return
         self._start_window()
 
-    def _record_window(self, tx: Mapping[str, int]) -> None:
+    def _record_window(self, tx_counts: Mapping[str, int]) -> None:
         links = self.messages.take_counts()
         hist = {str(bucket): count for bucket, count in sorted(self._latencies.items())}
         self._latencies.clear()
-        window = max(1, round(1e3 * (time.monotonic() - self._window_started_s)))
-        self._note("agg", 0, {"window": window, "links": links or None, "tx": tx, "hist": hist})
+        window_ms = max(1, round(1e3 * (time.monotonic() - self._window_started_s)))
+        self._note("agg", 0, {"window": window_ms, "links": links or None, "tx": tx_counts, "hist": hist})
 
 
-def _time_to_next(period_s: float) -> float:
+def _aligned_delay_s(period_s: float) -> float:
     """Seconds until the wall clock is at a multiple of ``period_s``, but at least half a period.
 
     All nodes of a machine then report at the same moments, so that a page redraws once for all of them.

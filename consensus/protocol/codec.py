@@ -40,8 +40,8 @@ class _Frame(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     lamport: int = 0
 
 
-_frame = msgspec.msgpack.Decoder(_Frame)
-_batch = msgspec.msgpack.Decoder(Batch)
+_frame_decoder = msgspec.msgpack.Decoder(_Frame)
+_batch_decoder = msgspec.msgpack.Decoder(Batch)
 _UNDECODABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OverflowError)
 """Exceptions of the decoders. Invalid UTF-8 does not raise :class:`msgspec.DecodeError`."""
 
@@ -63,7 +63,9 @@ def frame(incarnation: int, encoded: Iterable[bytes], count: int, lamport: int =
     # MessagePack: 0x92 and 0x93 start arrays of two and three items, 0xdd one with a 32-bit length.
     header = (b"\x93" if lamport else b"\x92") + _encoder.encode(incarnation)
     messages = b"\xdd" + count.to_bytes(4, "big") + b"".join(encoded)
-    return header + messages + _encoder.encode(lamport) if lamport else header + messages
+    if lamport:
+        return header + messages + _encoder.encode(lamport)
+    return header + messages
 
 
 def decode_frame(data: bytes) -> tuple[int, list[AnyMessage]]:
@@ -84,7 +86,7 @@ def decode_stamped(data: bytes) -> tuple[int, list[AnyMessage], int]:
     if len(data) > FRAME_BYTES_MAX:
         raise CodecError(f"frame of {len(data)} bytes is over the limit of {FRAME_BYTES_MAX}")
     try:
-        decoded = _frame.decode(data)
+        decoded = _frame_decoder.decode(data)
     except _UNDECODABLE as error:
         raise CodecError(f"not a frame: {error}") from error
     incarnation, messages, lamport = decoded.incarnation, decoded.messages, decoded.lamport
@@ -105,7 +107,7 @@ def decode_batch(value: bytes) -> Batch:
         CodecError: the value is not a batch, or has an entry of an unknown type.
     """
     try:
-        return _batch.decode(value)
+        return _batch_decoder.decode(value)
     except _UNDECODABLE as error:
         raise CodecError(f"not a batch: {error}") from error
 

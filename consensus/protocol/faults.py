@@ -66,7 +66,9 @@ class LinkFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             for argument in LINK_ARGUMENTS
             if getattr(self, argument.name)
         ]
-        return "cut" if self.cut else ", ".join(descriptions) or "healed"
+        if self.cut:
+            return "cut"
+        return ", ".join(descriptions) or "healed"
 
 
 class Argument(NamedTuple):

@@ -25,17 +25,20 @@ class ShardMap:
     """
 
     def __init__(self, topology: Topology) -> None:
-        ranges = sorted((c.first_account, c.last_account, c.id) for c in topology.clusters)
-        ranges = [owned for owned in ranges if owned[0] <= owned[1]]
-        self._firsts = [first for first, _, _ in ranges]
-        self._lasts = [last for _, last, _ in ranges]
-        self._homes = [cluster for _, _, cluster in ranges]
+        ranges = sorted(
+            (cluster.first_account, cluster.last_account, cluster.id)
+            for cluster in topology.clusters
+            if not cluster.begins_empty
+        )
+        self._range_firsts = [first for first, _, _ in ranges]
+        self._range_lasts = [last for _, last, _ in ranges]
+        self._range_owners = [cluster for _, _, cluster in ranges]
         self._clusters = set(topology.cluster_by_id)
         self._moved: dict[AccountId, ClusterId] = {}
         self.epochs: dict[AccountId, int] = {}
-        self._order: list[AccountId] = []
+        self._hint_order: list[AccountId] = []
         """Accounts that have moved, in the order learnt; :meth:`hints` cycles through them."""
-        self._next = 0
+        self._next_hint = 0
 
     def add_cluster(self, cluster: ClusterId) -> None:
         """Allow claims that name ``cluster``, which was added to the bank."""
@@ -43,11 +46,11 @@ class ShardMap:
 
     def owner(self, account: AccountId) -> ClusterId | None:
         """The cluster that owns ``account`` according to this map; None when there is no such account."""
-        moved = self._moved.get(account)
-        if moved is not None:
-            return moved
-        index = bisect_right(self._firsts, account) - 1
-        return self._homes[index] if index >= 0 and account <= self._lasts[index] else None
+        new_owner = self._moved.get(account)
+        if new_owner is not None:
+            return new_owner
+        index = bisect_right(self._range_firsts, account) - 1
+        return self._range_owners[index] if index >= 0 and account <= self._range_lasts[index] else None
 
     def destinations(self) -> set[ClusterId]:
         """The clusters that own an account which has moved."""
@@ -62,7 +65,7 @@ class ShardMap:
         if epoch <= self.epochs.get(account, 0) or cluster not in self._clusters:
             return False
         if account not in self._moved:
-            self._order.append(account)
+            self._hint_order.append(account)
         self._moved[account] = cluster
         self.epochs[account] = epoch
         return True
@@ -80,9 +83,9 @@ class ShardMap:
         Up to ``further`` other moved accounts are appended, round-robin across calls. A client that has
         missed one move has usually missed more, and this saves it a refusal for each.
         """
-        first = self._next if self._next < len(self._order) else 0
-        others = self._order[first : first + further]
-        self._next = first + len(others)
+        first = self._next_hint if self._next_hint < len(self._hint_order) else 0
+        others = self._hint_order[first : first + further]
+        self._next_hint = first + len(others)
         flat: list[int] = []
         for account in (*accounts, *others):
             if account in self._moved:
@@ -98,7 +101,7 @@ class ShardMap:
         """Forget all moves, after a reset of the bank."""
         self._moved.clear()
         self.epochs.clear()
-        self._order.clear()
+        self._hint_order.clear()
 
     def __len__(self) -> int:
         """How many accounts are known to have moved."""

@@ -8,7 +8,7 @@ from collections.abc import Hashable
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
-from consensus.protocol import topology_keys as table
+from consensus.protocol import topology_keys
 from consensus.protocol.topology import Limits, Timings, Topology
 from consensus.protocol.topology_keys import ACCOUNTS_MAX, PORT_MAX, SITES_MAX, Key, TopologyError
 from consensus.protocol.types import BALANCE_MAX, majority
@@ -25,8 +25,8 @@ def validate(topology: Topology) -> None:
     _check_ids(topology)
     _check_sites(topology)
     _check_ranges(topology)
-    _check_settings(topology.timings, table.TIMINGS, "timings")
-    _check_settings(topology.limits, table.LIMITS, "limits")
+    _check_settings(topology.timings, topology_keys.TIMINGS, "timings")
+    _check_settings(topology.limits, topology_keys.LIMITS, "limits")
     _check_timings(topology.timings)
     if topology.limits.segment_bytes < 2 * topology.limits.batch_bytes:
         raise TopologyError(
@@ -52,9 +52,11 @@ def warnings(topology: Topology) -> list[str]:
     if len({node.host for node in topology.nodes.values()}) > 1:
         for index, cluster in enumerate(topology.clusters):
             host, count = Counter(node.host for node in cluster.nodes).most_common(1)[0]
-            if len(cluster.nodes) > 1 and len(cluster.nodes) - count < majority(len(cluster.nodes)):
+            size = len(cluster.nodes)
+            on_other_hosts = size - count
+            if size > 1 and on_other_hosts < majority(size):
                 messages.append(
-                    f"clusters[{index}].nodes: {count} of {len(cluster.nodes)} are on {host}, "
+                    f"clusters[{index}].nodes: {count} of {size} are on {host}, "
                     "so the cluster stops without that host"
                 )
     return messages
@@ -66,17 +68,17 @@ def _check_ids(topology: Topology) -> None:
     addresses: dict[tuple[str, int], str] = {}
     for index, cluster in enumerate(topology.clusters):
         key = f"clusters[{index}]"
-        _unique(clusters, cluster.id, f"{key}.id")
+        _check_unique(clusters, cluster.id, f"{key}.id")
         if not cluster.nodes:
             raise TopologyError(f"{key}.nodes: must be a list with at least one item")
         for position, node in enumerate(cluster.nodes):
             node_key = f"{key}.nodes[{position}]"
-            _unique(nodes, node.id, f"{node_key}.id")
+            _check_unique(nodes, node.id, f"{node_key}.id")
             check_host(node.host, f"{node_key}.host")
             check_host(node.bind, f"{node_key}.listen")
             if not 1 <= node.port <= PORT_MAX:
                 raise TopologyError(f"{node_key}.port: must be 1–{PORT_MAX}, not {node.port}")
-            _unique(addresses, (node.host, node.port), f"{node_key}.port")
+            _check_unique(addresses, (node.host, node.port), f"{node_key}.port")
 
 
 def _check_sites(topology: Topology) -> None:
@@ -100,7 +102,8 @@ def _check_sites(topology: Topology) -> None:
 _Value = TypeVar("_Value", bound=Hashable)
 
 
-def _unique(seen: dict[_Value, str], value: _Value, key: str) -> None:
+def _check_unique(seen: dict[_Value, str], value: _Value, key: str) -> None:
+    """Add ``value`` to ``seen``, which maps each value to the key in the file that uses it."""
     if value in seen:
         text = f"{value[0]}:{value[1]}" if isinstance(value, tuple) else value
         raise TopologyError(f"{key}: {text} is already used by {seen[value]}")
@@ -109,8 +112,8 @@ def _unique(seen: dict[_Value, str], value: _Value, key: str) -> None:
 
 def _check_ranges(topology: Topology) -> None:
     """The ranges, put in order, must cover 1..N without overlap or gap."""
-    expected = 1
-    previous = "accounts start at 1"
+    next_account = 1
+    previous_text = "accounts start at 1"
     in_order = sorted(
         enumerate(topology.clusters), key=lambda item: (item[1].first_account, item[1].last_account)
     )
@@ -120,18 +123,19 @@ def _check_ranges(topology: Topology) -> None:
             raise TopologyError(
                 f"{key}.last_account: must be at least first_account - 1 ({first - 1}), not {last}"
             )
-        if last < first:
+        if last < first:  # the cluster starts without accounts
             continue
-        if first != expected:
-            what = "overlaps the accounts of" if first < expected else "leaves a gap after"
-            detail = previous if expected == 1 else f"{what} {previous}"
-            raise TopologyError(f"{key}.first_account: must be {expected}, not {first}: {detail}")
-        expected = last + 1
-        previous = f"{key}, which ends at {last}"
-    if expected == 1:
+        if first != next_account:
+            relation = "overlaps the accounts of" if first < next_account else "leaves a gap after"
+            detail = previous_text if next_account == 1 else f"{relation} {previous_text}"
+            raise TopologyError(f"{key}.first_account: must be {next_account}, not {first}: {detail}")
+        next_account = last + 1
+        previous_text = f"{key}, which ends at {last}"
+    accounts = next_account - 1
+    if accounts == 0:
         raise TopologyError("clusters: own no account at all; set first_account and last_account")
-    if expected - 1 > ACCOUNTS_MAX:
-        raise TopologyError(f"clusters: {expected - 1} accounts are more than {ACCOUNTS_MAX}")
+    if accounts > ACCOUNTS_MAX:
+        raise TopologyError(f"clusters: {accounts} accounts are more than {ACCOUNTS_MAX}")
 
 
 def _check_settings(settings: Timings | Limits, keys: dict[str, Key], prefix: str) -> None:

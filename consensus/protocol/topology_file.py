@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import msgspec
 import yaml
 
-from consensus.protocol import topology_keys as table
+from consensus.protocol import topology_keys
 from consensus.protocol.topology import Cluster, Limits, Node, Timings, Topology
 from consensus.protocol.topology_checks import abbreviated, check_host, validate, warnings
 from consensus.protocol.topology_keys import (
@@ -81,7 +81,10 @@ def load(path: str | Path) -> Topology:
         raise TopologyError(f"{path}: {error}") from error
     except TopologyError as error:
         raise TopologyError(f"{path}: {error}") from error
-    return with_tls(topology, str(Path(path).absolute().parent / topology.tls)) if topology.tls else topology
+    if not topology.tls:
+        return topology
+    # A relative TLS folder is relative to the topology file.
+    return with_tls(topology, str(Path(path).absolute().parent / topology.tls))
 
 
 def parse(text: str) -> Topology:
@@ -106,26 +109,29 @@ def parse(text: str) -> Topology:
         required=("initial_balance", "clusters"),
         optional=("timings", "limits", "lease", "init", "tls", "sites"),
     )
+    balance_key = topology_keys.TOP["initial_balance"]
     topology = Topology(
         clusters=tuple(
             _cluster(value, f"clusters[{index}]")
             for index, value in enumerate(_list(top["clusters"], "clusters"))
         ),
         initial_balance=_integer(
-            top["initial_balance"], "initial_balance", *table.TOP["initial_balance"][1:]
+            top["initial_balance"], "initial_balance", balance_key.least, balance_key.most
         ),
-        timings=_settings(Timings, table.TIMINGS, top.get("timings"), "timings"),
-        limits=_settings(Limits, table.LIMITS, top.get("limits"), "limits"),
+        timings=_settings(Timings, topology_keys.TIMINGS, top.get("timings"), "timings"),
+        limits=_settings(Limits, topology_keys.LIMITS, top.get("limits"), "limits"),
         lease=_boolean(top.get("lease", False), "lease"),
         init=_boolean(top.get("init", False), "init"),
-        sites=tuple(_text(url, f"sites[{index}]") for index, url in enumerate(_list(top["sites"], "sites")))
-        if "sites" in top
-        else (),
+        sites=_sites(top["sites"]) if "sites" in top else (),
     )
     if "tls" in top:
         topology = with_tls(topology, _text(top["tls"], "tls"))
     validate(topology)
     return topology
+
+
+def _sites(value: Any) -> tuple[str, ...]:
+    return tuple(_text(url, f"sites[{index}]") for index, url in enumerate(_list(value, "sites")))
 
 
 def _cluster(value: Any, key: str) -> Cluster:
@@ -155,17 +161,17 @@ def _node(value: Any, key: str) -> Node:
 _Settings = TypeVar("_Settings", Timings, Limits)
 
 
-def _settings(kind: type[_Settings], keys: dict[str, Key], value: Any, key: str) -> _Settings:
+def _settings(settings_type: type[_Settings], specs: dict[str, Key], value: Any, key: str) -> _Settings:
     """Read a mapping of numbers. Missing keys get their defaults."""
     if value is None:
-        return kind()
-    fields = _mapping(value, key, optional=tuple(keys))
-    check = _integer if keys is table.LIMITS else _number
+        return settings_type()
+    fields = _mapping(value, key, optional=tuple(specs))
+    check = _integer if specs is topology_keys.LIMITS else _number
     values: dict[str, Any] = {
-        name: check(given, f"{key}.{name}", keys[name].least, keys[name].most)
+        name: check(given, f"{key}.{name}", specs[name].least, specs[name].most)
         for name, given in fields.items()
     }
-    return kind(**values)
+    return settings_type(**values)
 
 
 def _mapping(
@@ -246,10 +252,9 @@ def generate(
     first = 1
     for index in range(clusters):
         last = first + share - 1 + (1 if index < remainder else 0)
-        ids = range(index * nodes, (index + 1) * nodes)
-        generated.append(
-            Cluster(index + 1, tuple(Node(i + 1, host, base_port + i) for i in ids), first, last)
-        )
+        node_indexes = range(index * nodes, (index + 1) * nodes)
+        members = tuple(Node(i + 1, host, base_port + i) for i in node_indexes)
+        generated.append(Cluster(index + 1, members, first, last))
         first = last + 1
     timings = Timings(election_min_ms=200, election_max_ms=400) if total > MANY_NODES else Timings()
     topology = Topology(tuple(generated), balance, timings)
@@ -272,7 +277,7 @@ def with_ports(topology: Topology, ports: Iterable[int]) -> Topology:
             )
             for cluster in topology.clusters
         )
-    except (StopIteration, RuntimeError) as error:
+    except (StopIteration, RuntimeError) as error:  # a generator turns StopIteration into RuntimeError
         raise TopologyError(f"ports: fewer than the {len(topology.nodes)} nodes") from error
     changed = msgspec.structs.replace(topology, clusters=clusters)
     validate(changed)
@@ -296,10 +301,10 @@ def dump(topology: Topology) -> str:
         "# Topology of the bank: clusters, nodes, account ranges, timings, limits.",
         "# To generate another: paxos-bank topology --clusters N --nodes N --accounts N --output FILE",
         "",
-        f"# {table.TOP['initial_balance'].comment}",
+        f"# {topology_keys.TOP['initial_balance'].comment}",
         f"initial_balance: {topology.initial_balance}",
         "",
-        f"# {table.LEASE_COMMENT}",
+        f"# {topology_keys.LEASE_COMMENT}",
         f"lease: {str(topology.lease).lower()}",
         "",
         *_dump_hosts(topology),
@@ -308,17 +313,23 @@ def dump(topology: Topology) -> str:
     ]
     for index, cluster in enumerate(topology.clusters):
         lines += _dump_cluster(cluster, commented=index == 0)
-    for title, name, settings, keys in (
-        ("Times in milliseconds. Omitted keys use defaults.", "timings", topology.timings, table.TIMINGS),
+    sections = (
+        (
+            "Times in milliseconds. Omitted keys use defaults.",
+            "timings",
+            topology.timings,
+            topology_keys.TIMINGS,
+        ),
         (
             "Size limits of queues, batches and logs. Omitted keys use defaults.",
             "limits",
             topology.limits,
-            table.LIMITS,
+            topology_keys.LIMITS,
         ),
-    ):
+    )
+    for title, name, settings, specs in sections:
         lines += ["", f"# {title}", f"{name}:"]
-        for key, spec in keys.items():
+        for key, spec in specs.items():
             value = getattr(settings, key)
             lines += [f"  # {spec.comment}", f"  {key}: {int(value) if value == int(value) else value}"]
     return "\n".join(lines) + "\n"
@@ -328,11 +339,11 @@ def _dump_hosts(topology: Topology) -> list[str]:
     """The keys of a multi-host topology; omitted when they are not set."""
     lines: list[str] = []
     if topology.init:
-        lines += [f"# {table.INIT_COMMENT}", "init: true", ""]
+        lines += [f"# {topology_keys.INIT_COMMENT}", "init: true", ""]
     if topology.tls:
-        lines += [f"# {table.TLS_COMMENT}", f"tls: {_quoted(topology.tls)}", ""]
+        lines += [f"# {topology_keys.TLS_COMMENT}", f"tls: {_quoted(topology.tls)}", ""]
     if topology.sites:
-        lines += [f"# {table.SITES_COMMENT}", "sites:"]
+        lines += [f"# {topology_keys.SITES_COMMENT}", "sites:"]
         lines += [*(f"  - {_quoted(url)}" for url in topology.sites), ""]
     return lines
 
@@ -344,13 +355,13 @@ def _quoted(text: str) -> str:
 
 def _dump_cluster(cluster: Cluster, commented: bool) -> list[str]:
     lines: list[str] = []
-    for name, comment in table.CLUSTER_COMMENTS.items():
-        lead = "  - " if name == "id" else "    "
+    for name, comment in topology_keys.CLUSTER_COMMENTS.items():
+        indent = "  - " if name == "id" else "    "  # the first key, id, starts the list item
         if commented:
             lines.append(f"  # {comment}" if name == "id" else f"    # {comment}")
-        lines.append(f"{lead}{name}:" if name == "nodes" else f"{lead}{name}: {getattr(cluster, name)}")
+        lines.append(f"{indent}{name}:" if name == "nodes" else f"{indent}{name}: {getattr(cluster, name)}")
     if commented:
-        lines.append(f"      # {table.NODE_COMMENT}")
+        lines.append(f"      # {topology_keys.NODE_COMMENT}")
     for node in cluster.nodes:
         listen = f', listen: "{node.listen}"' if node.listen else ""
         life = f", life: {node.life}" if node.life else ""

@@ -15,7 +15,7 @@ from consensus.protocol.topology_file import generate, validate, with_tls
 from consensus.protocol.topology_keys import BASE_PORT, TopologyError
 from consensus.protocol.types import NodeId
 
-EVERYWHERE: Final = "0.0.0.0"
+ALL_INTERFACES: Final = "0.0.0.0"
 """The address to bind to in order to listen on all interfaces."""
 TLS_FOLDER: Final = "tls"
 """The folder of the certificates, next to the topology file."""
@@ -55,20 +55,20 @@ def generate_hosts(
     for index, host in enumerate(hosts):
         if host in hosts[:index]:
             raise TopologyError(f"hosts: {host} is named twice")
-    plain = generate(clusters, nodes, accounts, balance, hosts[0], base_port)
+    single_host = generate(clusters, nodes, accounts, balance, hosts[0], base_port)
     # The first nodes of ``period`` consecutive clusters are on different hosts. After that the pattern would
     # repeat, so each later group of clusters is shifted by one host.
     period = len(hosts) // math.gcd(nodes, len(hosts))
     placed = []
-    for index, cluster in enumerate(plain.clusters):
-        first = index * nodes + index // period
+    for index, cluster in enumerate(single_host.clusters):
+        first_host = index * nodes + index // period
         members = []
         for position, node in enumerate(cluster.nodes):
-            host = hosts[(first + position) % len(hosts)]
-            bind = listen or ("" if _is_address(host) else EVERYWHERE)
-            members.append(msgspec.structs.replace(node, host=host, listen=bind))
+            host = hosts[(first_host + position) % len(hosts)]
+            default_bind = "" if _is_address(host) else ALL_INTERFACES  # "" means the host's address
+            members.append(msgspec.structs.replace(node, host=host, listen=listen or default_bind))
         placed.append(msgspec.structs.replace(cluster, nodes=tuple(members)))
-    topology = msgspec.structs.replace(plain, clusters=tuple(placed), init=True, sites=tuple(sites))
+    topology = msgspec.structs.replace(single_host, clusters=tuple(placed), init=True, sites=tuple(sites))
     topology = with_tls(topology, tls)
     validate(topology)
     return topology
@@ -84,17 +84,18 @@ def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:
 
 def fingerprint(topology: Topology) -> str:
     """A hash that is equal for topologies with the same members, addresses and accounts."""
-    parts = [
+    members = [
         (cluster.id, cluster.first_account, cluster.last_account, node.id, node.host, node.port)
         for cluster in topology.clusters
         for node in cluster.nodes
     ]
-    return hashlib.sha256(repr((topology.initial_balance, topology.lease, parts)).encode()).hexdigest()[:16]
+    text = repr((topology.initial_balance, topology.lease, members))
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def _is_address(host: str) -> bool:
     try:
-        ipaddress.ip_address(host.partition("%")[0])
+        ipaddress.ip_address(host.partition("%")[0])  # without the zone of an IPv6 address
     except ValueError:
         return False
     return True

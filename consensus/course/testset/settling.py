@@ -13,6 +13,7 @@ from consensus.protocol.types import NodeId
 SETTLE_TIMEOUT_S: Final = 5.0
 """Timeout for the replicas to catch up."""
 ASK_TIMEOUT_S: Final = 1.0
+"""Timeout of one query to the nodes."""
 
 
 async def settle(
@@ -32,6 +33,7 @@ async def settle(
     prepared transaction, so the decision is applied too.
 
     Args:
+        fleet: the operator connections to the nodes.
         clusters: the clusters with a majority among ``live``.
         answered: the TxIds of transactions with a final outcome, as text.
 
@@ -39,24 +41,23 @@ async def settle(
         TimeoutError: a replica did not apply them in time.
         OperatorError: a node refused.
     """
-    members = [[node for node in cluster.members if node in live] for cluster in clusters]
-    nodes = [node for group in members for node in group]
+    live_by_cluster = [[node for node in cluster.members if node in live] for cluster in clusters]
+    nodes = [node for members in live_by_cluster for node in members]
     async with asyncio.timeout(timeout_s):
         while True:
             statuses = await fleet.statuses(nodes, timeout_s=ASK_TIMEOUT_S)
-            if all(_is_caught_up(statuses, group) for group in members) and not await _holds_lock(
-                fleet, nodes, answered
-            ):
+            caught_up = all(_is_caught_up(statuses, members) for members in live_by_cluster)
+            if caught_up and not await _holds_lock(fleet, nodes, answered):
                 return
             await asyncio.sleep(POLL_S)
 
 
 def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool:
     """Whether a leader among ``members`` has nothing in flight, and all have applied the same slots."""
-    if not statuses.keys() >= set(members):
+    if any(node not in statuses for node in members):
         return False
     member_statuses = [statuses[node] for node in members]
-    leaders = [
+    idle_leaders = [
         status
         for status in member_statuses
         if status["role"] == "leader"
@@ -69,13 +70,13 @@ def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool
             status["applied"] == leader["applied"] and status["ballot"] == leader["ballot"]
             for status in member_statuses
         )
-        for leader in leaders
+        for leader in idle_leaders
     )
 
 
 async def _holds_lock(admin: AdminClient, nodes: list[NodeId], answered: set[str]) -> bool:
     """Whether a node holds a lock of an answered transaction, or does not answer."""
-    bodies = await admin.ask(nodes, "locks", timeout_s=ASK_TIMEOUT_S)
-    if len(bodies) < len(nodes):
+    replies = await admin.ask(nodes, "locks", timeout_s=ASK_TIMEOUT_S)
+    if len(replies) < len(nodes):
         return True
-    return any(lock["tx"] in answered for body in bodies.values() for lock in body["locks"])
+    return any(lock["tx"] in answered for reply in replies.values() for lock in reply["locks"])

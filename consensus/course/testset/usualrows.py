@@ -16,12 +16,13 @@ class UsualRows:
     def __init__(self, table: Table, columns: Columns) -> None:
         self._table = table
         pattern = _pattern(columns, table.separator)
-        command = pattern.groupindex["command"]
+        command_group = pattern.groupindex["command"]
+        self._command_group = command_group
         self._match = pattern.match
         self._groups = (
             pattern.groupindex["number"],
             pattern.groupindex["live"],
-            *range(command, command + 5),
+            *range(command_group, command_group + 5),  # the command and the four groups of USUAL inside it
         )
 
     def take(self, number: str, live: str) -> Iterator[Command]:
@@ -31,18 +32,21 @@ class UsualRows:
             number: the set number in the set's first row; further rows repeat it or leave it empty.
             live: the live nodes in the first row; further rows repeat them or leave them empty.
         """
-        numbers, lives = (None, "", number, f'"{number}"'), (None, "", live, f'"{live}"')
+        # In a row of the same set, the cell is missing, is empty, or repeats the value, possibly in quotes.
+        same_number = (None, "", number, f'"{number}"')
+        same_live = (None, "", live, f'"{live}"')
         table, match_row, groups = self._table, self._match, self._groups
-        text, at, line = table.text, table.at, table.line
-        while match := match_row(text, at):
-            number_cell, live_cell, written, *fields = match.group(*groups)
-            if number_cell not in numbers or live_cell not in lives:
+        text, offset, line = table.text, table.at, table.line
+        while match := match_row(text, offset):
+            number_cell, live_cell, command_text, *fields = match.group(*groups)
+            if number_cell not in same_number or live_cell not in same_live:
                 return
-            command = usual_command(written, line, match.start(groups[2]) - at + 1, *fields)
+            column = match.start(self._command_group) - offset + 1
+            command = usual_command(command_text, line, column, *fields)
             if command is None:
                 return
-            at, line = match.end(), line + 1
-            table.at, table.line = at, line
+            offset, line = match.end(), line + 1
+            table.at, table.line = offset, line
             yield command
 
     def place_of(self, count: int) -> tuple[int, int] | None:
@@ -51,27 +55,30 @@ class UsualRows:
         It does not create the commands, which would take most of the time.
         """
         table, match_row = self._table, self._match
-        text, at, start, match = table.text, table.at, table.at, None
-        if text.count("\n", at) + 1 < count:
+        text, offset = table.text, table.at
+        row_start, match = offset, None
+        if text.count("\n", offset) + 1 < count:
             return None
         for _ in range(count):
-            match = match_row(text, at)
+            match = match_row(text, offset)
             if match is None:
                 return None
-            start, at = at, match.end()
-        return match and (table.line + count - 1, match.start(self._groups[2]) - start + 1)
+            row_start, offset = offset, match.end()
+        if match is None:
+            return None
+        return table.line + count - 1, match.start(self._command_group) - row_start + 1
 
 
 def _pattern(columns: Columns, separator: str) -> re.Pattern[str]:
     """Matches a whole row. Cells after the command may be missing; extra cells must be empty."""
-    escaped = re.escape(separator)
-    plain = rf'[^{escaped}"\n(\[]*'
-    cells = [plain] * columns.named
-    number, commands, live = columns.places
-    cells[number] = rf'(?P<number>"?{plain}"?)'
-    cells[commands] = rf'(?P<quote>")?(?P<command>{USUAL})(?(quote)")'
-    cells[live] = rf'(?P<live>"[^"\n]*"|\[[^\[\]\n"]*\]|{plain})'
+    delimiter = re.escape(separator)
+    plain_cell = rf'[^{delimiter}"\n(\[]*'
+    cells = [plain_cell] * columns.named
+    number_index, command_index, live_index = columns.places
+    cells[number_index] = rf'(?P<number>"?{plain_cell}"?)'
+    cells[command_index] = rf'(?P<quote>")?(?P<command>{USUAL})(?(quote)")'
+    cells[live_index] = rf'(?P<live>"[^"\n]*"|\[[^\[\]\n"]*\]|{plain_cell})'
     trailing = ""
-    for cell in reversed(cells[commands + 1 :]):
-        trailing = f"(?:{escaped}{cell}{trailing})?"
-    return re.compile(rf"{escaped.join(cells[: commands + 1])}{trailing}{escaped}*(?:\n|\Z)")
+    for cell in reversed(cells[command_index + 1 :]):
+        trailing = f"(?:{delimiter}{cell}{trailing})?"
+    return re.compile(rf"{delimiter.join(cells[: command_index + 1])}{trailing}{delimiter}*(?:\n|\Z)")

@@ -100,7 +100,10 @@ class Resolve(Message, tag=6):
 
 
 class CrossItem(Message):
-    """A transaction across clusters, at its coordinator. ``homes`` has the cluster of each leg."""
+    """A transaction across clusters, at its coordinator. ``homes`` has the cluster of each leg.
+
+    ``age_us`` is a point in time, not a duration: when the transaction first arrived at a coordinator.
+    """
 
     number: int
     age_us: int

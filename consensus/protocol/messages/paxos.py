@@ -64,7 +64,7 @@ class Promise(Message, tag=4):
 class NewViewNotice(Message, tag=5):
     """NEW-VIEW: announces a new leader's ballot and watermark, and the slots that it proposes again.
 
-    Ordinary :class:`Accept` messages for these slots follow.
+    These are the slots ``first..last``. Ordinary :class:`Accept` messages for them follow.
     """
 
     ballot: Ballot

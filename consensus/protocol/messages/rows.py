@@ -24,6 +24,7 @@ TABLES: Final[dict[str, tuple[str, ...]]] = {
         "used_slot INTEGER NOT NULL",
         "outcomes BLOB NOT NULL",
     ),
+    # Two-phase commit. ``at`` identifies an attempt: the slot of the coordinator's prepare entry.
     "prepared": (
         "tx BLOB PRIMARY KEY",
         "role TEXT NOT NULL",
@@ -49,6 +50,7 @@ TABLES: Final[dict[str, tuple[str, ...]]] = {
         "committed INTEGER NOT NULL",
     ),
     "finished_below": ("coordinator INTEGER PRIMARY KEY", "at INTEGER NOT NULL"),
+    # Migration. Accounts move in batches; a part is one step of a redistribution plan.
     "batches": (
         "number INTEGER PRIMARY KEY",
         "part BLOB NOT NULL",
@@ -62,15 +64,16 @@ TABLES: Final[dict[str, tuple[str, ...]]] = {
         "part BLOB PRIMARY KEY",
         "number INTEGER NOT NULL",
         "phase INTEGER NOT NULL",
-        "taken BLOB NOT NULL",
+        "taken BLOB NOT NULL",  # the accounts that the part migrates
     ),
     "incoming": ("batch BLOB PRIMARY KEY", "step INTEGER NOT NULL", "accounts BLOB NOT NULL"),
     "moves_below": ("source INTEGER PRIMARY KEY", "number INTEGER NOT NULL"),
-    "forwards": (
+    "forwards": (  # the new owners of accounts that have left this cluster
         "account INTEGER PRIMARY KEY",
         "cluster INTEGER NOT NULL",
         "epoch INTEGER NOT NULL",
     ),
+    # The NewView entries, with which leaders start their terms.
     "views": (
         "number INTEGER PRIMARY KEY",
         "slot INTEGER NOT NULL",
@@ -84,6 +87,7 @@ class Row(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key: Any
     """int, str or bytes, by the type of the table's first column."""
     values: tuple[Any, ...] | None
+    """The columns after the key."""
 
 
 _encoder = msgspec.msgpack.Encoder()
