@@ -135,8 +135,8 @@ def arguments(**new_names: str) -> Callable[[Function], Function]:
 
     def decorate(function: Function) -> Function:
         @functools.wraps(function)
-        def call(*values: Any, **named: Any) -> Any:
-            return function(*values, **{new_names.get(name, name): value for name, value in named.items()})
+        def call(*args: Any, **kwargs: Any) -> Any:
+            return function(*args, **{new_names.get(name, name): value for name, value in kwargs.items()})
 
         # Old names keep their positions in the signature; new names are appended as keyword-only.
         old_names = {new: old for old, new in new_names.items()}
@@ -156,59 +156,60 @@ def arguments(**new_names: str) -> Callable[[Function], Function]:
 
 def new_name(name: str) -> str:
     """The present name of a module; ``name`` itself if that has not changed."""
-    head, rest = name, ""
-    while head:
-        if head in MODULES:
-            return MODULES[head] + rest
-        head, _, last = head.rpartition(".")
-        rest = f".{last}{rest}"
+    prefix, suffix = name, ""
+    while prefix:
+        if prefix in MODULES:
+            return MODULES[prefix] + suffix
+        prefix, _, last = prefix.rpartition(".")
+        suffix = f".{last}{suffix}"
     return name
 
 
-class _Renamed(InspectLoader):
+class _RenamedLoader(InspectLoader):
     """Loads a renamed module under its old name."""
 
-    def __init__(self, name: str) -> None:
-        self.name = name
+    def __init__(self, current_name: str) -> None:
+        self.current_name = current_name
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        module = importlib.import_module(self.name)
-        self._spec = module.__spec__
+        module = importlib.import_module(self.current_name)
+        self._original_spec = module.__spec__
         return module
 
     def exec_module(self, module: ModuleType) -> None:
         """Add the old names of classes, and restore the module's spec, which the import has replaced."""
         assert module.__spec__ is not None
+        # At this point the spec has the old name, which is the key in CLASSES.
         for old, new in CLASSES.get(module.__spec__.name, {}).items():
             setattr(module, old, getattr(module, new))
-        module.__spec__ = self._spec
+        module.__spec__ = self._original_spec
 
     def get_code(self, fullname: str) -> CodeType | None:
         """The code that ``python -m`` runs."""
-        loader = _spec(self.name).loader
+        loader = _require_spec(self.current_name).loader
         assert isinstance(loader, InspectLoader)
-        return loader.get_code(self.name)
+        return loader.get_code(self.current_name)
 
     def get_source(self, fullname: str) -> str | None:
-        loader = _spec(self.name).loader
+        loader = _require_spec(self.current_name).loader
         assert isinstance(loader, InspectLoader)
-        return loader.get_source(self.name)
+        return loader.get_source(self.current_name)
 
 
 class _Finder(MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        name = new_name(fullname)
-        if name == fullname:
+        current_name = new_name(fullname)
+        if current_name == fullname:
             return None
-        new_spec = _spec(name)
-        spec = ModuleSpec(fullname, _Renamed(name), origin=new_spec.origin)
+        new_spec = _require_spec(current_name)
+        spec = ModuleSpec(fullname, _RenamedLoader(current_name), origin=new_spec.origin)
         spec.submodule_search_locations = new_spec.submodule_search_locations
         return spec
 
 
-def _spec(name: str) -> ModuleSpec:
+def _require_spec(name: str) -> ModuleSpec:
     spec = importlib.util.find_spec(name)
     if spec is None:
         raise ModuleNotFoundError(f"No module named {name!r}", name=name)

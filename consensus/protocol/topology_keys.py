@@ -22,7 +22,7 @@ class TopologyError(ValueError):
 
 
 class Key(NamedTuple):
-    """A key's comment, and its minimum and maximum value."""
+    """A key's comment in generated files, and its minimum (``least``) and maximum (``most``) value."""
 
     comment: str
     least: float
@@ -32,6 +32,8 @@ class Key(NamedTuple):
 TOP: Final = {
     "initial_balance": Key("Balance of each account in a new or reset bank.", 0, BALANCE_MAX),
 }
+"""The numeric keys at the top level of the file."""
+# A comment of several lines includes the "#" and the indentation of each line after the first.
 LEASE_COMMENT: Final = (
     "If true, a leader answers lease reads without contacting followers. For safety, no node then\n"
     "# promises a ballot within election_min_ms of starting or of acknowledging a heartbeat.\n"

@@ -23,7 +23,7 @@ LEGS_MIN: Final = 2
 LEGS_MAX: Final = 16
 SESSION_BYTES: Final = 16
 KEPT_PREFIX: Final = b"keep"
-"""The session id prefix of *kept* transactions, which every node traces in full for later inspection."""
+"""The session id prefix of transactions that every node traces in full, for later inspection."""
 AMBIENT_PREFIX: Final = b"ambi"
 """The session id prefix of the background transfers that the site generates so that a bank is not idle."""
 OPEN_NUMBERS_MAX: Final = 16_384
@@ -63,6 +63,7 @@ def parse_tx_id(text: str) -> TxId:
         ValueError: the text has another form.
     """
     session, dash, number = text.partition("-")
+    # A number of up to 18 digits fits a signed 64-bit integer.
     if not dash or len(session) != 2 * SESSION_BYTES or not number.isdecimal() or len(number) > 18:
         raise ValueError(f"not a transaction id: {text[:80]!r}")
     return TxId(bytes.fromhex(session), int(number))
@@ -89,7 +90,7 @@ def transfer_legs(
         TransferError: a value is wrong.
     """
     for field, account in (("sender", sender), ("receiver", receiver)):
-        if type(account) is not int or not (1 <= account <= last_account or not last_account):
+        if type(account) is not int or (last_account and not 1 <= account <= last_account):
             expected = f"an account 1..{last_account}" if last_account else "the number of an account"
             raise TransferError(field, f"must be {expected}, not {account!r:.40}")
     if type(amount) is not int or not 1 <= amount <= AMOUNT_MAX:
@@ -103,12 +104,13 @@ def transfer_legs(
 def payer_of(legs: Sequence[int]) -> AccountId:
     """The *payer*: the account of the first debited leg, or else of the first leg; 0 without legs.
 
-    Its owner coordinates the transaction and stores the outcome.
+    ``legs`` is a flat sequence of (account, delta) pairs. The cluster that owns the payer coordinates the
+    transaction and stores the outcome.
     """
-    if len(legs) > 1 and legs[1] < 0:
+    if len(legs) > 1 and legs[1] < 0:  # shortcut for the usual case
         return legs[0]
-    paying = (account for account, delta in zip(legs[::2], legs[1::2], strict=True) if delta < 0)
-    return next(paying, legs[0] if legs else 0)
+    debited = (account for account, delta in zip(legs[::2], legs[1::2], strict=True) if delta < 0)
+    return next(debited, legs[0] if legs else 0)
 
 
 def majority(members: int) -> int:

@@ -46,38 +46,43 @@ def answer(request: Request) -> dict[str, Any]:
     target = current.copy()
     for vertex, _source, block in moves:
         target[vertex] = block
-    before, after = (round(sample.cross_shard_pct(part), 3) for part in (current, target))
+    before = round(sample.cross_shard_pct(current), 3)
+    after = round(sample.cross_shard_pct(target), 3)
     return {"moves": moves, "before": before, "after": after}
 
 
 def _moves(sample: Sample, current: Ids, k: int, seed: int) -> list[list[int]]:
-    used, pins = np.unique(sample.accounts, return_inverse=True)
+    active, pins = np.unique(sample.accounts, return_inverse=True)
     # Accounts without a transaction never move. In each block, one locked vertex stands for all of them.
-    idle = np.bincount(current, minlength=k) - np.bincount(current[used], minlength=k)
-    sizes = np.concatenate((np.ones(len(used), dtype=np.int64), idle))
-    home = np.concatenate((current[used], np.arange(k))).astype(np.int32)
-    locked = np.arange(len(home)) >= len(used)
-    weight = np.full(sample.count, MOVE_PRICE * len(used) + 1, dtype=np.int64)
-    graph = build(sample.start, pins.astype(np.int32), weight, np.column_stack((sizes, np.zeros_like(sizes))))
+    idle_counts = np.bincount(current, minlength=k) - np.bincount(current[active], minlength=k)
+    sizes = np.concatenate((np.ones(len(active), dtype=np.int64), idle_counts))
+    home = np.concatenate((current[active], np.arange(k))).astype(np.int32)
+    locked = np.arange(len(home)) >= len(active)
+    net_weight = np.full(sample.count, MOVE_PRICE * len(active) + 1, dtype=np.int64)
+    vertex_weight = np.column_stack((sizes, np.zeros_like(sizes)))  # accounts, and no load
+    graph = build(sample.start, pins.astype(np.int32), net_weight, vertex_weight)
     limit = limits(graph, k, EPSILON)
     block_sizes = np.bincount(home, weights=sizes, minlength=k).astype(np.int64)
     # Relax the limit so that the current placement is valid and every block has room for one more account
     # than the mean.
-    limit[ACCOUNTS] = max(limit[ACCOUNTS], block_sizes.max(), -(-block_sizes.sum() // k) + 1)
-    target = _fewest_across(graph, home, locked, limit, k, seed)
+    mean_rounded_up = -(-block_sizes.sum() // k)
+    limit[ACCOUNTS] = max(limit[ACCOUNTS], block_sizes.max(), mean_rounded_up + 1)
+    target = _best_placement(graph, home, locked, limit, k, seed)
     ordered = greedy(rows(graph), terms(limit, k), home, target, k)
-    return [[int(used[vertex]), source, block] for vertex, source, block in ordered[:, :3].tolist()]
+    return [[int(active[vertex]), source, block] for vertex, source, block in ordered[:, :3].tolist()]
 
 
-def _fewest_across(graph: Hypergraph, home: Ids, locked: Flags, limit: Ints, k: int, seed: int) -> Ids:
+def _best_placement(graph: Hypergraph, home: Ids, locked: Flags, limit: Ints, k: int, seed: int) -> Ids:
     result = partition(
         graph, k, limit, seed, current=home, price=MOVE_PRICE, locked=locked, effort=QUICK
     )  # fmt: skip
     if result.method == FLAT:
         return result.part
+    # Only the flat method charges for moves while it searches. Refine other results with that price, so that
+    # accounts whose move saves nothing stay where they are.
     pull = homeward(graph, home, k, MOVE_PRICE)
     term = terms(limit, k, pull=pull, locked=locked)
-    part, _gain, _above = refine(rows(graph), result.part, k, term, seed_state(seed))
+    part, _gain, _overload = refine(rows(graph), result.part, k, term, seed_state(seed))
     return part
 
 

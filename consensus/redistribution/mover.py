@@ -105,11 +105,11 @@ class Throttle:
 
     def look(self) -> None:
         """Sample the current latency, and adjust the batch size and the pause."""
-        now_ms = self._p99_ms()
-        if self.before_ms is None or now_ms is None:
-            self.before_ms = self.before_ms or now_ms
+        current_p99_ms = self._p99_ms()
+        if self.before_ms is None or current_p99_ms is None:
+            self.before_ms = self.before_ms or current_p99_ms
             return
-        if now_ms > self._bound * self.before_ms:
+        if current_p99_ms > self._bound * self.before_ms:
             self.size = max(1, self.size // 2)
             self.pause_s = min(PAUSE_MAX_S, 2 * self.pause_s)
         else:
@@ -152,20 +152,21 @@ class Mover:
         self.given_up: dict[AccountId, str] = {}
         """Accounts that could not be moved, and why."""
         self.total = len(steps)
-        for part in parts:
-            self._next_batch_number = max(self._next_batch_number, part.number + 1)
-            self.moved.update(part.moved)
-            if not part.phase:
-                self._unfinished.append(part)
-        resumed = {account for part in self._unfinished for account in part.accounts}
-        done = self.moved | resumed
-        self._waiting = deque([step for step in steps if step.account not in done])
+        for batch in parts:
+            self._next_batch_number = max(self._next_batch_number, batch.number + 1)
+            self.moved.update(batch.moved)
+            if not batch.phase:
+                self._unfinished.append(batch)
+        resumed = {account for batch in self._unfinished for account in batch.accounts}
+        moved_or_resumed = self.moved | resumed
+        self._waiting = deque([move for move in steps if move.account not in moved_or_resumed])
         self._attempts: dict[AccountId, int] = {}
         self._retries: list[tuple[float, AccountMove]] = []
         """A heap of moves to repeat, by the time of their next attempt."""
         self._unpaused = asyncio.Event()
         self._unpaused.set()
-        self._rate: deque[tuple[float, int]] = deque(maxlen=1_000)
+        self._progress: deque[tuple[float, int]] = deque(maxlen=1_000)
+        """The time and the number of accounts moved so far, recorded after each batch."""
 
     # --- control -----------------------------------------------------------------------
 
@@ -188,13 +189,16 @@ class Mover:
     @property
     def eta_s(self) -> float | None:
         """Estimated seconds until all accounts have moved; None if it is unknown."""
-        if self.state != RUNNING or len(self._rate) < 2:
+        if self.state != RUNNING or len(self._progress) < 2:
             return None
         since_s = time.monotonic() - OUTLOOK_S
-        recent = [entry for entry in self._rate if entry[0] >= since_s]
-        if len(recent) < 2 or recent[-1][1] == recent[0][1]:
+        recent = [(at_s, moved) for at_s, moved in self._progress if at_s >= since_s]
+        if len(recent) < 2:
             return None
-        rate = (recent[-1][1] - recent[0][1]) / (recent[-1][0] - recent[0][0])
+        (first_s, first_moved), (last_s, last_moved) = recent[0], recent[-1]
+        if last_moved == first_moved:
+            return None
+        rate = (last_moved - first_moved) / (last_s - first_s)
         return round((self.total - len(self.moved) - len(self.given_up)) / rate, 1)
 
     # --- running -----------------------------------------------------------------------
@@ -239,7 +243,9 @@ class Mover:
             examined += 1
             pair = (move.source, move.target)
             group = groups.get(pair)
-            if (group is None and len(groups) == TOGETHER) or (group is not None and len(group) == size):
+            too_many_batches = group is None and len(groups) == TOGETHER
+            batch_is_full = group is not None and len(group) == size
+            if too_many_batches or batch_is_full:
                 postponed.append(move)
             else:
                 groups.setdefault(pair, []).append(move.account)
@@ -258,10 +264,10 @@ class Mover:
             for batch in batches:
                 group.create_task(self._run_batch(batch))
 
-    async def _run_batch(self, part: MoveBatch) -> None:
+    async def _run_batch(self, batch: MoveBatch) -> None:
         """Repeat the request for a batch until the source's leader reports an outcome."""
-        begun = time.monotonic()
-        members = list(self._topology.cluster_by_id[part.source].members)
+        started_s = time.monotonic()
+        members = list(self._topology.cluster_by_id[batch.source].members)
         while True:
             leader = None
             for node in members:
@@ -269,9 +275,9 @@ class Mover:
                     node,
                     "move",
                     plan=self._plan,
-                    part=part.number,
-                    to=part.target,
-                    accounts=list(part.accounts),
+                    part=batch.number,
+                    to=batch.target,
+                    accounts=list(batch.accounts),
                 )
                 if answer is not None and answer["leads"]:
                     leader = node
@@ -279,27 +285,29 @@ class Mover:
             if leader is None:
                 await asyncio.sleep(LOST_S)
                 continue
-            members.sort(key=lambda member: member != leader)
+            members.sort(key=lambda member: member != leader)  # ask the leader first next time
             if answer["over"]:
                 break
             await asyncio.sleep(POLL_S)
-        part.phase = answer["phase"]
-        part.taken = tuple(answer["taken"])
-        out_ms = answer["out_ms"]
-        part.took_ms = round(1_000 * (time.monotonic() - begun) if out_ms is None else out_ms, 1)
-        await self._save(part)
-        self.moved.update(part.moved)
-        self._rate.append((time.monotonic(), len(self.moved)))
-        moved = set(part.moved)
-        for account in part.accounts:
+        batch.phase = answer["phase"]
+        batch.taken = tuple(answer["taken"])
+        unavailable_ms = answer["out_ms"]
+        if unavailable_ms is None:
+            unavailable_ms = 1_000 * (time.monotonic() - started_s)
+        batch.took_ms = round(unavailable_ms, 1)
+        await self._save(batch)
+        self.moved.update(batch.moved)
+        self._progress.append((time.monotonic(), len(self.moved)))
+        moved = set(batch.moved)
+        for account in batch.accounts:
             if account not in moved:
-                self._retry_later(AccountMove(account, part.source, part.target), part.phase)
+                self._retry_later(AccountMove(account, batch.source, batch.target), batch.phase)
 
     def _retry_later(self, move: AccountMove, phase: str) -> None:
         attempts = self._attempts[move.account] = self._attempts.get(move.account, 0) + 1
         if attempts < ATTEMPTS_MAX:
-            pause_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(attempts, 10))
-            heappush(self._retries, (time.monotonic() + pause_s, move))
+            delay_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(attempts, 10))
+            heappush(self._retries, (time.monotonic() + delay_s, move))
         else:
             reason = "locked or not there" if phase != "rolled_back" else "its batches were rolled back"
             self.given_up[move.account] = f"{reason}, {attempts} times"

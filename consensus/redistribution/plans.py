@@ -112,6 +112,7 @@ class Placement(ShardMap):
 
 
 _warming: set[asyncio.subprocess.Process] = set()
+"""The processes that are compiling the partitioner. :func:`_kill_warming` removes those that it kills."""
 
 
 async def is_warm() -> bool:
@@ -140,15 +141,15 @@ async def warm() -> None:
     )
     _warming.add(process)
     try:
-        _, message = await process.communicate()
+        _, stderr = await process.communicate()
     finally:
-        ended_by_plan = process not in _warming
+        killed_for_plan = process not in _warming
         _warming.discard(process)
         if process.returncode is None:
             process.kill()
             await process.wait()
-    if process.returncode and not ended_by_plan:
-        raise PlanError(f"the partitioner was not compiled: {message[-500:].decode('utf-8', 'replace')}")
+    if process.returncode and not killed_for_plan:
+        raise PlanError(f"the partitioner was not compiled: {stderr[-500:].decode('utf-8', 'replace')}")
 
 
 @renamed.arguments(tell="report")
@@ -191,7 +192,7 @@ async def make_plan(
     from consensus.redistribution.partitioner.request import request_of
 
     request = request_of(sample, placement.blocks, len(placement.clusters), **options)
-    _end_warming()
+    _kill_warming()
     plan, events = await _run_partitioner("consensus.redistribution.partitioner.planning", request, on_event)
     return _with_bank_ids(plan, placement.clusters), events
 
@@ -223,7 +224,7 @@ async def partition_exactly(
     if len(rows) <= INTERPRETED_MAX:
         environment["NUMBA_DISABLE_JIT"] = "1"
     else:
-        _end_warming()
+        _kill_warming()
     plan, _events = await _run_partitioner(
         "consensus.redistribution.exact_partition", request, environment=environment
     )
@@ -232,7 +233,7 @@ async def partition_exactly(
     return moves, plan["before"], plan["after"]
 
 
-def _end_warming() -> None:
+def _kill_warming() -> None:
     while _warming:
         warming = _warming.pop()
         if warming.returncode is None:
@@ -264,9 +265,9 @@ async def _run_partitioner(
     )
     try:
         async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-            errors = group.create_task(_read_all(process.stderr))
-            group.create_task(_feed(process.stdin, msgspec.msgpack.encode(request)))
-            reading = group.create_task(_read_output(process.stdout, on_event))
+            stderr_task = group.create_task(_read_all(process.stderr))
+            group.create_task(_write_and_close(process.stdin, msgspec.msgpack.encode(request)))
+            stdout_task = group.create_task(_read_output(process.stdout, on_event))
         await process.wait()
     except TimeoutError:
         raise PlanError(f"no plan within {TIMEOUT_S:g} s") from None
@@ -274,27 +275,32 @@ async def _run_partitioner(
         if process.returncode is None:
             process.kill()
             await process.wait()
-    last, events = reading.result()
-    if "plan" not in last:
-        message = last.get("error") or errors.result()[-500:].decode("utf-8", "replace") or "no message"
+    last_line, events = stdout_task.result()
+    if "plan" not in last_line:
+        message = (
+            last_line.get("error") or stderr_task.result()[-500:].decode("utf-8", "replace") or "no message"
+        )
         raise PlanError(f"the partitioner ended with status {process.returncode}: {message}")
-    plan: dict[str, Any] = last["plan"]
+    plan: dict[str, Any] = last_line["plan"]
     return plan, events
 
 
 def _with_bank_ids(plan: dict[str, Any], clusters: list[ClusterId]) -> dict[str, Any]:
     """Replace vertices and blocks in a plan by ids of accounts and clusters."""
     for move in plan["moves"]:
-        move[0], move[1], move[2] = move[0] + 1, clusters[move[1]], clusters[move[2]]
-    for vertex in plan["snapshot"]["vertices"]:
-        vertex[0], vertex[1] = vertex[0] + 1, clusters[vertex[1]]
+        vertex, source, target = move[:3]
+        move[:3] = vertex + 1, clusters[source], clusters[target]
+    for row in plan["snapshot"]["vertices"]:
+        vertex, block = row[:2]
+        row[:2] = vertex + 1, clusters[block]
     for rows in plan["partners"]:
         for row in rows:
-            row[0], row[2] = row[0] + 1, clusters[row[2]]
+            vertex, shared_transactions, block = row
+            row[:] = vertex + 1, shared_transactions, clusters[block]
     return plan
 
 
-async def _feed(stdin: Any, data: bytes) -> None:
+async def _write_and_close(stdin: Any, data: bytes) -> None:
     try:
         stdin.write(data)
         await stdin.drain()
@@ -312,13 +318,13 @@ async def _read_all(stream: Any) -> bytes:
 async def _read_output(
     stdout: Any, on_event: Callable[[dict[str, Any]], None]
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    last: dict[str, Any] = {}
+    last_line: dict[str, Any] = {}
     events: list[dict[str, Any]] = []
     while line := await stdout.readline():
-        last = msgspec.json.decode(line)
-        event = last.get("event")
+        last_line = msgspec.json.decode(line)
+        event = last_line.get("event")
         if event is not None:
             on_event(event)
             if len(events) < EVENTS_MAX:
                 events.append(event)
-    return last, events
+    return last_line, events

@@ -70,9 +70,9 @@ async def reshard(
     for node in fleet.topology.nodes:
         await placement.read(node, fleet.ask_one)
     if transactions is not None:
-        exact, before, predicted = await partition_exactly(transactions, placement)
+        exact_moves, before, predicted = await partition_exactly(transactions, placement)
         return await _move_accounts(
-            fleet, [AccountMove(*move) for move in exact], before, predicted, on_progress
+            fleet, [AccountMove(*move) for move in exact_moves], before, predicted, on_progress
         )
     on_progress("The bank searches for a better place for each account.")
     plan = await _plan(fleet, placement, max_moves)
@@ -89,7 +89,7 @@ async def remembered(fleet: AdminClient) -> list[tuple[AccountId, ...]]:
     A retried request is listed again, and transactions that did not commit are included.
     """
     sample = (await _traffic(fleet)).since(time.time() * 1_000, FOREVER_S)
-    accounts = (sample.accounts + 1).tolist()
+    accounts = (sample.accounts + 1).tolist()  # a sample numbers the accounts from 0
     return [tuple(accounts[first:last]) for first, last in pairwise(sample.start.tolist())]
 
 
@@ -121,21 +121,23 @@ async def _move_accounts(
         reason = "no move would leave fewer transactions across clusters"
         return Reshard("done", reason, before, predicted, 0, [])
     available, _live = await with_majority(admin)
-    steps = [step for step in planned if {step.source, step.target} <= available]
+    feasible = [move for move in planned if {move.source, move.target} <= available]
     reasons = []
-    if len(steps) < len(planned):
-        unavailable = sorted({cluster for step in planned for cluster in step[1:]} - available)
+    if len(feasible) < len(planned):
+        unavailable = sorted(
+            {cluster for move in planned for cluster in (move.source, move.target)} - available
+        )
         names = ", ".join(f"c{cluster}" for cluster in unavailable)
-        reasons.append(f"{len(planned) - len(steps)} accounts stay: {names} has no majority")
+        reasons.append(f"{len(planned) - len(feasible)} accounts stay: {names} has no majority")
 
-    async def save(part: MoveBatch) -> None:
+    async def save(batch: MoveBatch) -> None:
         """Report progress. Nothing is stored, because this redistribution cannot be resumed."""
-        if part.phase:
+        if batch.phase:  # the batch is over
             on_progress(f"{len(mover.moved)} of {mover.total} accounts have moved.")
 
-    mover = Mover(admin.topology, secrets.token_hex(16), steps, admin.ask_one, save)
+    mover = Mover(admin.topology, secrets.token_hex(16), feasible, admin.ask_one, save)
     state = await mover.run()
-    moved = [(step.account, step.source, step.target) for step in steps if step.account in mover.moved]
+    moved = [(move.account, move.source, move.target) for move in feasible if move.account in mover.moved]
     reasons += [f"account {account}: {why}" for account, why in list(mover.given_up.items())[:5]]
     return Reshard(state, "; ".join(reasons), before, predicted, len(planned), moved)
 
@@ -145,8 +147,9 @@ async def with_majority(fleet: AdminClient) -> tuple[set[ClusterId], set[NodeId]
     statuses = await fleet.statuses()
     live = {node for node, status in statuses.items() if status["state"] == "up"}
     clusters = fleet.topology.clusters
-    return {
+    available = {
         cluster.id
         for cluster in clusters
         if len(live & set(cluster.members)) >= majority(len(cluster.members))
-    }, live
+    }
+    return available, live

@@ -20,7 +20,8 @@ from consensus.client.results import COMMITTED, TxResult
 from consensus.protocol.types import AccountId, ClusterId, NodeId, TxId, payer_of, transfer_legs
 from consensus.scenarios import steps as spec
 from consensus.scenarios.target_bank import TargetBank
-from consensus.trace.balances import Absence, Change, names
+from consensus.trace.balances import Absence, Change
+from consensus.trace.balances import names as node_names
 from consensus.trace.words import in_words
 
 WAIT_S: Final = 15.0
@@ -85,8 +86,8 @@ class Actions:
             TimeoutError: there was no result in time.
         """
         action, argument = step.action
-        words: str = await getattr(self, f"_{action}")(argument)
-        return words
+        description: str = await getattr(self, f"_{action}")(argument)
+        return description
 
     @property
     def living(self) -> list[NodeId]:
@@ -95,24 +96,23 @@ class Actions:
 
     # --- transactions ------------------------------------------------------------------
 
-    async def _transfer(self, order: spec.Transfer) -> str:
-        legs = transfer_legs(order.from_, order.to, order.amount)
-        call = self._client.submit(legs, deadline_s=order.deadline_s, keep=True)
-        if order.background:
-            self.named[order.as_] = self.named[""] = asyncio.ensure_future(call)
+    async def _transfer(self, args: spec.Transfer) -> str:
+        legs = transfer_legs(args.from_, args.to, args.amount)
+        call = self._client.submit(legs, deadline_s=args.deadline_s, keep=True)
+        if args.background:
+            self.named[args.as_] = self.named[""] = asyncio.ensure_future(call)
             return "sent"
-        result = self.named[order.as_] = self.named[""] = self._record_changes(await call)
-        return _check_outcome(
-            result, [order.expect] if isinstance(order.expect, str) else order.expect, order.reason
-        )
+        result = self.named[args.as_] = self.named[""] = self._record_changes(await call)
+        expected = [args.expect] if isinstance(args.expect, str) else args.expect
+        return _check_outcome(result, expected, args.reason)
 
-    async def _legs(self, order: spec.Legs) -> str:
-        result = self.named[""] = self._record_changes(await self._client.submit(order.legs, keep=True))
+    async def _legs(self, args: spec.Legs) -> str:
+        result = self.named[""] = self._record_changes(await self._client.submit(args.legs, keep=True))
         return _check_outcome(result, [COMMITTED], "")
 
-    async def _burst(self, order: spec.Burst) -> str:
-        payers = [payer for first, last in order.from_ for payer in range(first, last + 1)]
-        calls = [self._transfer_with_retries(payer, order.to, order.amount) for payer in payers]
+    async def _burst(self, args: spec.Burst) -> str:
+        payers = [payer for first, last in args.from_ for payer in range(first, last + 1)]
+        calls = [self._transfer_with_retries(payer, args.to, args.amount) for payer in payers]
         results = await asyncio.gather(*calls)
         uncommitted = [result for result in results if result.outcome != COMMITTED]
         if uncommitted:
@@ -142,55 +142,56 @@ class Actions:
                 self.changes[account].append(Change(time.time(), delta, text))
         return result
 
-    async def _resolve(self, order: spec.Resolve) -> str:
-        result = await self.result(order.name)
+    async def _resolve(self, args: spec.Resolve) -> str:
+        result = await self.result(args.name)
         legs = result.legs
-        if result.outcome not in order.expect:
+        if result.outcome not in args.expect:
             result = await self._client.resolve(
                 result.id, cluster=result.clusters[0], payer=payer_of(result.legs), deadline_s=WAIT_S
             )
-        self.named[order.name] = self.named[""] = self._record_changes(result, legs)
-        return _check_outcome(result, order.expect, "")
+        self.named[args.name] = self.named[""] = self._record_changes(result, legs)
+        return _check_outcome(result, args.expect, "")
 
     async def result(self, name: str) -> TxResult:
         """The result of the transfer that the file calls ``name``; ``""`` is the last one."""
-        held = self.named[name]
-        return self._record_changes(await held) if isinstance(held, asyncio.Task) else held
+        transfer = self.named[name]
+        return self._record_changes(await transfer) if isinstance(transfer, asyncio.Task) else transfer
 
-    async def _trade(self, order: spec.Trade) -> str:
+    async def _trade(self, args: spec.Trade) -> str:
         accounts = self._bank.topology.accounts
         stride = accounts // GROUP
-        random = Random(order.seed)
+        rng = Random(args.seed)
         crossed = done = 0
-        reported = time.monotonic()
+        last_report_s = time.monotonic()
         in_flight = asyncio.Semaphore(IN_FLIGHT)
 
         async def transfer(payer: AccountId, payee: AccountId) -> None:
-            nonlocal crossed, done, reported
+            nonlocal crossed, done, last_report_s
             async with in_flight:
                 result = await self._transfer_with_retries(payer, payee, 1)
             crossed += len(set(result.clusters)) > 1
             self.partners[payer].add(payee)
             self.partners[payee].add(payer)
             done += 1
-            if time.monotonic() - reported > PROGRESS_S:
-                reported = time.monotonic()
-                self.on_progress(f"{done:,} of {order.transfers:,} transfers are done.")
+            if time.monotonic() - last_report_s > PROGRESS_S:
+                last_report_s = time.monotonic()
+                self.on_progress(f"{done:,} of {args.transfers:,} transfers are done.")
 
-        async with asyncio.TaskGroup() as group:
-            for _ in range(order.transfers):
-                payer, payee = random.sample(range(GROUP), 2)
-                first = random.randrange(order.groups)
-                pair = [(first + member * stride) % accounts + 1 for member in (payer, payee)]
-                group.create_task(transfer(*pair))
-        pct = 100 * crossed / order.transfers
-        if pct >= order.cross_pct_below:
-            raise UnexpectedError(f"{pct:.1f} % of {order.transfers:,} transfers crossed clusters")
-        return f"{pct:.1f} % of {order.transfers:,} transfers crossed clusters"
+        async with asyncio.TaskGroup() as tasks:
+            for _ in range(args.transfers):
+                # The accounts of a group are ``stride`` apart, which spreads them over the clusters.
+                two_members = rng.sample(range(GROUP), 2)
+                group_start = rng.randrange(args.groups)
+                payer, payee = [(group_start + member * stride) % accounts + 1 for member in two_members]
+                tasks.create_task(transfer(payer, payee))
+        pct = 100 * crossed / args.transfers
+        if pct >= args.cross_pct_below:
+            raise UnexpectedError(f"{pct:.1f} % of {args.transfers:,} transfers crossed clusters")
+        return f"{pct:.1f} % of {args.transfers:,} transfers crossed clusters"
 
-    async def _reshard(self, order: spec.Reshard) -> str:
+    async def _reshard(self, args: spec.Reshard) -> str:
         plan = await self._bank.reshard(self.on_progress)
-        if len(plan.moves) < order.moved_at_least:
+        if len(plan.moves) < args.moved_at_least:
             raise UnexpectedError(f"{plan.status}: {len(plan.moves)} accounts moved. {plan.reason}")
         before, after = f"{plan.before_pct:.1f} %", f"{plan.predicted_pct:.1f} %"
         moved = f"{len(plan.moves)} accounts moved"
@@ -201,27 +202,28 @@ class Actions:
 
     # --- inspection ----------------------------------------------------------------------
 
-    async def _read(self, order: spec.Read) -> str:
-        values = await self._client.read([order.account], deadline_s=WAIT_S)
-        if values.outcome != "ok":
-            raise UnexpectedError(f"the read was refused: {values.reason}")
-        balance = values.values[order.account][1]
-        _check_balance(order.account, balance, order.balance)
-        return f"account {order.account} holds {balance}; the answer took {values.latency_ms:.1f} ms"
+    async def _read(self, args: spec.Read) -> str:
+        read = await self._client.read([args.account], deadline_s=WAIT_S)
+        if read.outcome != "ok":
+            raise UnexpectedError(f"the read was refused: {read.reason}")
+        _version, balance = read.values[args.account]
+        _check_balance(args.account, balance, args.balance)
+        return f"account {args.account} holds {balance}; the answer took {read.latency_ms:.1f} ms"
 
-    async def _replicas(self, order: spec.Read) -> str:
+    async def _replicas(self, args: spec.Read) -> str:
         members = next(
             cluster.members
             for cluster in self._bank.topology.clusters
-            if cluster.first_account <= order.account <= cluster.last_account
+            if cluster.first_account <= args.account <= cluster.last_account
         )
-        await until(lambda: self._all_hold(members, order))
-        return f"{names(members)} each hold {order.balance} for account {order.account}"
+        await until(lambda: self._all_hold(members, args))
+        return f"{node_names(members)} each hold {args.balance} for account {args.account}"
 
-    async def _all_hold(self, members: tuple[NodeId, ...], order: spec.Read) -> bool:
-        bodies = await self._admin.ask(members, "accounts", ids=[order.account])
-        held = [body["accounts"][0][1] for body in bodies.values() if body["accounts"]]
-        return held == [order.balance] * len(members)
+    async def _all_hold(self, members: tuple[NodeId, ...], args: spec.Read) -> bool:
+        bodies = await self._admin.ask(members, "accounts", ids=[args.account])
+        # Each row of "accounts" begins with the account and its balance.
+        balances = [body["accounts"][0][1] for body in bodies.values() if body["accounts"]]
+        return balances == [args.balance] * len(members)
 
     async def held(self, accounts: Sequence[AccountId]) -> dict[AccountId, dict[NodeId, int]]:
         """Each account's balance on each node.
@@ -236,61 +238,65 @@ class Actions:
                 for account, balance, *_ in body["accounts"]:
                     balances[account][node] = balance
             in_sync = all(
-                len({balance for node, balance in held.items() if node not in self.away}) <= 1
-                for held in balances.values()
+                len({balance for node, balance in by_node.items() if node not in self.away}) <= 1
+                for by_node in balances.values()
             )
             if in_sync or time.monotonic() > deadline:
                 return balances
             await asyncio.sleep(POLL_S)
 
-    async def _node_state(self, order: spec.NodeState) -> str:
-        (node,) = await self.nodes(order.node)
-        body = await self._admin.call(node, "accounts", ids=[order.account])
-        _check_balance(order.account, body["accounts"][0][1], order.balance)
+    async def _node_state(self, args: spec.NodeState) -> str:
+        (node,) = await self.nodes(args.node)
+        body = await self._admin.call(node, "accounts", ids=[args.account])
+        _account, balance, *_ = body["accounts"][0]
+        _check_balance(args.account, balance, args.balance)
         applied = body["applied"]
-        return f"n{node} holds {order.balance} for account {order.account}; it has applied slot {applied}"
+        return f"n{node} holds {args.balance} for account {args.account}; it has applied slot {applied}"
 
-    async def _locked(self, order: spec.Place) -> str:
-        await until(lambda: self._holds_lock(order.account))
-        return f"account {order.account} is locked"
+    async def _locked(self, args: spec.Place) -> str:
+        await until(lambda: self._holds_lock(args.account))
+        return f"account {args.account} is locked"
 
-    async def _unlocked(self, order: spec.Place) -> str:
+    async def _unlocked(self, args: spec.Place) -> str:
         async def free() -> bool:
-            return not await self._holds_lock(order.account)
+            return not await self._holds_lock(args.account)
 
         await until(free)
-        return f"account {order.account} is free"
+        return f"account {args.account} is free"
 
     async def _holds_lock(self, account: AccountId) -> bool:
         bodies = await self._admin.ask(self.living, "locks")
         return any(lock["account"] == account for body in bodies.values() for lock in body["locks"])
 
-    async def _new_leader(self, order: spec.NewLeader) -> str:
-        members = self.members(order.cluster)
+    async def _new_leader(self, args: spec.NewLeader) -> str:
+        members = self.members(args.cluster)
         others = [member for member in members if member not in self.victims]
-        leaders = await self._admin.wait_leaders([order.cluster], others, WAIT_S)
-        words = f"n{leaders[order.cluster]} leads cluster {order.cluster}"
+        leaders = await self._admin.wait_leaders([args.cluster], others, WAIT_S)
+        description = f"n{leaders[args.cluster]} leads cluster {args.cluster}"
         if not self._last_fault:
-            return words
-        return f"{words}, {1e3 * (time.monotonic() - self._last_fault_at):.0f} ms after {self._last_fault}"
+            return description
+        return (
+            f"{description}, {1e3 * (time.monotonic() - self._last_fault_at):.0f} ms after {self._last_fault}"
+        )
 
     # --- faults ----------------------------------------------------------------------------
 
-    async def _fault(self, order: spec.Cause) -> str:
-        if order.kind in ("slow", "link"):
-            return await self._break_links(order)
-        if order.kind == "heal":
+    async def _fault(self, args: spec.Cause) -> str:
+        if args.kind in ("slow", "link"):
+            return await self._break_links(args)
+        if args.kind == "heal":
             return await self._heal()
-        nodes = await self.nodes(order.node)
-        if order.kind in _FAULT_VERBS:
+        nodes = await self.nodes(args.node)
+        if args.kind in _FAULT_VERBS:
             self.victims = nodes
-            self._last_fault, self._last_fault_at = _phrase(nodes, _FAULT_VERBS[order.kind]), time.monotonic()
+            self._last_fault = _phrase(nodes, _FAULT_VERBS[args.kind])
+            self._last_fault_at = time.monotonic()
             self.away |= {
-                node: Absence(node, time.time(), f"{_FAULT_VERBS[order.kind]} before") for node in nodes
+                node: Absence(node, time.time(), f"{_FAULT_VERBS[args.kind]} before") for node in nodes
             }
         for node in nodes:
-            await self._act(node, order.kind)
-        return _phrase(nodes, _FAULT_VERBS.get(order.kind) or _RECOVERY_VERBS[order.kind])
+            await self._act(node, args.kind)
+        return _phrase(nodes, _FAULT_VERBS.get(args.kind) or _RECOVERY_VERBS[args.kind])
 
     async def _act(self, node: NodeId, kind: str) -> None:
         if kind == "cut":
@@ -308,11 +314,11 @@ class Actions:
         if kind in _RECOVERY_VERBS:
             self.away.pop(node, None)
 
-    async def _break_links(self, order: spec.Cause) -> str:
-        for source in self.members(order.from_):
-            for target in self.members(order.to):
-                await self._bank.link(source, target, **order.link_fault.arguments())
-        return f"links from cluster {order.from_} to cluster {order.to}: {order.link_fault}"
+    async def _break_links(self, args: spec.Cause) -> str:
+        for source in self.members(args.from_):
+            for target in self.members(args.to):
+                await self._bank.link(source, target, **args.link_fault.arguments())
+        return f"links from cluster {args.from_} to cluster {args.to}: {args.link_fault}"
 
     async def _heal(self) -> str:
         await self._bank.heal()
@@ -321,28 +327,30 @@ class Actions:
         self.cut_off.clear()
         return "all links work"
 
-    async def nodes(self, words: str) -> list[NodeId]:
+    async def nodes(self, node_spec: str) -> list[NodeId]:
         """Resolve ``n3``, ``leader of 1``, ``follower of 1``, ``followers of 1`` or ``victims`` to nodes."""
-        if words.startswith("victim"):
+        if node_spec.startswith("victim"):
             return self.victims
-        if words.startswith("n"):
-            return [int(words[1:])]
-        role, _, cluster = words.partition(" of ")
+        if node_spec.startswith("n"):
+            return [int(node_spec[1:])]
+        role, _, cluster = node_spec.partition(" of ")
         members = self.members(int(cluster))
         living = [member for member in members if member not in self.dead]
         try:
             leader = (await self._admin.wait_leaders([int(cluster)], living, WAIT_S))[int(cluster)]
         except TimeoutError:
-            raise UnexpectedError(f"cluster {cluster} has no leader, so there is no {words}") from None
+            raise UnexpectedError(f"cluster {cluster} has no leader, so there is no {node_spec}") from None
+        if role == "leader":
+            return [leader]
         followers = [member for member in living if member != leader]
-        if role != "leader" and not followers:
+        if not followers:
             raise UnexpectedError(f"cluster {cluster} has no running follower")
-        return [leader] if role == "leader" else followers[:1] if role == "follower" else followers
+        return followers[:1] if role == "follower" else followers
 
     async def filled(self, text: str) -> str:
         """Replace descriptions in braces, such as ``{leader of 1}``, with node names."""
-        for words in spec.NAMED.findall(text):
-            text = text.replace(f"{{{words}}}", f"n{(await self.nodes(words))[0]}")
+        for node_spec in spec.NAMED.findall(text):
+            text = text.replace(f"{{{node_spec}}}", f"n{(await self.nodes(node_spec))[0]}")
         return text
 
     def members(self, cluster: ClusterId) -> tuple[NodeId, ...]:
@@ -367,7 +375,7 @@ def _check_outcome(result: TxResult, expect: list[str], reason: str) -> str:
     return describe_outcome(result)
 
 
-def listed(numbers: Sequence[int]) -> str:
+def join_numbers(numbers: Sequence[int]) -> str:
     """Format numbers as ``1, 2 and 3``."""
     *most, last = map(str, numbers)
     return f"{', '.join(most)} and {last}" if most else last
@@ -375,17 +383,14 @@ def listed(numbers: Sequence[int]) -> str:
 
 def _phrase(nodes: Sequence[NodeId], what: str) -> str:
     """Build a phrase such as ``n5 and n6 were cut off``."""
-    return f"{names(nodes)} {what.replace('was ', 'were ') if len(nodes) > 1 else what}"
+    return f"{node_names(nodes)} {what.replace('was ', 'were ') if len(nodes) > 1 else what}"
 
 
 def describe_outcome(result: TxResult) -> str:
     """Describe the outcome of a transaction: its duration, its clusters, and why it failed."""
     clusters = sorted(set(result.clusters))
-    where = (
-        f" in clusters {listed(clusters)}"
-        if len(clusters) > 1
-        else "".join(f" in cluster {c}" for c in clusters)
-    )
+    noun = "clusters" if len(clusters) > 1 else "cluster"
+    where = f" in {noun} {join_numbers(clusters)}" if clusters else ""
     why = f": {in_words(result.reason)}" if result.reason else ""
     return f"{result.outcome} after {result.latency_ms:.1f} ms{where}{why}"
 

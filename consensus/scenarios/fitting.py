@@ -32,11 +32,11 @@ def misfit(scenario: Scenario, topology: Topology) -> str:
         if actual is None or len(actual.members) < NODES:
             return f"it needs {CLUSTERS} clusters of {NODES} nodes"
     for account in sorted(accounts):
-        home, expected = topology.home(account), written_for.home(account)
-        if home is None or expected is None or home.id != expected.id:
-            where = "nowhere" if home is None else f"in cluster {home.id}"
-            needed = expected.id if expected else 0
-            return f"account {account} is {where} here, and the scenario needs it in cluster {needed}"
+        actual_home, expected_home = topology.home(account), written_for.home(account)
+        if actual_home is None or expected_home is None or actual_home.id != expected_home.id:
+            where = "nowhere" if actual_home is None else f"in cluster {actual_home.id}"
+            expected_id = expected_home.id if expected_home else 0
+            return f"account {account} is {where} here, and the scenario needs it in cluster {expected_id}"
     return ""
 
 
@@ -48,7 +48,7 @@ def accounts_of(step: Step) -> Iterator[AccountId]:
         yield from (account for account, _ in step.legs.legs)
     if step.burst is not None:
         yield step.burst.to
-        yield from (account for ends in step.burst.from_ for account in ends)
+        yield from (account for first_and_last in step.burst.from_ for account in first_and_last)
     for action in (step.read, step.replicas, step.node_state, step.locked, step.unlocked):
         if action is not None:
             yield action.account

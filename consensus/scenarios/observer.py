@@ -32,14 +32,16 @@ class ScenarioObserver:
         self._events: deque[Event] = deque(maxlen=EVENTS_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
         nodes = topology.nodes.values()
-        self._operators = [Watched(self, node, secret, hz=HZ, level=LEVEL, name="observer") for node in nodes]
+        self._connections = [
+            Watched(self, node, secret, hz=HZ, level=LEVEL, name="observer") for node in nodes
+        ]
 
     async def __aenter__(self) -> Self:
-        await asyncio.gather(*(operator.watch() for operator in self._operators))
+        await asyncio.gather(*(connection.watch() for connection in self._connections))
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await asyncio.gather(*(operator.close() for operator in self._operators))
+        await asyncio.gather(*(connection.close() for connection in self._connections))
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def start(self, work: Any) -> None:
@@ -60,17 +62,17 @@ class ScenarioObserver:
             (event for event in self._events if event["ts"] >= at_us), key=lambda event: event["ts"]
         )
 
-    async def until(self, at_us: int, fits: Callable[[Event], bool], timeout_s: float) -> list[Event]:
-        """Return the events since ``at_us``, as soon as one satisfies ``fits`` or the timeout expires."""
+    async def until(self, at_us: int, predicate: Callable[[Event], bool], timeout_s: float) -> list[Event]:
+        """Return the events since ``at_us``, once one satisfies ``predicate`` or the timeout expires."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
             collected = self.since(at_us)
-            if any(map(fits, collected)) or asyncio.get_running_loop().time() > deadline:
+            if any(map(predicate, collected)) or asyncio.get_running_loop().time() > deadline:
                 return collected
             await asyncio.sleep(POLL_S)
 
 
 def sentences(events: Iterable[Event]) -> str:
     """Describe events; duplicate sentences are omitted."""
-    collected = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
-    return " ".join(f"{sentence}." for sentence in collected)
+    distinct = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
+    return " ".join(f"{sentence}." for sentence in distinct)

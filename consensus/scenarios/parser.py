@@ -18,11 +18,12 @@ from consensus.spreadsheets import NoTextError, decoded
 BYTES_MAX: Final = 64 << 10
 ERRORS_LISTED_MAX: Final = 10
 """Maximum number of errors listed in one message."""
-_PATH: Final = re.compile(r" - at `\$(.*)`$")
-_PART: Final = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")
-_UNKNOWN: Final = re.compile(r"Object contains unknown field `(.*)`")
-_TYPES: Final = {"str": "text", "int": "a whole number", "float": "a number", "array": "a list",
-                 "object": "keys with values", "bool": "true or false"}  # fmt: skip
+# These three patterns match parts of msgspec's error messages.
+_ERROR_PATH: Final = re.compile(r" - at `\$(.*)`$")
+_PATH_SEGMENT: Final = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")
+_UNKNOWN_FIELD: Final = re.compile(r"Object contains unknown field `(.*)`")
+_PLAIN_TYPE_NAMES: Final = {"str": "text", "int": "a whole number", "float": "a number", "array": "a list",
+                            "object": "keys with values", "bool": "true or false"}  # fmt: skip
 _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "transfer": steps.Transfer, "legs": steps.Legs, "burst": steps.Burst, "read": steps.Read,
     "replicas": steps.Read, "node_state": steps.NodeState, "locked": steps.Place, "unlocked": steps.Place,
@@ -32,7 +33,8 @@ _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
 }  # fmt: skip
 """The struct for the value of each key of a step or a question."""
 
-Path = tuple[str | int, ...]
+KeyPath = tuple[str | int, ...]
+"""The keys and list indexes that lead to a value in the document."""
 
 
 def parse(data: bytes, name: str) -> Scenario:
@@ -56,7 +58,7 @@ def parse(data: bytes, name: str) -> Scenario:
         raise ScenarioError(f"{name}{where}: is not valid YAML: {error.problem or error.context}") from None
     except (yaml.YAMLError, ValueError) as error:  # an invalid date, or a character that YAML forbids
         raise ScenarioError(f"{name}: is not valid YAML: {' '.join(str(error).split())}") from None
-    errors: list[tuple[Path, str]] = []
+    errors: list[tuple[KeyPath, str]] = []
     scenario = _scenario(document, errors)
     if errors or scenario is None:
         lines = [f"{name}, line {_line(root, path)}: {text}" for path, text in errors[:ERRORS_LISTED_MAX]]
@@ -97,7 +99,7 @@ def _compose(text: str) -> yaml.Node:
     return root
 
 
-def _scenario(document: Any, errors: list[tuple[Path, str]]) -> Scenario | None:
+def _scenario(document: Any, errors: list[tuple[KeyPath, str]]) -> Scenario | None:
     """Convert and validate the document. Each mistake is appended to ``errors``.
 
     The result is only usable if no mistake was found.
@@ -106,66 +108,71 @@ def _scenario(document: Any, errors: list[tuple[Path, str]]) -> Scenario | None:
         errors.append(((), "a scenario needs 'title', 'about' and a list of 'steps'"))
         return None
     without_steps = _convert({"next": FIRST, **document, "steps": []}, Scenario, (), errors)
-    parts = [_convert(step, Step, ("steps", index), errors) for index, step in enumerate(document["steps"])]
-    if without_steps is None or None in parts:
+    converted_steps = [
+        _convert(step, Step, ("steps", index), errors) for index, step in enumerate(document["steps"])
+    ]
+    if without_steps is None or None in converted_steps:
         return None
-    scenario: Scenario = msgspec.structs.replace(without_steps, steps=parts)
-    errors += checking.wrong(scenario)
+    scenario: Scenario = msgspec.structs.replace(without_steps, steps=converted_steps)
+    errors += checking.top_level_mistakes(scenario)
     if errors:
         return None
-    step_checker = checking.Steps(scenario.accounts, scenario.balance)
+    step_checker = checking.StepChecker(scenario.accounts, scenario.balance)
     for index, step in enumerate(scenario.steps):
-        errors += ((("steps", index, *where), text) for where, text in step_checker.wrong(step, index == 0))
+        for where, text in step_checker.mistakes(step, is_first=index == 0):
+            errors.append((("steps", index, *where), text))
     return scenario
 
 
-def _convert(value: Any, kind: type[Any], where: Path, errors: list[tuple[Path, str]]) -> Any:
-    """Convert ``value`` to the struct ``kind``. On failure, add a readable error and return None."""
+def _convert(value: Any, struct: type[Any], where: KeyPath, errors: list[tuple[KeyPath, str]]) -> Any:
+    """Convert ``value`` to the type ``struct``. On failure, add a readable error and return None."""
     try:
-        return msgspec.convert(value, kind)
+        return msgspec.convert(value, struct)
     except msgspec.ValidationError as error:
         text, _, _ = str(error).partition(" - at `")
-        inner = tuple(_error_path(str(error)))
-        unknown = _UNKNOWN.match(text)
+        inner_path = tuple(_error_path(str(error)))
+        unknown = _UNKNOWN_FIELD.match(text)
         if unknown:
-            names = _allowed_keys(kind, inner)
+            names = _allowed_keys(struct, inner_path)
             similar = difflib.get_close_matches(unknown[1], names, 1)
             hint = f"did you mean {similar[0]!r}?" if similar else f"the fields are {', '.join(names)}"
-            text, inner = f"unknown field {unknown[1]!r:.60}; {hint}", (*inner, unknown[1])
+            text, inner_path = f"unknown field {unknown[1]!r:.60}; {hint}", (*inner_path, unknown[1])
         else:
             text = text.replace("Object missing required field", "missing field")
-            text = re.sub(r"`(\w+)`", lambda match: _TYPES.get(match[1], match[0]), text)
+            text = re.sub(r"`(\w+)`", lambda match: _PLAIN_TYPE_NAMES.get(match[1], match[0]), text)
             if text.endswith("got true or false"):
                 text += ": put words like yes, no and on in quotes"
-        errors.append(((*where, *inner), text))
+        errors.append(((*where, *inner_path), text))
         return None
 
 
 def _error_path(text: str) -> Iterator[str | int]:
     """The keys and indexes of the path at the end of a msgspec error message."""
-    match = _PATH.search(text)
-    for name, index in _PART.findall(match[1]) if match else ():
-        if index == "...":
+    match = _ERROR_PATH.search(text)
+    segments = _PATH_SEGMENT.findall(match[1]) if match else []
+    for name, index in segments:
+        if index == "...":  # msgspec's placeholder for any key of a dict
             return
         yield name or int(index)
 
 
-def _allowed_keys(kind: type[Any], path: Path) -> list[str]:
-    """The keys that are allowed at ``path`` inside the struct ``kind``."""
-    part = next((_STRUCT_BY_KEY[name] for name in reversed(path) if name in _STRUCT_BY_KEY), kind)
-    return list(part.__struct_encode_fields__)
+def _allowed_keys(struct: type[Any], path: KeyPath) -> list[str]:
+    """The keys that are allowed at ``path`` inside ``struct``."""
+    innermost = next((_STRUCT_BY_KEY[name] for name in reversed(path) if name in _STRUCT_BY_KEY), struct)
+    return list(innermost.__struct_encode_fields__)
 
 
-def _line(root: yaml.Node, path: Path) -> int:
+def _line(root: yaml.Node, path: KeyPath) -> int:
     """The line of ``path``, or of its nearest parent in the file."""
     node, line = root, root.start_mark.line + 1
-    for part in path:
+    for segment in path:
         if isinstance(node, yaml.MappingNode):
-            entry = next((pair for pair in node.value if pair[0].value == part), None)
+            entry = next((pair for pair in node.value if pair[0].value == segment), None)
             if entry is None:
                 break
-            node, line = entry[1], entry[0].start_mark.line + 1
-        elif isinstance(node, yaml.SequenceNode) and isinstance(part, int) and part < len(node.value):
-            node = node.value[part]
+            key_node, node = entry
+            line = key_node.start_mark.line + 1
+        elif isinstance(node, yaml.SequenceNode) and isinstance(segment, int) and segment < len(node.value):
+            node = node.value[segment]
             line = node.start_mark.line + 1
     return line

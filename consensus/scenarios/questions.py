@@ -15,23 +15,33 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.errors import OperatorError
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
-from consensus.scenarios.actions import Actions, describe_outcome, listed
-from consensus.scenarios.checking import ANOTHER, FINAL, NO_LEADER, OPEN, SAME, THIS, TOGETHER
+from consensus.scenarios.actions import Actions, describe_outcome, join_numbers
+from consensus.scenarios.checking import (
+    APART,
+    FINAL,
+    NO_LEADER,
+    OPEN,
+    OTHER_LEADER,
+    SAME_LEADER,
+    THIS_TRANSFER,
+    TOGETHER,
+)
 from consensus.scenarios.observer import Event, ScenarioObserver, sentences
 from consensus.scenarios.steps import NAMED, Held, NewLeader, Place, Question, Step
-from consensus.trace.balances import names, why_balance
+from consensus.trace.balances import names as node_names
+from consensus.trace.balances import why_balance
 from consensus.trace.words import explained
 
 REPORT_TIMEOUT_S: Final = 1.0
 """How long to wait for a node to report an event."""
-OUTCOMES: Final = ("committed", "aborted")
+FINAL_OUTCOMES: Final = ("committed", "aborted")
 PARTNERS_MAX: Final = 8
 LABELS: Final = {
     NO_LEADER: "no node",
     "committed": "it commits",
     "aborted": "it aborts",
-    TOGETHER[0]: "in one cluster with most of them",
-    TOGETHER[1]: "apart from most of them",
+    TOGETHER: "in one cluster with most of them",
+    APART: "apart from most of them",
 }
 
 
@@ -73,31 +83,34 @@ class Questions:
     """The questions of one run."""
 
     def __init__(
-        self, topology: Topology, actions: Actions, fleet: AdminClient, observer: ScenarioObserver
+        self, topology: Topology, actions: Actions, admin: AdminClient, observer: ScenarioObserver
     ) -> None:
         self._topology = topology
         self._actions = actions
-        self._admin = fleet
+        self._admin = admin
         self._observer = observer
         self._nodes: dict[str, NodeId] = {}
         """The node that each description, such as ``victim``, referred to when the question was asked."""
         self._leader_before: NodeId | None = None
 
-    async def ask(self, ask: Question) -> Asked:
+    async def ask(self, question: Question) -> Asked:
         """Prepare a question for display: fill in node names, choices and the facts needed to answer it."""
         self._nodes = {}
-        for words in NAMED.findall(ask.question) + ([ask.balance.node] if ask.balance else []):
-            if words:
-                self._nodes[words] = (await self._actions.nodes(words))[0]
-        text = NAMED.sub(lambda match: f"n{self._nodes[match[1]]}", ask.question)
-        sought, value = ask.sought
-        if sought == "leader":
+        node_specs = NAMED.findall(question.question)
+        if question.balance:
+            node_specs.append(question.balance.node)
+        for node_spec in node_specs:
+            if node_spec:
+                self._nodes[node_spec] = (await self._actions.nodes(node_spec))[0]
+        text = NAMED.sub(lambda match: f"n{self._nodes[match[1]]}", question.question)
+        kind, value = question.sought
+        if kind == "leader":
             self._leader_before = await self._leader_of(value.cluster)
-        if sought in ("home", "together"):
-            text = f"{await self._placement(value.account)} {text}".strip()
-        return Asked(text, self._choices(ask))
+        if kind in ("home", "together"):
+            text = f"{await self._describe_placement(value.account)} {text}".strip()
+        return Asked(text, self._choices(question))
 
-    async def _placement(self, account: AccountId) -> str:
+    async def _describe_placement(self, account: AccountId) -> str:
         """Where an account and its partners are now; empty for an account without partners."""
         partners = sorted(self._actions.partners[account])[:PARTNERS_MAX]
         homes = await self._homes([account, *partners])
@@ -107,29 +120,29 @@ class Questions:
         for cluster in self._topology.clusters:
             colocated = [partner for partner in partners if homes.get(partner) == cluster.id]
             if colocated:
-                places.append(f"{listed(colocated)} in cluster {cluster.id}")
+                places.append(f"{join_numbers(colocated)} in cluster {cluster.id}")
         return f"Account {account} is in cluster {homes[account]}. It trades with {', '.join(places)}."
 
-    def _choices(self, ask: Question) -> list[Choice]:
-        if isinstance(ask.choices, dict):
-            return [Choice(str(value), label) for value, label in ask.choices.items()]
-        sought, value = ask.sought
-        options = [str(choice) for choice in ask.choices]
+    def _choices(self, question: Question) -> list[Choice]:
+        if isinstance(question.choices, dict):
+            return [Choice(str(value), label) for value, label in question.choices.items()]
+        kind, value = question.sought
+        options = [str(choice) for choice in question.choices]
         labels = dict(LABELS)
-        if not options and sought == "leader" and self._leader_before is not None:
+        if not options and kind == "leader" and self._leader_before is not None:
             members = self._actions.members(value.cluster)
-            labels[SAME] = f"n{self._leader_before}, as now"
-            labels[ANOTHER] = " or ".join(f"n{node}" for node in members if node != self._leader_before)
-            options = [SAME, ANOTHER, NO_LEADER]
-        elif not options and sought == "leader":
+            labels[SAME_LEADER] = f"n{self._leader_before}, as now"
+            labels[OTHER_LEADER] = " or ".join(f"n{node}" for node in members if node != self._leader_before)
+            options = [SAME_LEADER, OTHER_LEADER, NO_LEADER]
+        elif not options and kind == "leader":
             options = [*(f"n{node}" for node in self._actions.members(value.cluster)), NO_LEADER]
-        elif not options and sought == "outcome":
-            options = list(OUTCOMES)
-        elif not options and sought == "home":
+        elif not options and kind == "outcome":
+            options = list(FINAL_OUTCOMES)
+        elif not options and kind == "home":
             options = [f"cluster {cluster.id}" for cluster in self._topology.clusters]
-        elif not options and sought == "together":
-            options = list(TOGETHER)
-        return [Choice(value, labels.get(value, value)) for value in options]
+        elif not options and kind == "together":
+            options = [TOGETHER, APART]
+        return [Choice(option, labels.get(option, option)) for option in options]
 
     async def answer(self, steps: list[int], step: Step, asked: Asked, since_us: int) -> Answer:
         """Look up the true answer.
@@ -137,14 +150,14 @@ class Questions:
         ``steps`` are the indexes of the steps that have run since ``since_us``.
         """
         assert step.ask is not None
-        sought, value = step.ask.sought
+        kind, value = step.ask.sought
         try:
-            truth, reason = await getattr(self, f"_{sought}")(value, since_us)
+            truth, reason = await getattr(self, f"_{kind}")(value, since_us)
         except (TimeoutError, ConnectionError, OperatorError) as error:
             truth, reason = "", f"The bank did not answer: {str(error) or 'timed out'}."
-        values = {choice.value for choice in asked.choices}
-        if truth and truth not in values:
-            truth = next((general for general in self._broader_choices(truth) if general in values), truth)
+        offered = {choice.value for choice in asked.choices}
+        if truth and truth not in offered:
+            truth = next((broader for broader in self._broader_choices(truth) if broader in offered), truth)
         label = next(
             (choice.label for choice in asked.choices if choice.value == truth), truth or "not known"
         )
@@ -153,8 +166,8 @@ class Questions:
     def _broader_choices(self, truth: str) -> tuple[str, ...]:
         """The less specific choices that include ``truth``. For example, ``final`` includes ``aborted``."""
         return (
-            SAME if truth == f"n{self._leader_before}" else ANOTHER,
-            FINAL if truth in OUTCOMES else OPEN,
+            SAME_LEADER if truth == f"n{self._leader_before}" else OTHER_LEADER,
+            FINAL if truth in FINAL_OUTCOMES else OPEN,
         )
 
     # --- one method per kind of question; each returns the true answer and its reason -------
@@ -178,36 +191,39 @@ class Questions:
         return f"n{leader}", sentences(election)
 
     async def _outcome(self, value: str, since_us: int) -> tuple[str, str]:
-        result = await self._actions.result("" if value == THIS else value)
-        key = str(result.id)
+        result = await self._actions.result("" if value == THIS_TRANSFER else value)
+        tx_id = str(result.id)
 
         def is_reply(event: Event) -> bool:
-            return event["k"] == "tx.reply" and event.get("tx") == key
+            return event["k"] == "tx.reply" and event.get("tx") == tx_id
 
         events = await self._observer.until(since_us, is_reply, REPORT_TIMEOUT_S)
-        votes = [
-            event for event in events if event.get("tx") == key and event["k"] in ("tx.vote", "tx.decide")
+        votes_and_decisions = [
+            event for event in events if event.get("tx") == tx_id and event["k"] in ("tx.vote", "tx.decide")
         ]
         explanation = explained(result.reason or "") or explained(result.outcome)
         parts = [
-            sentences(votes),
-            _sentence(describe_outcome(result)),
-            explanation and _sentence(explanation),
+            sentences(votes_and_decisions),
+            _as_sentence(describe_outcome(result)),
+            explanation and _as_sentence(explanation),
         ]
         return result.outcome, " ".join(filter(None, parts))
 
     async def _balance(self, value: Held, since_us: int) -> tuple[str, str]:
         account = value.account
-        held = (await self._actions.held([account]))[account]
-        healthy = [node for node in held if node not in self._actions.away]
-        node = self._nodes[value.node] if value.node else (healthy or list(held))[0]
-        if node not in held:
+        balance_by_node = (await self._actions.held([account]))[account]
+        healthy = [node for node in balance_by_node if node not in self._actions.away]
+        candidates = healthy or list(balance_by_node)
+        node = self._nodes[value.node] if value.node else candidates[0]
+        if node not in balance_by_node:
             return "", f"n{node} cannot be asked: its process is not running."
-        away = [absence for absence in self._actions.away.values() if absence.node in held]
-        reason = why_balance(held, self._topology.initial_balance, self._actions.changes[account], away)
-        if set(held) != set(self._members_of(account)):
-            reason = reason.replace("all nodes have", f"{names(sorted(held))} have")
-        return str(held[node]), _sentence(reason)
+        absences = [absence for absence in self._actions.away.values() if absence.node in balance_by_node]
+        reason = why_balance(
+            balance_by_node, self._topology.initial_balance, self._actions.changes[account], absences
+        )
+        if set(balance_by_node) != set(self._members_of(account)):
+            reason = reason.replace("all nodes have", f"{node_names(sorted(balance_by_node))} have")
+        return str(balance_by_node[node]), _as_sentence(reason)
 
     def _members_of(self, account: AccountId) -> tuple[NodeId, ...]:
         home = self._topology.home(account)
@@ -220,15 +236,15 @@ class Questions:
         if account not in homes or not partners:
             return "", "No leader has the account at the moment, or it has traded with no other."
         colocated = [partner for partner in partners if homes.get(partner) == homes[account]]
-        # The index is 1 ("apart") if fewer than half of the partners are in the account's cluster.
-        return TOGETHER[2 * len(colocated) < len(partners)], await self._placement(account)
+        truth = TOGETHER if 2 * len(colocated) >= len(partners) else APART
+        return truth, await self._describe_placement(account)
 
     async def _home(self, value: Place, since_us: int) -> tuple[str, str]:
         homes = await self._homes([value.account])
         if value.account not in homes:
             return "", "No leader has the account at the moment."
         truth = f"cluster {homes[value.account]}"
-        placement = await self._placement(value.account)
+        placement = await self._describe_placement(value.account)
         return truth, placement or f"Account {value.account} has traded with no other account."
 
     async def _homes(self, accounts: list[AccountId]) -> dict[AccountId, int]:
@@ -242,10 +258,12 @@ class Questions:
         }
 
 
-def _sentence(words: str) -> str:
+def _as_sentence(text: str) -> str:
     """Add a full stop, and capitalize the first word unless it is a node name."""
-    return f"{words if words[1:2].isdigit() else words[0].upper() + words[1:]}."
+    starts_with_node = text[1:2].isdigit()  # such as "n3"
+    return f"{text}." if starts_with_node else f"{text[0].upper()}{text[1:]}."
 
 
 def _is_candidacy(event: Event, node: NodeId) -> bool:
+    """Whether ``node`` reports a ballot of its own. ``n`` is the reporting node, ``b`` is (round, node)."""
     return bool(event["k"] == "paxos.ballot" and event["n"] == event["b"][1] == node)

@@ -97,24 +97,24 @@ class BankRecording:
 
     def __init__(self, topology: Topology, secret: str, path: Path, run: str) -> None:
         plain = trace.plain_topology(topology.clusters)
-        self._head = trace.header(run=run, source="live", t0=_now_us(), topology=plain)
+        self._header = trace.header(run=run, source="live", t0=_now_us(), topology=plain)
         self._path = path
         self._events: list[dict[str, Any]] = []
         self._left_out = 0
         self._last_status: dict[NodeId, dict[str, Any]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         nodes = topology.nodes.values()
-        self._operators = [Watched(self, node, secret) for node in nodes]
+        self._connections = [Watched(self, node, secret) for node in nodes]
 
     async def __aenter__(self) -> Self:
-        await asyncio.gather(*(operator.watch() for operator in self._operators))
+        await asyncio.gather(*(connection.watch() for connection in self._connections))
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await asyncio.sleep(LAST_S)
         # Take the events now. Any later ones would only report that we closed the connections.
         events, self._events = self._events, []
-        await asyncio.gather(*(operator.close() for operator in self._operators))
+        await asyncio.gather(*(connection.close() for connection in self._connections))
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await asyncio.to_thread(self._write, events)
 
@@ -148,6 +148,7 @@ class BankRecording:
         if traced_status != self._last_status.get(node):
             self._last_status[node] = traced_status
             incarnation = int(status.get("incarnation") or 0)
+            # Node statuses travel in ``agg`` events (docs/trace.md). ``window`` is the report interval in ms.
             self.add_event(
                 "agg", n=0, inc=incarnation, window=round(1e3 / HZ), nodes={str(node): traced_status}
             )
@@ -166,7 +167,7 @@ class BankRecording:
             events.append({"k": "mark", "ts": events[-1]["ts"], "text": text})
         numbering = trace.Numbering()
         with gzip.open(self._path, "wb", compresslevel=6) as file:
-            file.write(_encode(self._head) + b"\n")
+            file.write(_encode(self._header) + b"\n")
             for event in events:
                 file.write(_encode(numbering.number(event)) + b"\n")
 

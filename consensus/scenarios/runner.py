@@ -159,18 +159,18 @@ async def play(
         actions = Actions(stage, client, admin, on_progress)
         questions = Questions(stage.topology, actions, admin, observer)
         run = _Run(scenario, actions, questions, on_done, on_begin)
-        for steps in scenario.rounds():
+        for step_indexes in scenario.rounds():
             if guide is not None:
-                guide.show_nodes(await _snapshot(admin, actions, scenario, steps[0]))
-            elif steps[0]:
+                guide.show_nodes(await _snapshot(admin, actions, scenario, step_indexes[0]))
+            elif step_indexes[0] > 0:  # no pause before the first step
                 await asyncio.sleep(pause_s)
-            if not await run.round(steps, guide):
+            if not await run.run_round(step_indexes, guide):
                 break
         if guide is not None:
             guide.show_nodes(await _snapshot(admin, actions, scenario, len(scenario.steps)))
-        proof = await check_bank(stage, admin, actions.dead)
-        ok = all(done.ok for done in run.done) and all(check["ok"] for check in proof)
-        return Report(name, scenario.title, ok, run.done, proof, scenario.next, run.answers)
+        final_checks = await check_bank(stage, admin, actions.dead)
+        ok = all(finished.ok for finished in run.done) and all(check["ok"] for check in final_checks)
+        return Report(name, scenario.title, ok, run.done, final_checks, scenario.next, run.answers)
 
 
 class _Run:
@@ -184,11 +184,11 @@ class _Run:
         self._questions = questions
         self._on_done = on_done
         self._on_begin = on_begin
-        self._begun = time.monotonic()
+        self._run_started_s = time.monotonic()
 
-    async def round(self, steps: list[int], guide: Guide | None) -> bool:
+    async def run_round(self, step_indexes: list[int], guide: Guide | None) -> bool:
         """Run a step and the ``at_once`` steps that follow it; returns whether all went as expected."""
-        first = self._scenario.steps[steps[0]]
+        first = self._scenario.steps[step_indexes[0]]
         try:
             asked = None if first.ask is None else await self._questions.ask(first.ask)
             caption = await self._actions.filled(first.caption)
@@ -196,39 +196,40 @@ class _Run:
             self._finish_step(first, time.monotonic(), str(error), ok=False)
             return False
         if guide is not None:
-            await guide.wait(Wait(steps[0], len(self._scenario.steps), caption, asked))
+            await guide.wait(Wait(step_indexes[0], len(self._scenario.steps), caption, asked))
         since_us = _now_us()
-        for index in steps:
-            if not await self._do(self._scenario.steps[index]):
+        for index in step_indexes:
+            if not await self._run_step(self._scenario.steps[index]):
                 return False
         if asked is not None:
-            answer = await self._questions.answer(steps, first, asked, since_us)
+            answer = await self._questions.answer(step_indexes, first, asked, since_us)
             self.answers.append(answer)
             if guide is not None:
                 guide.show_answer(answer)
         return True
 
-    async def _do(self, step: Step) -> bool:
-        began = time.monotonic()
+    async def _run_step(self, step: Step) -> bool:
+        step_started_s = time.monotonic()
         try:
             step = msgspec.structs.replace(step, caption=await self._actions.filled(step.caption))
-            began = time.monotonic()
+            step_started_s = time.monotonic()  # filling in the caption is not part of the step's duration
             self._on_begin(step, _now_us())
             result, ok = await self._actions.do(step), True
         except (UnexpectedError, TimeoutError, ConnectionError, OperatorError) as error:
             result, ok = str(error) or "there was no result in time", False
-        self._finish_step(step, began, result, ok=ok)
+        self._finish_step(step, step_started_s, result, ok=ok)
         return ok
 
-    def _finish_step(self, step: Step, began: float, result: str, *, ok: bool) -> None:
-        took_ms, at_s = round(1e3 * (time.monotonic() - began), 1), round(began - self._begun, 3)
+    def _finish_step(self, step: Step, step_started_s: float, result: str, *, ok: bool) -> None:
+        took_ms = round(1e3 * (time.monotonic() - step_started_s), 1)
+        at_s = round(step_started_s - self._run_started_s, 3)
         done = Done(step.caption, step.action[0], at_s, _now_us(), took_ms, result, ok, step.why)
         self.done.append(done)
         self._on_done(done)
 
 
-async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, before: int) -> Look:
-    """Take a snapshot of the nodes just before the step with index ``before``.
+async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, next_step: int) -> Look:
+    """Take a snapshot of the nodes just before the step with index ``next_step``.
 
     It includes the balances of the accounts that this step and the previous one use.
     """
@@ -245,10 +246,9 @@ async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, be
             states[node] = status["state"]
         else:
             states[node] = "leader" if node in leaders else "follower"
-    adjacent_steps = scenario.steps[max(0, before - 1) : before + 1]
-    accounts = list(dict.fromkeys(account for step in adjacent_steps for account in accounts_of(step)))[
-        :SNAPSHOT_ACCOUNTS_MAX
-    ]
+    adjacent_steps = scenario.steps[max(0, next_step - 1) : next_step + 1]
+    distinct_accounts = dict.fromkeys(account for step in adjacent_steps for account in accounts_of(step))
+    accounts = list(distinct_accounts)[:SNAPSHOT_ACCOUNTS_MAX]
     balances = await actions.held(accounts) if accounts else {}
     nodes = {
         cluster.id: {node: states[node] for node in cluster.members} for cluster in admin.topology.clusters

@@ -190,14 +190,16 @@ class Question(Strict, frozen=True):
 
     @property
     def sought(self) -> tuple[str, Any]:
-        """The name and the value of the field that says what to look up."""
-        given = [(name, value) for name in SOUGHT if (value := getattr(self, name)) is not None]
+        """The kind of question, such as ``leader``, and the value of the field with that name."""
+        given = [(name, value) for name in _QUESTION_KINDS if (value := getattr(self, name)) is not None]
         if len(given) != 1:
-            raise ScenarioError(f"a question looks up exactly one of {', '.join(SOUGHT)}, not {len(given)}")
+            raise ScenarioError(
+                f"a question looks up exactly one of {', '.join(_QUESTION_KINDS)}, not {len(given)}"
+            )
         return given[0]
 
 
-SOUGHT: Final = ("leader", "outcome", "balance", "home", "together")
+_QUESTION_KINDS: Final = ("leader", "outcome", "balance", "home", "together")
 
 
 class Step(Strict, frozen=True):
@@ -234,8 +236,8 @@ class Step(Strict, frozen=True):
         return given[0]
 
 
-_OTHER_FIELDS: Final = ("caption", "at_once", "why", "ask")
-ACTIONS: Final = tuple(name for name in Step.__struct_fields__ if name not in _OTHER_FIELDS)
+_NON_ACTION_FIELDS: Final = ("caption", "at_once", "why", "ask")
+ACTIONS: Final = tuple(name for name in Step.__struct_fields__ if name not in _NON_ACTION_FIELDS)
 
 
 class Scenario(Strict, frozen=True):

@@ -85,5 +85,5 @@ class PrivateTarget:
 @asynccontextmanager
 async def private_target(bank: LocalBank) -> AsyncIterator[PrivateTarget]:
     """Connect to a bank that this process started, for a scenario."""
-    async with AdminClient(bank.topology, bank.secret) as fleet:
-        yield PrivateTarget(bank, fleet)
+    async with AdminClient(bank.topology, bank.secret) as admin:
+        yield PrivateTarget(bank, admin)

@@ -120,6 +120,7 @@ class SimClient:
         If so, open transactions are only resolved.
         """
         self._next = 0
+        """The number of the next transaction in this session."""
         self._open: dict[int, Transaction] = {}
 
     @property
@@ -163,8 +164,8 @@ class SimClient:
             self._resend_due(now_us, fresh, frames)
         elif fresh:
             self._submit(self._home, [], fresh, now_us, frames)
-        capacity = len(self._reads.pending) < READS_MAX
-        if not self.draining and habits.reads and capacity and rng.chance(habits.reads):
+        has_room_for_read = len(self._reads.pending) < READS_MAX
+        if not self.draining and habits.reads and has_room_for_read and rng.chance(habits.reads):
             frames.append(self._reads.begin(now_us))
             self._due_us = min(self._due_us, now_us + habits.retry_us)
         return frames, rng.between(habits.tick_min_us, habits.tick_max_us)
@@ -196,6 +197,7 @@ class SimClient:
         retries = self._retries
         capacity = self.habits.window - len(self._open) - len(retries)
         if capacity <= 0:
+            # The window is full, but a retry that is due may still start.
             if not retries or retries[0][0] > now_us:
                 return []
             capacity = 1
@@ -216,42 +218,46 @@ class SimClient:
     def _resend_due(self, now_us: int, fresh: list[Transaction], frames: list[Frame]) -> None:
         """Resend all overdue requests, and compute when the next one is due."""
         retry_us = self.habits.retry_us
-        due_us = FAR_US
+        next_due_us = FAR_US
         fresh_numbers = {tx.item.number for tx in fresh}
         older = [tx for number, tx in self._open.items() if number not in fresh_numbers]
         for place in self._routes.places.values():
-            sent_there = [tx for tx in older if tx.place is place]
-            if not sent_there and (place is not self._home or not fresh):
+            place_transactions = [tx for tx in older if tx.place is place]
+            if not place_transactions and (place is not self._home or not fresh):
                 continue
             opened = place.opened or self._restarted
-            if sent_there and not opened and place is not self._home:
+            if place_transactions and not opened and place is not self._home:
                 self._open_session_in(place, now_us, frames)
-                due_us = min(due_us, place.open_sent_us + retry_us)
+                next_due_us = min(next_due_us, place.open_sent_us + retry_us)
             elif opened:
-                due = self._due(place, sent_there, now_us)
-                self._submit(place, due, fresh if place is self._home else [], now_us, frames)
-                due_us = min(
-                    [due_us, *[min(tx.sent_us + retry_us, tx.again_us or FAR_US) for tx in sent_there]]
-                )
+                overdue = self._select_overdue(place, place_transactions, now_us)
+                self._submit(place, overdue, fresh if place is self._home else [], now_us, frames)
+                for tx in place_transactions:
+                    next_due_us = min(next_due_us, tx.sent_us + retry_us, tx.again_us or FAR_US)
         if self._reads.pending:
-            busy = {tx.place.cluster.id for tx in self._open.values()}
-            frames += self._reads.repeat(now_us, busy)
-            due_us = min(due_us, self._reads.oldest_us + retry_us)
+            busy_clusters = {tx.place.cluster.id for tx in self._open.values()}
+            frames += self._reads.repeat(now_us, busy_clusters)
+            next_due_us = min(next_due_us, self._reads.oldest_us + retry_us)
         if self._routes.urgent:
             self._routes.clear_urgent()
-        self._due_us = min(due_us, now_us + retry_us) if fresh else due_us
+        self._due_us = min(next_due_us, now_us + retry_us) if fresh else next_due_us
 
-    def _due(self, place: Place, sent_there: list[Transaction], now_us: int) -> list[Transaction]:
+    def _select_overdue(
+        self, place: Place, place_transactions: list[Transaction], now_us: int
+    ) -> list[Transaction]:
         """Select the transactions to resend to ``place``. If one has timed out, pick a new target node."""
         cutoff_us = now_us - self.habits.retry_us
-        late = [tx for tx in sent_there if tx.sent_us <= cutoff_us]
-        if late and not place.urgent:
+        timed_out = [tx for tx in place_transactions if tx.sent_us <= cutoff_us]
+        if timed_out and not place.urgent:
             self._routes.rotate(place)
         if place.urgent:
-            return sent_there
-        return late + [
-            tx for tx in sent_there if tx.again_us and tx.again_us <= now_us and tx.sent_us > cutoff_us
+            return place_transactions
+        scheduled = [
+            tx
+            for tx in place_transactions
+            if tx.again_us and tx.again_us <= now_us and tx.sent_us > cutoff_us
         ]
+        return timed_out + scheduled
 
     def _submit(
         self,
@@ -263,21 +269,21 @@ class SimClient:
     ) -> None:
         if not (due or fresh):
             return
-        resolve: list[Item] = []
-        items: list[Item] = []
+        to_resolve: list[Item] = []
+        to_submit: list[Item] = []
         for tx in due:
             tx.sent_us = now_us
             tx.again_us = 0
             tx.resolving = tx.resolving or now_us - tx.started_us > self.habits.deadline_us
-            (resolve if tx.resolving else items).append(tx.item)
-        items.extend(tx.item for tx in fresh)
+            (to_resolve if tx.resolving else to_submit).append(tx.item)
+        to_submit.extend(tx.item for tx in fresh)
         self._due_us = min(self._due_us, now_us + self.habits.retry_us)
         messages: list[Message] = []
-        if items:
-            messages.append(Submit(self.session, self._settled_below, items))
-        if resolve:
-            payers = tuple([payer_of(item) for item in resolve])
-            messages.append(ResolveRequest(self.session, [item.number for item in resolve], payers))
+        if to_submit:
+            messages.append(Submit(self.session, self._settled_below, to_submit))
+        if to_resolve:
+            payers = tuple([payer_of(item) for item in to_resolve])
+            messages.append(ResolveRequest(self.session, [item.number for item in to_resolve], payers))
         if messages:
             frames.append((place.target, messages))
 
@@ -286,10 +292,12 @@ class SimClient:
         if not self._retries or self._retries[0][0] > now_us:
             return None
         self._next += 1
-        return msgspec.structs.replace(self._retries.pop(0)[1], number=self._next - 1)
+        _retry_at_us, item = self._retries.pop(0)
+        return msgspec.structs.replace(item, number=self._next - 1)
 
     @property
     def _settled_below(self) -> int:
+        """The client has the outcomes of all transactions with a lower number."""
         return min(self._open, default=self._next)
 
     # --- replies ----------------------------------------------------------------------------
@@ -321,18 +329,20 @@ class SimClient:
         tx = self._open.pop(number, None)
         if tx is None:
             return
-        if outcome.status:
+        if outcome.status:  # 0 means committed
             self.aborted += 1
             self._retry_later(now_us, tx.item, outcome.status)
         else:
             self.committed += 1
             self.checker.saw(tx.item.legs[::2], outcome.legs, now_us)
+            # Only cross-cluster transactions have an ``age_us``, which is the time of their first attempt.
             if tx.item.age_us:
                 self.crossed += 1
                 self.slowest_us = max(self.slowest_us, now_us - tx.item.age_us)
         self.resolved += tx.resolving
 
     def _retry_later(self, now_us: int, item: Item, status: int) -> None:
+        # Only cross-cluster transactions, which have an ``age_us``, are retried.
         if status not in (Status.LOCK_CONFLICT, Status.LOCK_TIMEOUT) or not item.age_us:
             return
         self.conflicts += 1

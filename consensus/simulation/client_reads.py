@@ -55,7 +55,7 @@ class ClientReads:
         self._checkers = checkers
         self._home_checker = checkers[home]
         """Gives access to the account versions that clients have received from any cluster."""
-        self._requests = 0
+        self._last_request_number = 0
 
     @property
     def oldest_us(self) -> int:
@@ -65,37 +65,41 @@ class ClientReads:
     def begin(self, now_us: int) -> Frame:
         """Start a read."""
         rng = self._rng
-        self._requests += 1
+        self._last_request_number += 1
         accounts = tuple(dict.fromkeys(self._generator.account() for _ in range(rng.between(1, 4))))
         place = self._routes.place_of(accounts[0])
+        # A read goes to one cluster, so drop the accounts of the others.
         accounts = tuple([account for account in accounts if self._routes.place_of(account) is place])
         level = Level.LINEARIZABLE if rng.chance(0.5) else rng.pick(OTHER_LEVELS)
         bound_ms = rng.pick(BOUNDS_MS) if level == Level.BOUNDED else 0
-        least = self._home_checker.least_versions(accounts, level, bound_ms, now_us)
-        item = ReadItem(self._requests, accounts, level, bound_ms, least if level == Level.RYW else ())
-        read = self.pending[self._requests] = PendingRead(item, least, now_us, place)
-        return self._node(read), [Read([item])]
+        min_versions = self._home_checker.least_versions(accounts, level, bound_ms, now_us)
+        item = ReadItem(
+            self._last_request_number, accounts, level, bound_ms, min_versions if level == Level.RYW else ()
+        )
+        read = self.pending[self._last_request_number] = PendingRead(item, min_versions, now_us, place)
+        return self._pick_node(read), [Read([item])]
 
     def repeat(self, now_us: int, busy: Collection[ClusterId]) -> list[Frame]:
         """Resend unanswered reads. ``busy`` lists the clusters in which the client has open transactions."""
         cutoff_us = now_us - self._habits.retry_us
-        late = [read for read in self.pending.values() if read.sent_us <= cutoff_us]
-        if not late and not self._routes.urgent:
+        timed_out = [read for read in self.pending.values() if read.sent_us <= cutoff_us]
+        if not timed_out and not self._routes.urgent:
             return []
         for place in self._routes.places.values():
-            idle = not place.urgent and place.cluster.id not in busy
-            if idle and any(read.place is place for read in late):
+            # Keep the target if it was just learned, or if open transactions will change it on their timeout.
+            may_rotate = not place.urgent and place.cluster.id not in busy
+            if may_rotate and any(read.place is place for read in timed_out):
                 self._routes.rotate(place)
         frames: list[Frame] = []
-        for read in [read for read in self.pending.values() if read.place.urgent or read in late]:
+        for read in [read for read in self.pending.values() if read.place.urgent or read in timed_out]:
             read.sent_us = now_us
-            frames.append((self._node(read), [Read([read.item])]))
+            frames.append((self._pick_node(read), [Read([read.item])]))
         return frames
 
-    def _node(self, read: PendingRead) -> NodeId:
+    def _pick_node(self, read: PendingRead) -> NodeId:
         """Pick a node. Linearizable and lease reads usually go to the leader, other reads to any member."""
-        strong = read.item.level in (Level.LINEARIZABLE, Level.LEASE)
-        if strong and not self._rng.chance(self._habits.stray_reads):
+        needs_leader = read.item.level in (Level.LINEARIZABLE, Level.LEASE)
+        if needs_leader and not self._rng.chance(self._habits.stray_reads):
             return read.place.target
         return self._rng.pick(read.place.cluster.members)
 

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from consensus.protocol.messages.entries import Condition, Item
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AMOUNT_MAX, AccountId
 from consensus.simulation.seeded_random import SeededRandom
+
+_MISSING_ACCOUNT: Final = 10**9
+"""An account that does not exist in any simulated bank."""
 
 
 class Habits(msgspec.Struct, frozen=True):
@@ -73,23 +78,25 @@ class ClientRequests:
         """A transaction across clusters. The first debited leg is in the home cluster, which coordinates."""
         rng = self._rng
         other = rng.pick(self._others)
+        age_us = now_us + 1  # the time of the first attempt; never 0, which means "none"
         if not rng.chance(self._habits.odd):
             amount = rng.between(1, 40)
             legs = (self.account(), -amount, self.account(other), amount)
-            return Item(number, legs, (), now_us + 1)
+            return Item(number, legs, (), age_us)
+        # An edge case with many legs. The dict serves as an ordered set.
         accounts = dict.fromkeys([self.account(), self.account(other)])
         for _ in range(rng.below(15)):
             accounts.setdefault(self.account(rng.pick((self._cluster, *self._others))))
         if rng.chance(0.1):
-            accounts[10**9] = None  # an account that does not exist
+            accounts[_MISSING_ACCOUNT] = None
         deltas = [rng.between(-9, 9) for _ in list(accounts)[1:]]
-        first = -abs(sum(deltas)) - 1
-        deltas[-1] -= first + sum(deltas)
+        payer_delta = -abs(sum(deltas)) - 1  # always negative
+        deltas[-1] -= payer_delta + sum(deltas)  # makes all deltas sum to zero
         conditions: tuple[int, ...] = ()
         if rng.chance(0.2):
             conditions = (list(accounts)[1], Condition.BALANCE_AT_LEAST, rng.between(1, 60))
-        flat = [x for pair in zip(accounts, [first, *deltas], strict=True) for x in pair]
-        return Item(number, tuple(flat), conditions, now_us + 1)
+        flat_legs = [value for leg in zip(accounts, [payer_delta, *deltas], strict=True) for value in leg]
+        return Item(number, tuple(flat_legs), conditions, age_us)
 
     def account(self, cluster: Cluster | None = None) -> AccountId:
         """Pick one of the first ``hot_accounts`` accounts of ``cluster`` (default: the home cluster)."""
@@ -111,8 +118,8 @@ class ClientRequests:
         kind = rng.below(9)
         if kind == 0:  # the same account twice
             return Item(number, (sender, -1, sender, 1))
-        if kind == 1:  # an account that does not exist
-            return Item(number, (sender, -5, 10**9, 5))
+        if kind == 1:
+            return Item(number, (sender, -5, _MISSING_ACCOUNT, 5))
         if kind == 2:  # the deltas do not sum to zero
             return Item(number, (sender, -5, receiver, 6))
         if kind == 3:  # the amount is too large
@@ -133,10 +140,11 @@ class ClientRequests:
         if kind == 6:
             version = rng.below(40)
             return Item(number, (sender, -1, receiver, 1), (sender, Condition.VERSION_EQUALS, version))
+        # The remaining kinds: a transaction with 3 to 16 legs.
         first, last = self._cluster.first_account, self._cluster.last_account
         accounts = list(range(first, min(last, first + 15) + 1))[: rng.between(3, 16)]
         deltas = [rng.between(-9, 9) for _ in accounts[1:]]
-        flat: list[int] = [accounts[0], -sum(deltas)]
+        flat_legs: list[int] = [accounts[0], -sum(deltas)]
         for account, delta in zip(accounts[1:], deltas, strict=True):
-            flat += (account, delta)
-        return Item(number, tuple(flat))
+            flat_legs += (account, delta)
+        return Item(number, tuple(flat_legs))

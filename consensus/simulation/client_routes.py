@@ -34,8 +34,10 @@ class Routes:
 
     def __init__(self, rng: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...]) -> None:
         self.home = Place(cluster)
-        self.places = {c.id: self.home if c is cluster else Place(c) for c in (cluster, *others)}
-        self.by_node = {m: place for place in self.places.values() for m in place.cluster.members}
+        self.places = {
+            known.id: self.home if known is cluster else Place(known) for known in (cluster, *others)
+        }
+        self.by_node = {node: place for place in self.places.values() for node in place.cluster.members}
         self.urgent = False
         """Whether ``urgent`` is set on any :class:`Place`."""
         self._rng = rng
@@ -52,7 +54,8 @@ class Routes:
         """The account's owner as far as the client knows; the home cluster for an unknown account."""
         moved = self._moved.get(account)
         if moved is not None:
-            return self.places[moved[1]]
+            _epoch, owner = moved
+            return self.places[owner]
         for place in self.places.values():
             if place.cluster.first_account <= account <= place.cluster.last_account:
                 return place
@@ -61,7 +64,8 @@ class Routes:
     def learn(self, owners: tuple[int, ...]) -> None:
         """Record new owners of accounts. ``owners`` is a flat tuple of (account, cluster, epoch) triples."""
         for account, cluster, epoch in zip(owners[::3], owners[1::3], owners[2::3], strict=True):
-            if epoch > self._moved.get(account, (0, 0))[0]:
+            known_epoch, _owner = self._moved.get(account, (0, 0))
+            if epoch > known_epoch:
                 self._moved[account] = (epoch, cluster)
 
     def rotate(self, place: Place) -> None:

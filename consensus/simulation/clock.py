@@ -28,6 +28,7 @@ class Clock:
 
     def world(self, local_us: int) -> int:
         """The earliest world time at which the node's clock shows ``local_us`` or more."""
+        # The inverse of local(), rounded up: -(-a // b) is the ceiling of a / b.
         return -((self.offset_us - local_us) * PPM // (PPM + self.drift_ppm))
 
     def pause(self, until_us: int) -> None:

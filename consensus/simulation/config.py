@@ -80,10 +80,11 @@ def topology_of(
     batch_delay_ms: float = Timings().batch_delay_ms,
 ) -> Topology:
     """A topology of equal clusters with ``nodes`` replicas and ``accounts`` accounts each."""
-    built: list[Cluster] = []
-    for c in range(clusters):
-        members = tuple(Node(c * nodes + i, "simulated", i) for i in range(1, nodes + 1))
-        built.append(Cluster(c + 1, members, c * accounts + 1, (c + 1) * accounts))
+    cluster_list: list[Cluster] = []
+    for index in range(clusters):
+        members = tuple(Node(index * nodes + i, "simulated", i) for i in range(1, nodes + 1))
+        first_account, last_account = index * accounts + 1, (index + 1) * accounts
+        cluster_list.append(Cluster(index + 1, members, first_account, last_account))
     is_large = nodes > 3
     timings = Timings(
         election_min_ms=200 if is_large else Timings().election_min_ms,
@@ -92,12 +93,13 @@ def topology_of(
         # Short enough that a leader announces chosen slots in a Commit, not only in its next heartbeat.
         commit_delay_ms=5,
     )
-    return Topology(tuple(built), balance, timings, limits or Limits(), lease)
+    return Topology(tuple(cluster_list), balance, timings, limits or Limits(), lease)
 
 
 def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     """Generate the configuration for ``seed``. ``schedule`` replaces the random faults."""
     rng = SeededRandom(seed, "config")
+    # A value that is listed several times is picked more often.
     nodes = rng.pick((3, 3, 3, 3, 3, 5, 5, 1))
     accounts, balance = rng.pick((12, 40, 130)), rng.pick((5, 60, 1_000))
     limits = _limits(rng)
@@ -105,14 +107,15 @@ def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     delay_ms = SeededRandom(seed, "batch delay").pick(BATCH_DELAYS_MS)
     topology = topology_of(nodes, accounts, balance, limits, lease=lease, batch_delay_ms=delay_ms)
     profile = _profile(rng)
-    tight = draw_tight(rng)
-    habits = _habits(rng, many_sessions=SESSION_NAMES[0] in tight)
-    kinds = tuple(rng.subset(KINDS, rng.pick((0.1, 0.3, 0.7))))
-    if nodes == 1:
-        kinds = tuple(kind for kind in kinds if kind not in DAMAGE)
-    gap_us = rng.pick((30_000, 100_000, 400_000))
+    small_limits = draw_tight(rng)
+    has_small_session_limit = SESSION_NAMES[0] in small_limits
+    habits = _habits(rng, many_sessions=has_small_session_limit)
+    fault_kinds = tuple(rng.subset(KINDS, rng.pick((0.1, 0.3, 0.7))))
+    if nodes == 1:  # a single node has no peer from which to restore a damaged disk
+        fault_kinds = tuple(kind for kind in fault_kinds if kind not in DAMAGE)
+    fault_gap_us = rng.pick((30_000, 100_000, 400_000))
     if schedule is None:
-        schedule = draw(seed, topology.clusters[0].members, kinds, gap_us, FAULTS_UNTIL_US)
+        schedule = draw(seed, topology.clusters[0].members, fault_kinds, fault_gap_us, FAULTS_UNTIL_US)
     return Config(
         seed=seed,
         topology=topology,
@@ -126,7 +129,7 @@ def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         hash_every=rng.pick((1, 7, 50)),
         wire=rng.chance(0.25),
         checkpoint_rows=rng.pick((5, 50)),
-        tight=tight,
+        tight=small_limits,
         turn_us=SeededRandom(seed, "turns").pick(TURNS_US),
         lazy=SeededRandom(seed, "lazy").chance(LAZY),
         left_down=rng.chance(0.5),

@@ -13,8 +13,11 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds, compiled
+from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
+
+Bitmap = NDArray[np.uint64]
 
 EXACT: Final = 1024
 _BUCKETS_PER_OCTAVE: Final = 128
@@ -22,8 +25,8 @@ _OCTAVES: Final = 40
 _HALF: Final = EXACT + _OCTAVES * _BUCKETS_PER_OCTAVE
 """The number of buckets for each sign. It is also the index of the bucket for gain 0."""
 BUCKETS: Final = 2 * _HALF + 1
-_WORD: Final = 64
-_WORDS: Final = BUCKETS // _WORD + 1
+_WORD_BITS: Final = 64
+_BITMAP_WORDS: Final = BUCKETS // _WORD_BITS + 1
 
 
 class Buckets(NamedTuple):
@@ -41,7 +44,7 @@ class Buckets(NamedTuple):
     after: Ids
     before: Ids
     where: Ids
-    used: Seeds
+    used: Bitmap
     top: Ints
 
 
@@ -51,36 +54,36 @@ def empty(vertices: int, k: int) -> Buckets:
     where = np.full((vertices, k), -1, dtype=np.int32)
     after = np.empty((vertices, k), dtype=np.int32)
     before = np.empty((vertices, k), dtype=np.int32)
-    used = np.zeros((k, _WORDS), dtype=np.uint64)
+    used = np.zeros((k, _BITMAP_WORDS), dtype=np.uint64)
     return Buckets(head, after, before, where, used, np.full(k, -1, dtype=np.int64))
 
 
 @compiled
 def bucket_of(gain: int) -> int:
     """The number of a gain's bucket; a larger gain never has a smaller number."""
-    size = abs(gain)
-    if size < EXACT:
-        step = size
+    magnitude = abs(gain)
+    if magnitude < EXACT:
+        distance = magnitude
     else:
         octave = 0
-        while (size >> octave) >= 2 * EXACT:
+        while (magnitude >> octave) >= 2 * EXACT:
             octave += 1
-        inside = ((size >> octave) - EXACT) * _BUCKETS_PER_OCTAVE // EXACT
-        step = min(EXACT + octave * _BUCKETS_PER_OCTAVE + inside, _HALF)
-    return _HALF + step if gain >= 0 else _HALF - step
+        within_octave = ((magnitude >> octave) - EXACT) * _BUCKETS_PER_OCTAVE // EXACT
+        distance = min(EXACT + octave * _BUCKETS_PER_OCTAVE + within_octave, _HALF)
+    return _HALF + distance if gain >= 0 else _HALF - distance
 
 
 @compiled
 def remove(buckets: Buckets, vertex: int, target: int) -> None:
     """Remove a move, if it is there."""
-    place = buckets.where[vertex, target]
-    if place < 0:
+    bucket = buckets.where[vertex, target]
+    if bucket < 0:
         return
     after, before = buckets.after[vertex, target], buckets.before[vertex, target]
     if before < 0:
-        buckets.head[target, place] = after
+        buckets.head[target, bucket] = after
         if after < 0:
-            buckets.used[target, place // _WORD] &= ~(np.uint64(1) << np.uint64(place % _WORD))
+            buckets.used[target, bucket // _WORD_BITS] &= ~(np.uint64(1) << np.uint64(bucket % _WORD_BITS))
     else:
         buckets.after[before, target] = after
     if after >= 0:
@@ -91,25 +94,25 @@ def remove(buckets: Buckets, vertex: int, target: int) -> None:
 @compiled
 def put(buckets: Buckets, vertex: int, target: int, gain: int) -> None:
     """Add a move, or put it into the bucket of its new gain."""
-    place = bucket_of(gain)
-    if buckets.where[vertex, target] == place:
+    bucket = bucket_of(gain)
+    if buckets.where[vertex, target] == bucket:
         return
     remove(buckets, vertex, target)
-    first = buckets.head[target, place]
+    first = buckets.head[target, bucket]
     buckets.after[vertex, target] = first
     buckets.before[vertex, target] = -1
     if first >= 0:
         buckets.before[first, target] = vertex
     else:
-        buckets.used[target, place // _WORD] |= np.uint64(1) << np.uint64(place % _WORD)
-    buckets.head[target, place] = vertex
-    buckets.where[vertex, target] = place
-    if place // _WORD > buckets.top[target]:
-        buckets.top[target] = place // _WORD
+        buckets.used[target, bucket // _WORD_BITS] |= np.uint64(1) << np.uint64(bucket % _WORD_BITS)
+    buckets.head[target, bucket] = vertex
+    buckets.where[vertex, target] = bucket
+    if bucket // _WORD_BITS > buckets.top[target]:
+        buckets.top[target] = bucket // _WORD_BITS
 
 
 @compiled
-def _highest(word: int) -> int:
+def _highest_bit(word: int) -> int:
     """The number of the highest bit set in ``word``, which is not 0."""
     bit = 0
     for step in (32, 16, 8, 4, 2, 1):
@@ -125,17 +128,18 @@ def top_of(buckets: Buckets, target: int) -> int:
     while word_index >= 0 and not buckets.used[target, word_index]:
         word_index -= 1
     buckets.top[target] = word_index
-    return word_index * _WORD + _highest(buckets.used[target, word_index]) if word_index >= 0 else -1
+    return word_index * _WORD_BITS + _highest_bit(buckets.used[target, word_index]) if word_index >= 0 else -1
 
 
 @compiled
 def below(buckets: Buckets, target: int, place: int) -> int:
-    """The highest bucket in use for ``target`` below ``place``; -1 for none."""
-    word_index = place // _WORD
-    word = buckets.used[target, word_index] & ((np.uint64(1) << np.uint64(place % _WORD)) - np.uint64(1))
+    """The highest bucket in use for ``target`` below the bucket number ``place``; -1 for none."""
+    word_index = place // _WORD_BITS
+    # In the first word, keep only the bits below that of ``place``.
+    word = buckets.used[target, word_index] & ((np.uint64(1) << np.uint64(place % _WORD_BITS)) - np.uint64(1))
     while not word:
         word_index -= 1
         if word_index < 0:
             return -1
         word = buckets.used[target, word_index]
-    return word_index * _WORD + _highest(word)
+    return word_index * _WORD_BITS + _highest_bit(word)

@@ -33,25 +33,26 @@ def cluster(
     """Merge vertices in one pass. Returns the cluster of each vertex, and the number of clusters.
 
     Args:
-        part: a partition, or an empty array. If given, only vertices in the same block are merged.
+        part: a partition, or an empty array. With a partition, only vertices in the same block are merged.
         locked: flags for vertices that must not be merged, or an empty array.
         heaviest: the maximum number of accounts and the maximum load of a cluster.
         fewest: merging stops when only this many clusters are left.
     """
     vertices = len(graph.vertex_weight)
-    into = np.arange(vertices).astype(np.int32)
-    weight = graph.vertex_weight.copy()
-    alone = np.ones(vertices, dtype=np.bool_)
+    # A cluster is identified by its *root*, the vertex that the others joined.
+    root_of = np.arange(vertices).astype(np.int32)
+    weight = graph.vertex_weight.copy()  # per root: column 0 counts accounts, column 1 is the load
+    is_singleton = np.ones(vertices, dtype=np.bool_)
     rating = np.zeros(vertices, dtype=np.float64)
-    rated_by = np.full(vertices, -1, dtype=np.int32)
-    seen = np.empty(vertices, dtype=np.int32)
+    last_rating_net = np.full(vertices, -1, dtype=np.int32)
+    neighbours = np.empty(vertices, dtype=np.int32)
     clusters = vertices
     for vertex in shuffled(vertices, seeds):
         if clusters <= fewest:
             break
-        if not alone[vertex] or (len(locked) and locked[vertex]):
+        if not is_singleton[vertex] or (len(locked) and locked[vertex]):
             continue
-        count = 0
+        neighbour_count = 0
         for place in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
             net = graph.nets[place]
             first, last = graph.net_start[net], graph.net_start[net + 1]
@@ -59,20 +60,21 @@ def cluster(
                 continue
             share = graph.net_weight[net] / (last - first - 1)
             for at in range(first, last):
-                root = into[graph.pins[at]]
+                root = root_of[graph.pins[at]]
                 # Each net counts once, even if the cluster holds several of its pins.
-                if root != vertex and rated_by[root] != net:
-                    rated_by[root] = net
+                if root != vertex and last_rating_net[root] != net:
+                    last_rating_net[root] = net
                     if rating[root] == 0.0:
-                        seen[count] = root
-                        count += 1
+                        neighbours[neighbour_count] = root
+                        neighbour_count += 1
                     rating[root] += share
-        best, best_rating = -1, 0.0
-        for at in range(count):
-            root = seen[at]
-            value = rating[root] / (weight[root, 0] * weight[vertex, 0])
+        best, best_score = -1, 0.0
+        for at in range(neighbour_count):
+            root = neighbours[at]
+            # Dividing by the sizes favours merges of small clusters.
+            score = rating[root] / (weight[root, 0] * weight[vertex, 0])
             rating[root] = 0.0
-            rated_by[root] = -1
+            last_rating_net[root] = -1
             if (
                 weight[vertex, 0] + weight[root, 0] > heaviest[0]
                 or weight[vertex, 1] + weight[root, 1] > heaviest[1]
@@ -80,25 +82,26 @@ def cluster(
                 continue
             if (len(part) and part[root] != part[vertex]) or (len(locked) and locked[root]):
                 continue
-            # Of two equal ratings the lighter cluster wins, so that clusters grow evenly.
-            if value > best_rating or (value == best_rating and weight[root, 0] < weight[best, 0]):
-                best, best_rating = root, value
+            # Of two equal scores the lighter cluster wins, so that clusters grow evenly.
+            if score > best_score or (score == best_score and weight[root, 0] < weight[best, 0]):
+                best, best_score = root, score
         if best >= 0:
-            into[vertex] = best
+            root_of[vertex] = best
             weight[best, 0] += weight[vertex, 0]
             weight[best, 1] += weight[vertex, 1]
-            alone[best] = False
-            alone[vertex] = False
+            is_singleton[best] = False
+            is_singleton[vertex] = False
             clusters -= 1
-    number = np.full(vertices, -1, dtype=np.int32)
+    # Number the clusters from 0, and replace each root by its number.
+    number_of_root = np.full(vertices, -1, dtype=np.int32)
     count = 0
     for vertex in range(vertices):
-        if into[vertex] == vertex:
-            number[vertex] = count
+        if root_of[vertex] == vertex:
+            number_of_root[vertex] = count
             count += 1
     for vertex in range(vertices):
-        into[vertex] = number[into[vertex]]
-    return into, count
+        root_of[vertex] = number_of_root[root_of[vertex]]
+    return root_of, count
 
 
 def contract(graph: Hypergraph, onto: Ids, count: int) -> Hypergraph:

@@ -26,11 +26,11 @@ Seeds = NDArray[np.uint64]
 
 INTERPRETED: Final = os.environ.get("NUMBA_DISABLE_JIT") == "1"
 """Whether Numba is disabled. For a small input, plain Python finishes sooner than Numba loads."""
-_FOLDER: Final = None if INTERPRETED else cache.folder()
-if _FOLDER is not None:
+_CACHE_FOLDER: Final = None if INTERPRETED else cache.folder()
+if _CACHE_FOLDER is not None:
     import numba
 
-    vars(numba.config)["CACHE_DIR"] = str(_FOLDER)
+    vars(numba.config)["CACHE_DIR"] = str(_CACHE_FOLDER)
 
 
 def compiled(function: Callable[P, R]) -> Callable[P, R]:
@@ -44,8 +44,8 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
         return function
     import numba
 
-    wrap: Any = numba.njit(cache=_FOLDER is not None, nogil=True)
-    return cast(Callable[P, R], wrap(function))
+    jit: Any = numba.njit(cache=_CACHE_FOLDER is not None, nogil=True)
+    return cast(Callable[P, R], jit(function))
 
 
 def seed_state(seed: int) -> Seeds:

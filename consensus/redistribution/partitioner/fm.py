@@ -21,10 +21,10 @@ from consensus.redistribution.partitioner.gains import Rows, State, Terms, fits,
 
 SCAN: Final = 64
 """If this many candidate vertices do not fit into a block, the block counts as full until a vertex leaves."""
-
-
 EXCHANGES: Final = 40
 """Exchanges tried per vertex when single moves cannot remove the overload."""
+_EXCHANGE_ROWS: Final = 6
+"""An exchange is tried only if the log of moves has this many free rows."""
 
 
 class Pass(NamedTuple):
@@ -43,10 +43,10 @@ def _update_candidates(buckets: Buckets, state: State, term: Terms, vertex: int,
     for target in range(k):
         if target == state.part[vertex]:
             continue
-        near = state.sums[vertex, target] > 0
-        if not near and len(term.pull):
-            near = term.pull[vertex, target] > 0
-        if near:
+        is_candidate = state.sums[vertex, target] > 0
+        if not is_candidate and len(term.pull):
+            is_candidate = term.pull[vertex, target] > 0
+        if is_candidate:
             put(buckets, vertex, target, gain_of(state, term, vertex, target))
         else:
             remove(buckets, vertex, target)
@@ -54,6 +54,7 @@ def _update_candidates(buckets: Buckets, state: State, term: Terms, vertex: int,
 
 @compiled
 def _first_that_fits(graph: Rows, state: State, term: Terms, buckets: Buckets, target: int) -> int:
+    """The vertex with the highest gain that fits into ``target``, or -1. At most ``SCAN`` are tried."""
     tried = 0
     bucket = top_of(buckets, target)
     while bucket >= 0:
@@ -71,8 +72,11 @@ def _first_that_fits(graph: Rows, state: State, term: Terms, buckets: Buckets, t
 
 @compiled
 def _choose(graph: Rows, state: State, term: Terms, buckets: Buckets, full: Ids, k: int) -> tuple[int, int]:
-    """The best move (vertex, target) that fits, or (-1, -1); ties go to the lightest block."""
-    best_vertex, best_target, best_gain, best_load = -1, -1, 0, 0.0
+    """The best move (vertex, target) that fits, or (-1, -1); ties go to the lightest block.
+
+    ``full`` flags the blocks into which no candidate fits. They are skipped, and newly found ones are added.
+    """
+    best_vertex, best_target, best_gain, best_fullness = -1, -1, 0, 0.0
     for target in range(k):
         if full[target]:
             continue
@@ -81,11 +85,11 @@ def _choose(graph: Rows, state: State, term: Terms, buckets: Buckets, full: Ids,
             full[target] = 1
             continue
         gain = gain_of(state, term, vertex, target)
-        load = 0.0
+        fullness = 0.0
         for column in range(2):
-            load = max(load, state.block[target, column] / max(term.limit[column], 1))
-        if best_target < 0 or gain > best_gain or (gain == best_gain and load < best_load):
-            best_vertex, best_target, best_gain, best_load = vertex, target, gain, load
+            fullness = max(fullness, state.block[target, column] / max(term.limit[column], 1))
+        if best_target < 0 or gain > best_gain or (gain == best_gain and fullness < best_fullness):
+            best_vertex, best_target, best_gain, best_fullness = vertex, target, gain, fullness
     return best_vertex, best_target
 
 
@@ -98,14 +102,16 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
     for vertex in shuffled(vertices, seeds):
         if not locked[vertex]:
             _update_candidates(buckets, state, term, vertex, k)
-    log = np.empty((vertices, 4), dtype=np.int64)
+    log = np.empty((vertices, 4), dtype=np.int64)  # a row per move, as in Pass.moves
+    # move() lists in ``touched`` the vertices whose gains it changed. It avoids duplicates by marking them in
+    # ``stamp`` with its last argument, which must therefore differ from call to call.
     touched = np.empty(vertices, dtype=np.int32)
     stamp = np.full(vertices, -1, dtype=np.int32)
     full = np.zeros(k, dtype=np.int32)
     current_overload = overload(state, term)
     best_overload, best_gain, gain_sum = current_overload, 0, 0
-    count, best_count = 0, 0
-    while count - best_count < stall:
+    logged, logged_at_best = 0, 0
+    while logged - logged_at_best < stall:
         vertex, target = _choose(graph, state, term, buckets, full, k)
         if vertex < 0:
             break
@@ -114,24 +120,26 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
         locked[vertex] = True
         for other in range(k):
             remove(buckets, vertex, other)
-        moved = state.moved[0]
-        changed = move(graph, state, term, vertex, target, touched, stamp, count)
-        for at in range(changed):
+        displaced_before = state.moved[0]
+        touched_count = move(graph, state, term, vertex, target, touched, stamp, logged)
+        for at in range(touched_count):
             if not locked[touched[at]]:
                 _update_candidates(buckets, state, term, touched[at], k)
         full[source] = 0
-        if state.moved[0] < moved:
+        # A vertex that returns home frees some of the budget of moves, so any block may accept one again.
+        if state.moved[0] < displaced_before:
             full.fill(0)
-        log[count, 0], log[count, 1], log[count, 2], log[count, 3] = vertex, source, target, gain
-        count += 1
+        log[logged, 0], log[logged, 1], log[logged, 2], log[logged, 3] = vertex, source, target, gain
+        logged += 1
         gain_sum += gain
         if current_overload > 0.0:
             current_overload = overload(state, term)
         if current_overload < best_overload or (current_overload == best_overload and gain_sum > best_gain):
-            best_overload, best_gain, best_count = current_overload, gain_sum, count
-    for at in range(count - 1, best_count - 1, -1):
+            best_overload, best_gain, logged_at_best = current_overload, gain_sum, logged
+    # Undo the moves made after the best partition.
+    for at in range(logged - 1, logged_at_best - 1, -1):
         move(graph, state, term, log[at, 0], log[at, 1], touched, stamp, vertices + at)
-    return Pass(log[:best_count].copy(), best_gain)
+    return Pass(log[:logged_at_best].copy(), best_gain)
 
 
 @compiled
@@ -146,17 +154,17 @@ def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
     vertices, k = len(state.part), len(state.block)
     touched = np.empty(vertices, dtype=np.int32)
     stamp = np.full(vertices, -1, dtype=np.int32)
-    log = np.empty((2 * vertices + 6, 4), dtype=np.int64)
+    log = np.empty((2 * vertices + _EXCHANGE_ROWS, 4), dtype=np.int64)
     count = 0
     for _round in range(4):
         if overload(state, term) <= 0.0:
             break
-        key = np.full(vertices, -np.inf)
+        priority = np.full(vertices, -np.inf)
         for vertex in shuffled(vertices, seeds):
             source = state.part[vertex]
             if len(term.locked) and term.locked[vertex]:
                 continue
-            relief = 0.0
+            relief = 0.0  # the weight that the vertex takes out of its block, relative to the exceeded limits
             for column in range(2):
                 if state.block[source, column] > term.limit[column]:
                     relief += graph.vertex_weight[vertex, column] / max(term.limit[column], 1)
@@ -165,20 +173,20 @@ def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
             for target in range(k):
                 if target != source and fits(graph, state, term, vertex, target):
                     gain = gain_of(state, term, vertex, target)
-                    key[vertex] = max(key[vertex], gain * relief if gain > 0 else gain / relief)
-        before = count
-        for vertex in np.argsort(-key, kind="mergesort"):
-            if key[vertex] == -np.inf or count == len(log):
+                    priority[vertex] = max(priority[vertex], gain * relief if gain > 0 else gain / relief)
+        count_before = count
+        for vertex in np.argsort(-priority, kind="mergesort"):
+            if priority[vertex] == -np.inf or count == len(log):
                 break
             source = state.part[vertex]
-            heavy = False
+            relieves_source = False
             for column in range(2):
                 if (
                     state.block[source, column] > term.limit[column]
                     and graph.vertex_weight[vertex, column] > 0
                 ):
-                    heavy = True
-            if not heavy:
+                    relieves_source = True
+            if not relieves_source:
                 continue
             best_target, best_gain = -1, 0
             for target in range(k):
@@ -198,7 +206,7 @@ def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
             count += 1
             if overload(state, term) <= 0.0:
                 break
-        if count == before:
+        if count == count_before:
             break
     if overload(state, term) > 0.0:
         count = _exchange(graph, state, term, seeds, log, count, touched, stamp)
@@ -216,46 +224,47 @@ def _exchange(
     """
     vertices = len(state.part)
     current_overload = overload(state, term)
-    trade = np.empty(3, dtype=np.int64)
-    for _try in range(EXCHANGES * vertices):
-        if current_overload <= 0.0 or count + 6 > len(log):
+    swapped = np.empty(3, dtype=np.int64)
+    for attempt in range(EXCHANGES * vertices):
+        if current_overload <= 0.0 or count + _EXCHANGE_ROWS > len(log):
             break
+        # Pick two or three vertices. The last moves from ``target`` to ``source``, the others the other way.
         size = 2 + draw(seeds, 2)
         for at in range(size):
-            trade[at] = draw(seeds, vertices)
-        source = state.part[trade[0]]
-        back = trade[size - 1]
-        target = state.part[back]
-        usable = source != target and trade[0] != trade[1]
+            swapped[at] = draw(seeds, vertices)
+        source = state.part[swapped[0]]
+        returning = swapped[size - 1]
+        target = state.part[returning]
+        usable = source != target and swapped[0] != swapped[1]
         for at in range(size - 1):
-            usable = usable and state.part[trade[at]] == source
+            usable = usable and state.part[swapped[at]] == source
         for at in range(size):
-            usable = usable and not (len(term.locked) and term.locked[trade[at]])
+            usable = usable and not (len(term.locked) and term.locked[swapped[at]])
         if not usable:
             continue
-        over = False
+        either_overloaded = False
         for column in range(2):
-            over = over or state.block[source, column] > term.limit[column]
-            over = over or state.block[target, column] > term.limit[column]
-        if not over:
+            either_overloaded = either_overloaded or state.block[source, column] > term.limit[column]
+            either_overloaded = either_overloaded or state.block[target, column] > term.limit[column]
+        if not either_overloaded:
             continue
-        moved_before = state.moved[0]
-        start = count
+        displaced_before = state.moved[0]
+        first_row = count
         for at in range(size):
-            vertex = trade[at]
-            goal = target if at < size - 1 else source
+            vertex = swapped[at]
+            destination = target if at < size - 1 else source
             origin = state.part[vertex]
-            gain = gain_of(state, term, vertex, goal)
-            move(graph, state, term, vertex, goal, touched, stamp, 2 * vertices + _try)
-            log[count, 0], log[count, 1], log[count, 2], log[count, 3] = vertex, origin, goal, gain
+            gain = gain_of(state, term, vertex, destination)
+            move(graph, state, term, vertex, destination, touched, stamp, 2 * vertices + attempt)
+            log[count, 0], log[count, 1], log[count, 2], log[count, 3] = vertex, origin, destination, gain
             count += 1
         new_overload = overload(state, term)
-        if new_overload < current_overload and (
-            state.moved[0] <= term.budget or state.moved[0] <= moved_before
-        ):
+        budget_allows = state.moved[0] <= term.budget or state.moved[0] <= displaced_before
+        if new_overload < current_overload and budget_allows:
             current_overload = new_overload
             continue
-        for at in range(count - 1, start - 1, -1):
-            move(graph, state, term, log[at, 0], log[at, 1], touched, stamp, 2 * vertices + _try)
-        count = start
+        # Undo the exchange.
+        for at in range(count - 1, first_row - 1, -1):
+            move(graph, state, term, log[at, 0], log[at, 1], touched, stamp, 2 * vertices + attempt)
+        count = first_row
     return count

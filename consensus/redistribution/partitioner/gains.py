@@ -17,12 +17,15 @@ then pull(v, b) is c times the price.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, compiled
 from consensus.redistribution.partitioner.hypergraph import Hypergraph
+
+UNLIMITED_BUDGET: Final = 2**62
+"""The value of ``Terms.budget`` that allows any number of moves."""
 
 
 class Rows(NamedTuple):
@@ -93,7 +96,7 @@ def terms(
         limit,
         np.zeros((0, k), dtype=np.int64) if pull is None else pull,
         np.zeros(0, dtype=np.int32) if home is None or budget is None else home,
-        2**62 if budget is None else budget,
+        UNLIMITED_BUDGET if budget is None else budget,
         np.zeros(0, dtype=np.bool_) if locked is None else locked,
     )
 
@@ -102,12 +105,12 @@ def terms(
 def fresh(graph: Rows, term: Terms, part: Ids, k: int) -> State:
     """Compute the state of ``part``; later moves change ``part`` in place."""
     vertices = len(part)
-    count = len(graph.net_weight)
-    pins_in = np.zeros((count, k), dtype=np.int32)
+    net_count = len(graph.net_weight)
+    pins_in = np.zeros((net_count, k), dtype=np.int32)
     sums = np.zeros((vertices, k + 1), dtype=np.int64)
-    block = np.zeros((k, 2), dtype=np.int64)
+    block_weight = np.zeros((k, 2), dtype=np.int64)
     moved = np.zeros(1, dtype=np.int64)
-    for net in range(count):
+    for net in range(net_count):
         weight = graph.net_weight[net]
         for at in range(graph.net_start[net], graph.net_start[net + 1]):
             pins_in[net, part[graph.pins[at]]] += 1
@@ -119,11 +122,11 @@ def fresh(graph: Rows, term: Terms, part: Ids, k: int) -> State:
                 if pins_in[net, b] > 0:
                     sums[vertex, b] += weight
     for vertex in range(vertices):
-        block[part[vertex], 0] += graph.vertex_weight[vertex, 0]
-        block[part[vertex], 1] += graph.vertex_weight[vertex, 1]
+        block_weight[part[vertex], 0] += graph.vertex_weight[vertex, 0]
+        block_weight[part[vertex], 1] += graph.vertex_weight[vertex, 1]
         if len(term.home) and term.home[vertex] != part[vertex]:
             moved[0] += graph.vertex_weight[vertex, 0]
-    return State(part, pins_in, sums, block, moved)
+    return State(part, pins_in, sums, block_weight, moved)
 
 
 @compiled
@@ -142,6 +145,7 @@ def fits(graph: Rows, state: State, term: Terms, vertex: int, target: int) -> bo
         weight = graph.vertex_weight[vertex, column]
         if weight > 0 and state.block[target, column] + weight > term.limit[column]:
             return False
+    # Only a move out of the home block uses up budget.
     if len(term.home) and term.home[vertex] == state.part[vertex]:
         return bool(state.moved[0] + graph.vertex_weight[vertex, 0] <= term.budget)
     return True
@@ -153,9 +157,9 @@ def overload(state: State, term: Terms) -> float:
     total = 0.0
     for b in range(state.block.shape[0]):
         for column in range(2):
-            above = state.block[b, column] - term.limit[column]
-            if above > 0:
-                total += above / max(term.limit[column], 1)
+            excess = state.block[b, column] - term.limit[column]
+            if excess > 0:
+                total += excess / max(term.limit[column], 1)
     return total
 
 
@@ -165,7 +169,8 @@ def move(
 ) -> int:
     """Move ``vertex`` and update every gain.
 
-    Vertices whose gains changed are written to ``touched``, each once (``stamp[u] == now`` marks them).
+    Vertices whose gains changed are written to ``touched``, each once. ``now`` is a number that identifies
+    this call: a vertex u is already in ``touched`` if ``stamp[u] == now``.
 
     Returns:
         The number of vertices in ``touched``.
@@ -173,7 +178,7 @@ def move(
     part, pins_in, sums = state.part, state.pins_in, state.sums
     benefit_column = sums.shape[1] - 1
     source = part[vertex]
-    count = 0
+    touched_count = 0
     part[vertex] = target
     vertex_benefit = 0
     for place in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
@@ -181,30 +186,30 @@ def move(
         weight = graph.net_weight[net]
         pins_in[net, source] -= 1
         pins_in[net, target] += 1
-        left, arrived = pins_in[net, source], pins_in[net, target]
-        if arrived != 1:
+        pins_in_source, pins_in_target = pins_in[net, source], pins_in[net, target]
+        if pins_in_target != 1:
             vertex_benefit -= weight
-        if left > 1 and arrived > 2:
-            continue
+        if pins_in_source > 1 and pins_in_target > 2:
+            continue  # the gains of the net's other pins do not change
         for at in range(graph.net_start[net], graph.net_start[net + 1]):
             pin = graph.pins[at]
             changed = False
-            if left == 0:
+            if pins_in_source == 0:
                 sums[pin, source] -= weight
                 changed = True
-            elif left == 1 and part[pin] == source:
+            elif pins_in_source == 1 and part[pin] == source:
                 sums[pin, benefit_column] += weight
                 changed = True
-            if arrived == 1:
+            if pins_in_target == 1:
                 sums[pin, target] += weight
                 changed = True
-            elif arrived == 2 and part[pin] == target and pin != vertex:
+            elif pins_in_target == 2 and part[pin] == target and pin != vertex:
                 sums[pin, benefit_column] -= weight
                 changed = True
             if changed and stamp[pin] != now and pin != vertex:
                 stamp[pin] = now
-                touched[count] = pin
-                count += 1
+                touched[touched_count] = pin
+                touched_count += 1
     sums[vertex, benefit_column] = vertex_benefit
     for column in range(2):
         weight = graph.vertex_weight[vertex, column]
@@ -216,4 +221,4 @@ def move(
             state.moved[0] += accounts
         elif term.home[vertex] == target:
             state.moved[0] -= accounts
-    return count
+    return touched_count

@@ -27,12 +27,12 @@ FORMATS: Final = {0: (False, False), 1: (True, False), 10: (False, True), 11: (T
 DIGITS_MAX: Final = 18
 CHUNK: Final = 8 << 20
 """The number of bytes parsed at a time. It bounds memory, as parsing needs several times this size."""
-GZIP: Final = b"\x1f\x8b"
+GZIP_MAGIC: Final = b"\x1f\x8b"
 _COMMENT: Final = re.compile(rb"^[ \t]*%[^\n]*", re.MULTILINE)
 _SPACE, _DIGIT, _OTHER = 0, 1, 2
-_KINDS: Final = np.full(256, _OTHER, dtype=np.uint8)
-_KINDS[list(b" \t\n\r\v\f")] = _SPACE
-_KINDS[list(b"0123456789")] = _DIGIT
+_KIND_OF_BYTE: Final = np.full(256, _OTHER, dtype=np.uint8)
+_KIND_OF_BYTE[list(b" \t\n\r\v\f")] = _SPACE
+_KIND_OF_BYTE[list(b"0123456789")] = _DIGIT
 
 
 class HmetisError(ValueError):
@@ -86,16 +86,18 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> Text:
     """
     rows = _rows(_plain_text(data, name, bytes_max), name)
     nets, vertices, weighted_nets, weighted_vertices = _parse_header(rows, name)
-    announced = 1 + nets + (vertices if weighted_vertices else 0)
-    count = len(rows.line)
-    net_start, pins, net_weight = _nets(rows, min(nets, count - 1), vertices, weighted_nets, name)
-    if count < 1 + nets:
-        _fail(name, rows.line[-1], f"the file ends before net {count} of {nets}")
-    vertex_weight = _weights(rows, 1 + nets, min(announced, count), name) if weighted_vertices else None
-    if count < announced:
-        _fail(name, rows.line[-1], f"the file ends before the weight of vertex {count - nets}")
-    if count > announced:
-        _fail(name, rows.line[announced], "more lines than the first line announces")
+    expected_rows = 1 + nets + (vertices if weighted_vertices else 0)
+    row_count = len(rows.line)
+    net_start, pins, net_weight = _nets(rows, min(nets, row_count - 1), vertices, weighted_nets, name)
+    if row_count < 1 + nets:
+        _fail(name, rows.line[-1], f"the file ends before net {row_count} of {nets}")
+    vertex_weight = (
+        _weights(rows, 1 + nets, min(expected_rows, row_count), name) if weighted_vertices else None
+    )
+    if row_count < expected_rows:
+        _fail(name, rows.line[-1], f"the file ends before the weight of vertex {row_count - nets}")
+    if row_count > expected_rows:
+        _fail(name, rows.line[expected_rows], "more lines than the first line announces")
     return Text(vertices, net_start, pins, net_weight, vertex_weight)
 
 
@@ -110,7 +112,7 @@ def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:
 
 def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
     """The text as ASCII, with LF as line ends and comments blanked out."""
-    if data.startswith(GZIP):
+    if data.startswith(GZIP_MAGIC):
         try:
             with gzip.GzipFile(fileobj=io.BytesIO(data)) as file:
                 data = file.read(-1 if bytes_max is None else bytes_max + 1)
@@ -133,8 +135,10 @@ def _rows(data: bytes, name: str) -> _Rows:
     lines: list[Ints] = []
     at, number_count, line = 0, 0, 1
     while at < len(data):
-        end = data.find(b"\n", min(at + CHUNK, len(data)) - 1) + 1 or len(data)
-        chunk_rows = _chunk(data[at:end], name, line)
+        # Extend the chunk to the end of its last line.
+        newline = data.find(b"\n", min(at + CHUNK, len(data)) - 1)
+        end = newline + 1 if newline >= 0 else len(data)
+        chunk_rows = _parse_chunk(data[at:end], name, line)
         numbers.append(chunk_rows.numbers)
         starts.append(chunk_rows.start[:-1] + number_count)
         lines.append(chunk_rows.line)
@@ -149,31 +153,36 @@ def _rows(data: bytes, name: str) -> _Rows:
     )
 
 
-def _chunk(data: bytes, name: str, line: int) -> _Rows:
+def _parse_chunk(data: bytes, name: str, line: int) -> _Rows:
     """Parse whole lines; the first has the number ``line``."""
     text = np.frombuffer(data, dtype=np.uint8)
-    kinds = _KINDS[text]
-    ends = np.flatnonzero(text == ord("\n"))
+    kinds = _KIND_OF_BYTE[text]
+    newlines = np.flatnonzero(text == ord("\n"))
     is_digit = np.concatenate(([False], kinds == _DIGIT, [False]))
+    # The offsets at which runs of digits begin and end, alternately.
     edges = np.flatnonzero(is_digit[1:] != is_digit[:-1])
-    first, length = edges[::2], edges[1::2] - edges[::2]
-    wrong = np.flatnonzero(kinds == _OTHER)[:1].tolist() + first[length > DIGITS_MAX][:1].tolist()
-    if wrong:
-        at = min(wrong)
-        begin = max(data.rfind(space, 0, at) for space in (b" ", b"\t", b"\n")) + 1
-        word = data[begin : begin + 200].split()[0].decode("utf-8", "replace")
+    number_start, number_length = edges[::2], edges[1::2] - edges[::2]
+    invalid_bytes = np.flatnonzero(kinds == _OTHER)
+    overlong_numbers = number_start[number_length > DIGITS_MAX]
+    error_offsets = invalid_bytes[:1].tolist() + overlong_numbers[:1].tolist()
+    if error_offsets:
+        at = min(error_offsets)
+        word_start = max(data.rfind(space, 0, at) for space in (b" ", b"\t", b"\n")) + 1
+        word = data[word_start : word_start + 200].split()[0].decode("utf-8", "replace")
         _fail(
             name,
-            line + int(np.searchsorted(ends, at)),
+            line + int(np.searchsorted(newlines, at)),
             f"expected a number from 0 to 10^18, not {word!r:.30}",
         )
-    numbers = np.zeros(len(first), dtype=np.int64)
-    for place in range(int(length.max(initial=0))):
-        longer = np.flatnonzero(length > place)
-        numbers[longer] = 10 * numbers[longer] + (text[first[longer] + place] - ord("0"))
-    of_line = np.searchsorted(ends, first)
-    start = np.flatnonzero(np.concatenate(([True], of_line[1:] != of_line[:-1]))) if len(first) else first
-    return _Rows(numbers, np.append(start, len(first)), of_line[start] + line)
+    numbers = np.zeros(len(number_start), dtype=np.int64)
+    # Convert all numbers together, one digit per iteration.
+    for digit in range(int(number_length.max(initial=0))):
+        unfinished = np.flatnonzero(number_length > digit)
+        numbers[unfinished] = 10 * numbers[unfinished] + (text[number_start[unfinished] + digit] - ord("0"))
+    line_of_number = np.searchsorted(newlines, number_start)
+    begins_row = np.concatenate(([True], line_of_number[1:] != line_of_number[:-1]))
+    row_start = np.flatnonzero(begins_row) if len(number_start) else number_start
+    return _Rows(numbers, np.append(row_start, len(number_start)), line_of_number[row_start] + line)
 
 
 def _parse_header(rows: _Rows, name: str) -> tuple[int, int, bool, bool]:
@@ -185,10 +194,10 @@ def _parse_header(rows: _Rows, name: str) -> tuple[int, int, bool, bool]:
     for number in fields[:2]:
         if number > VERTICES_MAX:
             _fail(name, line, f"expected a number from 0 to {VERTICES_MAX}, not '{number}'")
-    form = fields[2] if len(fields) == 3 else 0
-    if form not in FORMATS:
-        _fail(name, line, f"format '{form}' is none of 0, 1, 10, 11")
-    return fields[0], fields[1], *FORMATS[form]
+    format_code = fields[2] if len(fields) == 3 else 0
+    if format_code not in FORMATS:
+        _fail(name, line, f"format '{format_code}' is none of 0, 1, 10, 11")
+    return fields[0], fields[1], *FORMATS[format_code]
 
 
 def _nets(rows: _Rows, count: int, vertices: int, weighted: bool, name: str) -> tuple[Ints, Ids, Ints | None]:
@@ -201,31 +210,34 @@ def _nets(rows: _Rows, count: int, vertices: int, weighted: bool, name: str) -> 
     if weighted:
         is_pin[start[:-1]] = False
         weight = numbers[start[:-1]]
-    wrong = ~is_pin & ((numbers < 1) | (numbers > WEIGHT_MAX)) | is_pin & (
-        (numbers < 1) | (numbers > vertices)
-    )
-    bad = np.searchsorted(start, np.flatnonzero(wrong)[:1], side="right").tolist()
-    empty = (np.flatnonzero(np.diff(start) < 1 + weighted)[:1] + 1).tolist()
-    if empty and (not bad or empty[0] <= bad[0]):
-        _fail(name, rows.line[empty[0]], "a net without vertices")
-    if bad:
-        at = int(np.flatnonzero(wrong)[0])
-        most = vertices if is_pin[at] else WEIGHT_MAX
-        _fail(name, rows.line[bad[0]], f"expected a number from 1 to {most}, not '{numbers[at]}'")
+    too_large = (is_pin & (numbers > vertices)) | (~is_pin & (numbers > WEIGHT_MAX))
+    out_of_range = (numbers < 1) | too_large
+    numbers_min = 2 if weighted else 1
+    # Each of these two lists holds the first row with that error, or is empty. Row 0 is the header.
+    invalid_row = np.searchsorted(start, np.flatnonzero(out_of_range)[:1], side="right").tolist()
+    pinless_row = (np.flatnonzero(np.diff(start) < numbers_min)[:1] + 1).tolist()
+    if pinless_row and (not invalid_row or pinless_row[0] <= invalid_row[0]):
+        _fail(name, rows.line[pinless_row[0]], "a net without vertices")
+    if invalid_row:
+        at = int(np.flatnonzero(out_of_range)[0])
+        maximum = vertices if is_pin[at] else WEIGHT_MAX
+        _fail(name, rows.line[invalid_row[0]], f"expected a number from 1 to {maximum}, not '{numbers[at]}'")
     pins = (numbers[is_pin] - 1).astype(np.int32)
-    return start - np.arange(len(start)) if weighted else start, pins, weight
+    if weighted:
+        start = start - np.arange(len(start))  # ``pins`` lacks the weight of each earlier net
+    return start, pins, weight
 
 
-def _weights(rows: _Rows, first: int, last: int, name: str) -> Ints:
+def _weights(rows: _Rows, first: int, end: int, name: str) -> Ints:
     """The vertex weights, one per row."""
-    long = np.flatnonzero(np.diff(rows.start[first : last + 1]) != 1)[:1].tolist()
-    if long:
-        _fail(name, rows.line[first + long[0]], "expected one vertex weight")
-    weights = rows.numbers[rows.start[first] : rows.start[last]]
-    heavy = np.flatnonzero(weights > WEIGHT_MAX)[:1].tolist()
-    if heavy:
-        expected = f"expected a number from 0 to {WEIGHT_MAX}, not '{weights[heavy[0]]}'"
-        _fail(name, rows.line[first + heavy[0]], expected)
+    overlong_row = np.flatnonzero(np.diff(rows.start[first : end + 1]) != 1)[:1].tolist()
+    if overlong_row:
+        _fail(name, rows.line[first + overlong_row[0]], "expected one vertex weight")
+    weights = rows.numbers[rows.start[first] : rows.start[end]]
+    overweight_row = np.flatnonzero(weights > WEIGHT_MAX)[:1].tolist()
+    if overweight_row:
+        expected = f"expected a number from 0 to {WEIGHT_MAX}, not '{weights[overweight_row[0]]}'"
+        _fail(name, rows.line[first + overweight_row[0]], expected)
     return weights
 
 

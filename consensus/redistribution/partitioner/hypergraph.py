@@ -83,66 +83,71 @@ def build(net_start: Ints, pins: Ids, net_weight: Ints, vertex_weight: Ints) -> 
 @compiled
 def merge_nets(net_start: Ints, pins: Ids, net_weight: Ints) -> tuple[Ints, Ids, Ints]:
     """Sort and deduplicate the pins of each net, drop nets of fewer than two, merge equal ones."""
-    count = len(net_start) - 1
-    slots = 16
-    while slots < 2 * count:
-        slots *= 2
-    table = np.full(slots, -1, dtype=np.int32)
-    start = np.empty(count + 1, dtype=np.int64)
-    out = np.empty(len(pins), dtype=np.int32)
-    weight = np.empty(count, dtype=np.int64)
-    unique = 0
+    net_count = len(net_start) - 1
+    table_size = 16
+    while table_size < 2 * net_count:
+        table_size *= 2
+    # A hash table of the unique nets, with linear probing.
+    table = np.full(table_size, -1, dtype=np.int32)
+    start = np.empty(net_count + 1, dtype=np.int64)
+    merged_pins = np.empty(len(pins), dtype=np.int32)
+    weight = np.empty(net_count, dtype=np.int64)
+    unique_count = 0
     start[0] = 0
-    for net in range(count):
+    for net in range(net_count):
         # Write the net after the unique nets so far. If it is a duplicate, the next net overwrites it.
-        base = start[unique]
+        base = start[unique_count]
         end = base
         first, last = net_start[net], net_start[net + 1]
         # Large nets are sorted with np.sort, small ones by insertion sort.
         if last - first > 32:
             ordered = np.sort(pins[first:last])
             for at in range(len(ordered)):
-                if end == base or out[end - 1] != ordered[at]:
-                    out[end] = ordered[at]
+                if end == base or merged_pins[end - 1] != ordered[at]:
+                    merged_pins[end] = ordered[at]
                     end += 1
         else:
             for at in range(first, last):
                 pin = pins[at]
                 place = end
-                while place > base and out[place - 1] > pin:
+                while place > base and merged_pins[place - 1] > pin:
                     place -= 1
-                if place > base and out[place - 1] == pin:
+                if place > base and merged_pins[place - 1] == pin:
                     continue
                 for later in range(end, place, -1):
-                    out[later] = out[later - 1]
-                out[place] = pin
+                    merged_pins[later] = merged_pins[later - 1]
+                merged_pins[place] = pin
                 end += 1
         if end - base < 2:
             continue
         digest = np.uint64(end - base)
         for at in range(base, end):
-            digest = (digest ^ np.uint64(out[at])) * np.uint64(0x9E3779B97F4A7C15)
+            digest = (digest ^ np.uint64(merged_pins[at])) * np.uint64(0x9E3779B97F4A7C15)
             digest ^= digest >> np.uint64(29)
-        slot = np.int64(digest & np.uint64(slots - 1))
+        slot = np.int64(digest & np.uint64(table_size - 1))
         while True:
             other = table[slot]
             if other < 0:
-                table[slot] = unique
-                weight[unique] = net_weight[net]
-                unique += 1
-                start[unique] = end
+                table[slot] = unique_count
+                weight[unique_count] = net_weight[net]
+                unique_count += 1
+                start[unique_count] = end
                 break
             equal = start[other + 1] - start[other] == end - base
             if equal:
                 for at in range(end - base):
-                    if out[start[other] + at] != out[base + at]:
+                    if merged_pins[start[other] + at] != merged_pins[base + at]:
                         equal = False
                         break
             if equal:
                 weight[other] += net_weight[net]
                 break
-            slot = (slot + 1) & (slots - 1)
-    return start[: unique + 1].copy(), out[: start[unique]].copy(), weight[:unique].copy()
+            slot = (slot + 1) & (table_size - 1)
+    return (
+        start[: unique_count + 1].copy(),
+        merged_pins[: start[unique_count]].copy(),
+        weight[:unique_count].copy(),
+    )
 
 
 @compiled
@@ -154,62 +159,64 @@ def _by_first_pin(vertices: int, net_start: Ints, pins: Ids, net_weight: Ints) -
     count = len(net_weight)
     if len(pins) <= LOCAL_PINS:
         return net_start, pins, net_weight
-    place = np.zeros(vertices + 1, dtype=np.int64)
+    # A counting sort.
+    next_index = np.zeros(vertices + 1, dtype=np.int64)
     for net in range(count):
-        place[pins[net_start[net]] + 1] += 1
+        next_index[pins[net_start[net]] + 1] += 1
     for vertex in range(vertices):
-        place[vertex + 1] += place[vertex]
+        next_index[vertex + 1] += next_index[vertex]
     order = np.empty(count, dtype=np.int32)
     for net in range(count):
         first = pins[net_start[net]]
-        order[place[first]] = net
-        place[first] += 1
+        order[next_index[first]] = net
+        next_index[first] += 1
     start = np.empty(count + 1, dtype=np.int64)
-    out = np.empty(len(pins), dtype=np.int32)
+    sorted_pins = np.empty(len(pins), dtype=np.int32)
     weight = np.empty(count, dtype=np.int64)
     start[0] = 0
-    for number in range(count):
-        net = order[number]
-        at = start[number]
+    for rank in range(count):
+        net = order[rank]
+        at = start[rank]
         for pin in pins[net_start[net] : net_start[net + 1]]:
-            out[at] = pin
+            sorted_pins[at] = pin
             at += 1
-        start[number + 1] = at
-        weight[number] = net_weight[net]
-    return start, out, weight
+        start[rank + 1] = at
+        weight[rank] = net_weight[net]
+    return start, sorted_pins, weight
 
 
 @compiled
 def _transpose(vertices: int, net_start: Ints, pins: Ids) -> tuple[Ints, Ids]:
+    """Turn the pins of each net into the nets of each vertex: ``vertex_start`` and ``nets``."""
     start = np.zeros(vertices + 1, dtype=np.int64)
     for pin in pins:
         start[pin + 1] += 1
     for vertex in range(vertices):
         start[vertex + 1] += start[vertex]
     nets = np.empty(len(pins), dtype=np.int32)
-    place = start[:-1].copy()
+    next_index = start[:-1].copy()
     for net in range(len(net_start) - 1):
         for at in range(net_start[net], net_start[net + 1]):
             pin = pins[at]
-            nets[place[pin]] = net
-            place[pin] += 1
+            nets[next_index[pin]] = net
+            next_index[pin] += 1
     return start, nets
 
 
 @compiled
 def _costs(net_start: Ints, pins: Ids, net_weight: Ints, part: Ids, k: int) -> tuple[int, int]:
-    seen = np.full(k, -1, dtype=np.int64)
+    last_net_in = np.full(k, -1, dtype=np.int64)
     km1 = 0
     cut = 0
     for net in range(len(net_start) - 1):
-        touched = 0
+        blocks_touched = 0
         for at in range(net_start[net], net_start[net + 1]):
             block = part[pins[at]]
-            if seen[block] != net:
-                seen[block] = net
-                touched += 1
-        km1 += (touched - 1) * net_weight[net]
-        if touched > 1:
+            if last_net_in[block] != net:
+                last_net_in[block] = net
+                blocks_touched += 1
+        km1 += (blocks_touched - 1) * net_weight[net]
+        if blocks_touched > 1:
             cut += net_weight[net]
     return km1, cut
 
@@ -232,8 +239,8 @@ def imbalances(graph: Hypergraph, part: Ids, k: int) -> tuple[float, float]:
     """By how much the heaviest block exceeds the mean, in accounts and in load; 0.03 is 3 %."""
     total = block_weights(graph, part, k)
     mean = total.sum(axis=0) / k
-    above = [float(total[:, column].max() / mean[column] - 1) if mean[column] else 0.0 for column in (0, 1)]
-    return above[ACCOUNTS], above[LOAD]
+    excess = [float(total[:, column].max() / mean[column] - 1) if mean[column] else 0.0 for column in (0, 1)]
+    return excess[ACCOUNTS], excess[LOAD]
 
 
 def limits(graph: Hypergraph, k: int, epsilon: float | None, load_epsilon: float | None = None) -> Ints:
@@ -249,6 +256,6 @@ def limits(graph: Hypergraph, k: int, epsilon: float | None, load_epsilon: float
             result[column] = total[column]
             continue
         heaviest = int(graph.vertex_weight[:, column].max(initial=0))
-        mean_up = -(-int(total[column]) // k)
-        result[column] = max(int((1 + slack) * total[column] / k), mean_up, heaviest)
+        mean_rounded_up = -(-int(total[column]) // k)
+        result[column] = max(int((1 + slack) * total[column] / k), mean_rounded_up, heaviest)
     return result

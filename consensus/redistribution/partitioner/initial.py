@@ -39,7 +39,8 @@ def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, ef
     ``fixed`` has shape (n,). It holds the block of each locked vertex and -1 for the others.
     """
     vertices = len(graph.vertex_weight)
-    tries = min(effort.most, max(TRIES_MIN, WORK // max(vertices * 10, 1)))
+    work_per_try = max(vertices * 10, 1)
+    tries = min(effort.most, max(TRIES_MIN, WORK // work_per_try))
     best: Ids | None = None
     best_key = (0.0, 0)
     for number in range(tries):
@@ -48,9 +49,9 @@ def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, ef
             part = _grow_partition(graph, k, term.limit, seeds, fixed)
         else:
             part = _random_partition(graph, k, term.limit, seeds, fixed)
-        start = _cost(graph, part, k, term.pull)
-        part, gain, above = refine(graph, part, k, term, seeds, passes=6, stall=effort.stall)
-        key = (above, start - gain)
+        cost_before = _cost(graph, part, k, term.pull)
+        part, gain, overload = refine(graph, part, k, term, seeds, passes=6, stall=effort.stall)
+        key = (overload, cost_before - gain)
         if best is None or key < best_key:
             best, best_key = part, key
     assert best is not None
@@ -59,16 +60,17 @@ def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, ef
 
 @compiled
 def _cost(graph: Rows, part: Ids, k: int, pull: Ints) -> int:
-    seen = np.full(k, -1, dtype=np.int64)
+    """Each net costs its weight for every block beyond its first. The rewards in ``pull`` are subtracted."""
+    last_net_in = np.full(k, -1, dtype=np.int64)
     total = 0
     for net in range(len(graph.net_weight)):
-        touched = 0
+        blocks_touched = 0
         for at in range(graph.net_start[net], graph.net_start[net + 1]):
             block = part[graph.pins[at]]
-            if seen[block] != net:
-                seen[block] = net
-                touched += 1
-        total += (touched - 1) * graph.net_weight[net]
+            if last_net_in[block] != net:
+                last_net_in[block] = net
+                blocks_touched += 1
+        total += (blocks_touched - 1) * graph.net_weight[net]
     if len(pull):
         for vertex in range(len(part)):
             total -= pull[vertex, part[vertex]]
@@ -76,19 +78,19 @@ def _cost(graph: Rows, part: Ids, k: int, pull: Ints) -> int:
 
 
 @compiled
-def _lightest(block: Ints, limit: Ints, k: int) -> int:
+def _lightest(block_weight: Ints, limit: Ints, k: int) -> int:
     best, best_share = 0, np.inf
     for b in range(k):
-        share = max(block[b, 0] / max(limit[0], 1), block[b, 1] / max(limit[1], 1))
+        share = max(block_weight[b, 0] / max(limit[0], 1), block_weight[b, 1] / max(limit[1], 1))
         if share < best_share:
             best, best_share = b, share
     return best
 
 
 @compiled
-def _add(graph: Rows, block: Ints, target: int, vertex: int) -> None:
+def _add_weight(graph: Rows, block_weight: Ints, target: int, vertex: int) -> None:
     for column in range(2):
-        block[target, column] += graph.vertex_weight[vertex, column]
+        block_weight[target, column] += graph.vertex_weight[vertex, column]
 
 
 @compiled
@@ -96,20 +98,20 @@ def _random_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids
     """Put each vertex into the lightest block, heavy vertices first, equal ones in random order."""
     vertices = len(graph.vertex_weight)
     part = fixed.copy()
-    block = np.zeros((k, 2), dtype=np.int64)
+    block_weight = np.zeros((k, 2), dtype=np.int64)
     share = np.zeros(vertices)
     order = shuffled(vertices, seeds)
     for at in range(vertices):
         vertex = order[at]
         if part[vertex] >= 0:
-            _add(graph, block, part[vertex], vertex)
+            _add_weight(graph, block_weight, part[vertex], vertex)
         for column in range(2):
             share[at] = max(share[at], graph.vertex_weight[vertex, column] / max(limit[column], 1))
     for at in np.argsort(-share, kind="mergesort"):
         vertex = order[at]
         if part[vertex] < 0:
-            part[vertex] = _lightest(block, limit, k)
-            _add(graph, block, part[vertex], vertex)
+            part[vertex] = _lightest(block_weight, limit, k)
+            _add_weight(graph, block_weight, part[vertex], vertex)
     return part
 
 
@@ -117,47 +119,48 @@ def _random_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids
 def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
     vertices = len(graph.vertex_weight)
     part = np.full(vertices, -1, dtype=np.int32)
-    block = np.zeros((k, 2), dtype=np.int64)
+    block_weight = np.zeros((k, 2), dtype=np.int64)
     shared_weight = np.zeros((vertices, k), dtype=np.int64)
-    entered = np.zeros((len(graph.net_weight), k), dtype=np.bool_)
-    order = shuffled(vertices, seeds)
-    free = vertices
+    net_touches = np.zeros((len(graph.net_weight), k), dtype=np.bool_)
+    order = shuffled(vertices, seeds)  # its first ``free_count`` entries are the free vertices
+    free_count = vertices
     next_fixed = 0
-    while free > 0:
+    while free_count > 0:
         vertex, target = -1, 0
+        # The locked vertices are placed first.
         while next_fixed < vertices and fixed[next_fixed] < 0:
             next_fixed += 1
         if next_fixed < vertices:
             vertex, target = next_fixed, fixed[next_fixed]
             next_fixed += 1
         else:
-            target = _lightest(block, limit, k)
-            best = 0
+            target = _lightest(block_weight, limit, k)
+            best_shared = 0
             # The random order breaks ties, and picks the vertex if none shares a net with the block.
-            shift = draw(seeds, free)
-            for at in range(free):
-                other = order[(at + shift) % free]
-                if shared_weight[other, target] > best:
-                    room = True
+            shift = draw(seeds, free_count)
+            for at in range(free_count):
+                other = order[(at + shift) % free_count]
+                if shared_weight[other, target] > best_shared:
+                    has_room = True
                     for column in range(2):
-                        if block[target, column] + graph.vertex_weight[other, column] > limit[column]:
-                            room = False
-                    if room:
-                        vertex, best = other, shared_weight[other, target]
+                        if block_weight[target, column] + graph.vertex_weight[other, column] > limit[column]:
+                            has_room = False
+                    if has_room:
+                        vertex, best_shared = other, shared_weight[other, target]
             if vertex < 0:
                 vertex = order[shift]
         part[vertex] = target
-        _add(graph, block, target, vertex)
-        for at in range(free):
+        _add_weight(graph, block_weight, target, vertex)
+        for at in range(free_count):
             if order[at] == vertex:
-                order[at] = order[free - 1]
+                order[at] = order[free_count - 1]
                 break
-        free -= 1
+        free_count -= 1
         for place in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
             net = graph.nets[place]
-            if entered[net, target]:
+            if net_touches[net, target]:
                 continue
-            entered[net, target] = True
+            net_touches[net, target] = True
             for at in range(graph.net_start[net], graph.net_start[net + 1]):
                 shared_weight[graph.pins[at], target] += graph.net_weight[net]
     return part

@@ -13,10 +13,10 @@ from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph
 
 def matched(graph: Hypergraph, part: Ids, current: Ids, k: int) -> Ids:
     """``part`` with its blocks renumbered to agree with ``current`` in as many accounts as possible."""
-    agree = np.zeros((k, k), dtype=np.int64)
-    np.add.at(agree, (part, current), graph.vertex_weight[:, ACCOUNTS])
-    names = np.array(assignment(-agree), dtype=np.int32)
-    return names[part]
+    overlap = np.zeros((k, k), dtype=np.int64)
+    np.add.at(overlap, (part, current), graph.vertex_weight[:, ACCOUNTS])
+    new_number = np.array(assignment(-overlap), dtype=np.int32)
+    return new_number[part]
 
 
 def assignment(cost: Ints) -> list[int]:
@@ -26,32 +26,35 @@ def assignment(cost: Ints) -> list[int]:
     """
     size = len(cost)
     infinity = int(abs(cost).sum()) + 1
+    # Rows and columns are numbered from 1. ``row_of`` holds each column's row, or 0 if the column is free.
+    # Column 0 is a dummy that holds the row being added.
     row_price, column_price = [0] * (size + 1), [0] * (size + 1)
     row_of = [0] * (size + 1)
     for row in range(1, size + 1):
         row_of[0] = row
         column, slack = 0, [infinity] * (size + 1)
-        came_from, used = [0] * (size + 1), [False] * (size + 1)
+        came_from, visited = [0] * (size + 1), [False] * (size + 1)
         while row_of[column] != 0:
-            used[column] = True
-            least, best = infinity, 0
+            visited[column] = True
+            min_slack, next_column = infinity, 0
             for other in range(1, size + 1):
-                if used[other]:
+                if visited[other]:
                     continue
-                reduced = (
+                reduced_cost = (
                     int(cost[row_of[column] - 1, other - 1]) - row_price[row_of[column]] - column_price[other]
                 )
-                if reduced < slack[other]:
-                    slack[other], came_from[other] = reduced, column
-                if slack[other] < least:
-                    least, best = slack[other], other
+                if reduced_cost < slack[other]:
+                    slack[other], came_from[other] = reduced_cost, column
+                if slack[other] < min_slack:
+                    min_slack, next_column = slack[other], other
             for other in range(size + 1):
-                if used[other]:
-                    row_price[row_of[other]] += least
-                    column_price[other] -= least
+                if visited[other]:
+                    row_price[row_of[other]] += min_slack
+                    column_price[other] -= min_slack
                 else:
-                    slack[other] -= least
-            column = best
+                    slack[other] -= min_slack
+            column = next_column
+        # A free column was reached. Reassign the rows along the path that led to it.
         while column:
             row_of[column], column = row_of[came_from[column]], came_from[column]
     result = [0] * size

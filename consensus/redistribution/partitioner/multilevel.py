@@ -16,7 +16,7 @@ import numpy as np
 
 from consensus.redistribution.partitioner.coarsen import Level, cluster, contract, summed
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds
-from consensus.redistribution.partitioner.gains import Rows, Terms, rows
+from consensus.redistribution.partitioner.gains import UNLIMITED_BUDGET, Rows, Terms, rows
 from consensus.redistribution.partitioner.hypergraph import Hypergraph
 from consensus.redistribution.partitioner.initial import TRIES, Tries, best_of_tries, fixed_blocks
 from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall, refine
@@ -61,26 +61,31 @@ def multilevel(
         label: fields added to each event.
     """
     locked = np.zeros(0, dtype=np.bool_) if fixed is None else fixed >= 0
+    # These lists have an entry per level, finest first. An empty array stands for "none".
     levels = [Level(graph, np.zeros(0, dtype=np.int32))]
-    pulls = [np.zeros((0, k), dtype=np.int64) if pull is None else pull]
-    parts = [np.zeros(0, dtype=np.int32) if start is None else start.astype(np.int32)]
-    locks: list[Flags] = [locked]
+    pull_by_level = [np.zeros((0, k), dtype=np.int64) if pull is None else pull]
+    part_by_level = [np.zeros(0, dtype=np.int32) if start is None else start.astype(np.int32)]
+    locked_by_level: list[Flags] = [locked]
     fixed_by_level = [fixed_blocks(fixed, locked, graph.vertices)]
-    total = graph.vertex_weight.sum(axis=0)
-    fewest = COARSEST * k
-    heaviest = np.maximum(HEAVIEST * total / fewest, 1).astype(np.int64)
-    while levels[-1].graph.vertices > fewest and len(levels) < LEVELS_MAX:
+    total_weight = graph.vertex_weight.sum(axis=0)
+    target_size = COARSEST * k
+    max_merged_weight = np.maximum(HEAVIEST * total_weight / target_size, 1).astype(np.int64)
+    while levels[-1].graph.vertices > target_size and len(levels) < LEVELS_MAX:
         finer = levels[-1].graph
         # A level shrinks by a factor of 1.8 at most, so that there are enough levels to refine.
-        min_vertices = max(fewest, int(finer.vertices / 1.8))
-        onto, count = cluster(rows(finer), parts[-1], locks[-1], heaviest, min_vertices, seeds)
-        if count > (1 - SHRINK_MIN) * finer.vertices:
+        min_vertices = max(target_size, int(finer.vertices / 1.8))
+        onto, coarse_size = cluster(
+            rows(finer), part_by_level[-1], locked_by_level[-1], max_merged_weight, min_vertices, seeds
+        )
+        if coarse_size > (1 - SHRINK_MIN) * finer.vertices:
             break
-        levels.append(Level(contract(finer, onto, count), onto))
-        pulls.append(summed(pulls[-1], onto, count) if len(pulls[-1]) else pulls[-1])
-        parts.append(_coarse_values(parts[-1], onto, count))
-        locks.append(_coarse_values(locks[-1], onto, count))
-        fixed_by_level.append(_coarse_values(fixed_by_level[-1], onto, count))
+        levels.append(Level(contract(finer, onto, coarse_size), onto))
+        pull_by_level.append(
+            summed(pull_by_level[-1], onto, coarse_size) if len(pull_by_level[-1]) else pull_by_level[-1]
+        )
+        part_by_level.append(_coarse_values(part_by_level[-1], onto, coarse_size))
+        locked_by_level.append(_coarse_values(locked_by_level[-1], onto, coarse_size))
+        fixed_by_level.append(_coarse_values(fixed_by_level[-1], onto, coarse_size))
         if observer is not None:
             coarse = levels[-1].graph
             observer(
@@ -89,15 +94,21 @@ def multilevel(
                     "nets": coarse.net_count, "pins": len(coarse.pins),
                 }
             )  # fmt: skip
-    part = parts[-1]
+    part = part_by_level[-1]
     for depth in range(len(levels) - 1, -1, -1):
-        level: Rows = rows(levels[depth].graph)
-        term = Terms(limit, pulls[depth], np.zeros(0, dtype=np.int32), 2**62, locks[depth])
+        level_graph: Rows = rows(levels[depth].graph)
+        term = Terms(
+            limit,
+            pull_by_level[depth],
+            home=np.zeros(0, dtype=np.int32),
+            budget=UNLIMITED_BUDGET,
+            locked=locked_by_level[depth],
+        )
         if depth == len(levels) - 1 and start is None:
-            part = best_of_tries(level, k, term, seeds, fixed_by_level[depth], tries)
+            part = best_of_tries(level_graph, k, term, seeds, fixed_by_level[depth], tries)
         level_label = None if observer is None else {**(label or {}), "level": depth}
-        part, _gain, _above = refine(
-            level, part, k, term, seeds, stall=stall, observer=observer, label=level_label
+        part, _gain, _overload = refine(
+            level_graph, part, k, term, seeds, stall=stall, observer=observer, label=level_label
         )
         if depth > 0:
             part = part[levels[depth].onto]

@@ -8,11 +8,16 @@ would.
 
 from __future__ import annotations
 
+from typing import Final
+
 import numpy as np
 
 from consensus.redistribution.partitioner.buckets import below, empty, put, remove, top_of
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
 from consensus.redistribution.partitioner.gains import Rows, Terms, fits, fresh, gain_of, move
+
+_SCAN_MAX: Final = 64
+"""Maximum number of moves per block that are examined in search of one that fits."""
 
 
 @compiled
@@ -33,45 +38,45 @@ def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
     state = fresh(graph, term, current.copy(), k)
     vertices = len(current)
     buckets = empty(vertices, k)
-    pending = 0
+    move_count = 0
     for vertex in range(vertices):
         if current[vertex] != target[vertex]:
-            pending += 1
+            move_count += 1
             put(buckets, vertex, target[vertex], gain_of(state, term, vertex, target[vertex]))
-    log = np.empty((pending, 7), dtype=np.int64)
+    log = np.empty((move_count, 7), dtype=np.int64)
     touched = np.empty(vertices, dtype=np.int32)
     stamp = np.full(vertices, -1, dtype=np.int32)
-    for count in range(pending):
-        chosen, best = -1, 0
+    for row in range(move_count):
+        # ``chosen`` is the best move that fits the limits. ``fallback`` is the best one, fitting or not.
+        chosen, chosen_gain = -1, 0
         fallback, fallback_gain = -1, 0
         for block in range(k):
             bucket = top_of(buckets, block)
             tried = 0
-            # Examine at most 64 moves per block, and stop at the first that fits.
-            while bucket >= 0 and tried < 64:
+            while bucket >= 0 and tried < _SCAN_MAX:
                 vertex = buckets.head[block, bucket]
-                while vertex >= 0 and tried < 64:
+                while vertex >= 0 and tried < _SCAN_MAX:
                     gain = gain_of(state, term, vertex, block)
                     if fallback < 0 or gain > fallback_gain:
                         fallback, fallback_gain = vertex, gain
                     tried += 1
                     if fits(graph, state, term, vertex, block):
-                        if chosen < 0 or gain > best:
-                            chosen, best = vertex, gain
-                        tried = 64
+                        if chosen < 0 or gain > chosen_gain:
+                            chosen, chosen_gain = vertex, gain
+                        tried = _SCAN_MAX  # ends both loops
                     vertex = buckets.after[vertex, block]
                 bucket = below(buckets, block, bucket)
         vertex = chosen if chosen >= 0 else fallback
-        goal, source = target[vertex], state.part[vertex]
-        log[count, 0], log[count, 1], log[count, 2] = vertex, source, goal
-        log[count, 3] = gain_of(state, term, vertex, goal)
-        log[count, 4] = -state.sums[vertex, -1]
-        log[count, 5] = state.sums[vertex, goal]
-        log[count, 6] = graph.vertex_weight[vertex, 1]
-        remove(buckets, vertex, goal)
-        changed = move(graph, state, term, vertex, goal, touched, stamp, count)
-        for at in range(changed):
+        destination, source = target[vertex], state.part[vertex]
+        log[row, 0], log[row, 1], log[row, 2] = vertex, source, destination
+        log[row, 3] = gain_of(state, term, vertex, destination)
+        log[row, 4] = -state.sums[vertex, -1]  # here
+        log[row, 5] = state.sums[vertex, destination]  # there
+        log[row, 6] = graph.vertex_weight[vertex, 1]  # load
+        remove(buckets, vertex, destination)
+        touched_count = move(graph, state, term, vertex, destination, touched, stamp, row)
+        for at in range(touched_count):
             other = touched[at]
-            if buckets.where[other, target[other]] >= 0:
+            if buckets.where[other, target[other]] >= 0:  # its move is still pending
                 put(buckets, other, target[other], gain_of(state, term, other, target[other]))
     return log

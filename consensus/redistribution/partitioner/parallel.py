@@ -33,7 +33,7 @@ class Parallel(Generic[T]):
         self._second_events: list[dict[str, Any]] = []
         self._joined = False
         self._pool = ThreadPoolExecutor(1)
-        self._work = self._pool.submit(work, None if observer is None else self._first_events.append)
+        self._first_search = self._pool.submit(work, None if observer is None else self._first_events.append)
 
     def __enter__(self) -> Parallel[T]:
         return self
@@ -43,28 +43,28 @@ class Parallel(Generic[T]):
 
     @property
     def second(self) -> Observer | None:
-        """Receives the events of the second search."""
-        return None if self._observer is None else self._add
+        """The callback for the events of the second search, or None if there is no observer."""
+        return None if self._observer is None else self._buffer_second_event
 
-    def _add(self, event: dict[str, Any]) -> None:
+    def _buffer_second_event(self, event: dict[str, Any]) -> None:
         self._second_events.append(event)
-        if self._work.done():
+        if self._first_search.done():
             self.join()
 
     def join(self) -> None:
-        """Wait for ``work`` and pass on the buffered events.
+        """Wait for the first search and pass on the buffered events.
 
         Raises:
-            Exception: what ``work`` raised.
+            Exception: what the first search raised.
         """
-        result = self._work.result()
+        result = self._first_search.result()
         if not self._joined:
             self._joined = True
-            self._pass_on(self._first_events)
+            self._flush(self._first_events)
             self._on_result(result)
-        self._pass_on(self._second_events)
+        self._flush(self._second_events)
 
-    def _pass_on(self, events: list[dict[str, Any]]) -> None:
+    def _flush(self, events: list[dict[str, Any]]) -> None:
         if self._observer is not None:
             for event in events:
                 self._observer(event)

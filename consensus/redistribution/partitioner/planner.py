@@ -89,8 +89,8 @@ class Options:
     @property
     def price_in_scale(self) -> int:
         """The price in units of ``1 / SCALE`` transactions."""
-        chosen = (1.25 if self.flat_only else 0.5) if self.price is None else self.price
-        return round(SCALE * chosen)
+        default = 1.25 if self.flat_only else 0.5
+        return round(SCALE * (default if self.price is None else self.price))
 
 
 class Move(NamedTuple):
@@ -175,46 +175,49 @@ def plan(
     current = np.ascontiguousarray(current, dtype=np.int32)
     if options.price_in_scale < 0 or (options.max_moves is not None and options.max_moves < 0):
         raise ValueError("price, max_moves: must be 0 or more")
-    times = np.repeat(seen.weight, np.diff(seen.start))
-    covered = coverage(seen.count, np.bincount(seen.accounts, times, seen.vertices))
+    occurrences = np.repeat(seen.weight, np.diff(seen.start))
+    covered = coverage(seen.count, np.bincount(seen.accounts, occurrences, seen.vertices))
     if not covered.is_enough:
-        now = _figures(seen, hypergraph(seen), current, options.k)
-        return _refused(covered.refusal, now, now)
-    held_share = min(max(HELD_OUT / seen.count, HELD_OUT_SHARE[0]), HELD_OUT_SHARE[1])
-    training, validation = split(seen, 1 - held_share, options.seed)
+        before = _figures(seen, hypergraph(seen), current, options.k)
+        return _refused(covered.refusal, before, before)
+    min_share, max_share = HELD_OUT_SHARE
+    held_out_share = min(max(HELD_OUT / seen.count, min_share), max_share)
+    training_part, held_out_part = split(seen, 1 - held_out_share, options.seed)
     # Scale up the training part's weights, so that price and limits mean the same as for the whole window.
-    factor = round(SCALE * seen.count / max(training.count, 1))
+    factor = round(SCALE * seen.count / max(training_part.count, 1))
     with ThreadPoolExecutor(1) as pool:
         whole_graph: list[Future[Hypergraph]] = []
         trial, trial_method = _find_placement(
-            _scaled(hypergraph(training), factor), current, options, locked, _trial(observer),
+            _scaled(hypergraph(training_part), factor), current, options, locked, _trial_observer(observer),
             # Build the whole window's hypergraph only after the trial search, to limit peak memory.
-            searched=lambda: whole_graph.append(pool.submit(hypergraph, seen)),
+            after_search=lambda: whole_graph.append(pool.submit(hypergraph, seen)),
         )  # fmt: skip
         graph = _scaled(whole_graph[0].result(), SCALE)
-    now = _figures(seen, graph, current, options.k)
-    held_before, held_after = cross_shard_pct(validation, current), cross_shard_pct(validation, trial)
-    gain = held_before - held_after
-    optimism = held_after - cross_shard_pct(training, trial)
-    held_out = _figures(validation, hypergraph(validation), trial, options.k)
-    load_gain = now.load_imbalance_pct - held_out.load_imbalance_pct
+    before = _figures(seen, graph, current, options.k)
+    held_out_pct_before = cross_shard_pct(held_out_part, current)
+    held_out_pct_after = cross_shard_pct(held_out_part, trial)
+    gain = held_out_pct_before - held_out_pct_after
+    overfitting = held_out_pct_after - cross_shard_pct(training_part, trial)
+    trial_figures = _figures(held_out_part, hypergraph(held_out_part), trial, options.k)
+    load_gain = before.load_imbalance_pct - trial_figures.load_imbalance_pct
     improves_load = options.load_epsilon is not None and load_gain >= LOAD_GAIN_MIN_POINTS
-    share = held_before / 100
-    error = 100 * (2 * share * (1 - share) / max(validation.count, 1)) ** 0.5
-    needed = max(GAIN_MIN_POINTS, ERRORS_MIN * error)
-    if gain < needed and not improves_load:
-        predicted = now._replace(cross_shard_pct=round(held_after, 3))
-        return _refused(_not_worth_it(held_before, held_after, needed), now, predicted)
+    cross_share = held_out_pct_before / 100
+    # The standard error of a difference of two proportions, in percentage points.
+    standard_error = 100 * (2 * cross_share * (1 - cross_share) / max(held_out_part.count, 1)) ** 0.5
+    min_gain = max(GAIN_MIN_POINTS, ERRORS_MIN * standard_error)
+    if gain < min_gain and not improves_load:
+        predicted = before._replace(cross_shard_pct=round(held_out_pct_after, 3))
+        return _refused(_not_worth_it(held_out_pct_before, held_out_pct_after, min_gain), before, predicted)
     # The trial was made from most of the window, so its partition is a good start for all of it.
     start = None if trial_method == FLAT else trial
     target, method = _find_placement(graph, current, options, locked, observer, start=start)
-    moves = _ordered(graph, current, target, options)
+    move_rows = _ordered_moves(graph, current, target, options)
     after = _figures(seen, graph, target, options.k)
-    predicted_pct = after.cross_shard_pct + optimism * (1 - held_share) ** FADES
+    predicted_pct = after.cross_shard_pct + overfitting * (1 - held_out_share) ** FADES
     after = after._replace(cross_shard_pct=round(min(max(predicted_pct, 0.0), 100.0), 3))
-    table = _table(seen, graph, current, moves, options.k)
-    listed = [_move(row) for row in moves.tolist()]
-    return Plan(_digest(listed), "planned", "", listed, now, after, table, method)
+    table = _benefit_table(seen, graph, current, move_rows, options.k)
+    planned_moves = [_move_from_row(row) for row in move_rows.tolist()]
+    return Plan(_digest(planned_moves), "planned", "", planned_moves, before, after, table, method)
 
 
 def _not_worth_it(before: float, after: float, needed: float) -> str:
@@ -230,7 +233,7 @@ def _not_worth_it(before: float, after: float, needed: float) -> str:
     )
 
 
-def _trial(observer: Observer | None) -> Observer | None:
+def _trial_observer(observer: Observer | None) -> Observer | None:
     """Mark the events for ``observer`` as those of the trial."""
     if observer is None:
         return None
@@ -244,11 +247,11 @@ def _find_placement(
     locked: Flags | None,
     observer: Observer | None,
     start: Ids | None = None,
-    searched: Callable[[], None] | None = None,
+    after_search: Callable[[], None] | None = None,
 ) -> tuple[Ids, str]:
     """The new placement, within limits, prices and budget, and the method that found it.
 
-    ``searched`` is called after the search, when its memory and one core are free.
+    ``after_search`` is called after the search, when its memory and one core are free.
     """
     k, price, budget = options.k, options.price_in_scale, options.max_moves
     limit = limits(graph, k, options.epsilon, options.load_epsilon)
@@ -256,53 +259,55 @@ def _find_placement(
         graph, k, limit, options.seed, current=current, price=price, locked=locked,
         flat_only=options.flat_only, start=start, effort=QUICK, observer=observer,
     )  # fmt: skip
-    if searched is not None:
-        searched()
+    if after_search is not None:
+        after_search()
     pull = homeward(graph, current, k, price)
     seeds = seed_state(options.seed)
     part, method = result.part, result.method
     if method != FLAT:
         # Accounts whose move does not save its price stay where they are.
         term = terms(limit, k, pull=pull, locked=locked)
-        part, _gain, _above = refine(rows(graph), part, k, term, seeds, stall=QUICK.stall)
+        part, _gain, _overload = refine(rows(graph), part, k, term, seeds, stall=QUICK.stall)
     if budget is None or int((part != current).sum()) <= budget:
         return part, method
     # Too many moves. Refine twice within the budget: once starting from the best ``budget`` moves, and once
     # from the current placement. Take the better result.
     bounded = terms(limit, k, pull=pull, home=current, budget=budget, locked=locked)
-    moves = _ordered(graph, current, part, options)[:budget]
+    moves = _ordered_moves(graph, current, part, options)[:budget]
     truncated = current.copy()
-    truncated[moves[:, 0]] = moves[:, 2]
+    accounts, targets = moves[:, 0], moves[:, 2]
+    truncated[accounts] = targets
     results = []
-    for start, name in ((truncated, method), (current, FLAT)):
-        refined, _gain, _above = refine(rows(graph), start, k, bounded, seeds, stall=QUICK.stall)
-        results.append(judged(graph, refined, k, limit, current, name))
+    for initial, initial_method in ((truncated, method), (current, FLAT)):
+        refined, _gain, _overload = refine(rows(graph), initial, k, bounded, seeds, stall=QUICK.stall)
+        results.append(judged(graph, refined, k, limit, current, initial_method))
     best = min(results, key=lambda candidate: key(candidate, price))
     return best.part, best.method
 
 
-def _ordered(graph: Hypergraph, current: Ids, target: Ids, options: Options) -> Ints:
+def _ordered_moves(graph: Hypergraph, current: Ids, target: Ids, options: Options) -> Ints:
     """The moves from ``current`` to ``target``, best first, as rows with the fields of :class:`Move`."""
     slack = options.transient
     limit = limits(graph, options.k, slack, None if options.load_epsilon is None else slack)
     return greedy(rows(graph), terms(limit, options.k), current, target, options.k)
 
 
-def _figures(seen: Window, graph: Hypergraph, part: Ids, k: int) -> Figures:
+def _figures(window: Window, graph: Hypergraph, part: Ids, k: int) -> Figures:
     accounts, load = imbalances(graph, part, k)
     return Figures(
-        round(cross_shard_pct(seen, part), 3), round(100 * load, 3), round(100 * accounts, 3), seen.count
+        round(cross_shard_pct(window, part), 3), round(100 * load, 3), round(100 * accounts, 3), window.count
     )
 
 
-def _table(seen: Window, graph: Hypergraph, current: Ids, moves: Ints, k: int) -> list[Benefit]:
+def _benefit_table(window: Window, graph: Hypergraph, current: Ids, moves: Ints, k: int) -> list[Benefit]:
     part, done, table = current.copy(), 0, []
     km1, _cut = costs(graph, part, k)
     for count in sorted({int(share * len(moves)) for share in TABLE_SHARES}):
-        part[moves[done:count, 0]] = moves[done:count, 2]
-        km1 -= int(moves[done:count, 3].sum())
+        accounts, _sources, targets, saved = moves[done:count, :4].T
+        part[accounts] = targets
+        km1 -= int(saved.sum())
         done = count
-        table.append(Benefit(count, round(cross_shard_pct(seen, part), 3), km1 // SCALE))
+        table.append(Benefit(count, round(cross_shard_pct(window, part), 3), km1 // SCALE))
     return table
 
 
@@ -310,7 +315,7 @@ def _scaled(graph: Hypergraph, factor: int) -> Hypergraph:
     return replace(graph, net_weight=graph.net_weight * factor)
 
 
-def _move(row: list[int]) -> Move:
+def _move_from_row(row: list[int]) -> Move:
     account, source, target, saved, here, there, load = row
     return Move(account, source, target, saved // SCALE, here // SCALE, there // SCALE, load)
 

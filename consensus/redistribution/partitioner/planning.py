@@ -71,21 +71,21 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         flat_only=request.flat_only,
         seed=request.seed,
     )
-    tried = 0
+    moves_tried = 0
 
     def observe(event: dict[str, Any]) -> None:
-        nonlocal tried
+        nonlocal moves_tried
         if event["k"] == "hg.moves":
-            tried += len(event["moves"])
-            if tried > MOVES_TOLD_MAX:
+            moves_tried += len(event["moves"])
+            if moves_tried > MOVES_TOLD_MAX:
                 return
         on_event(event)
 
     new_plan = plan(traffic, current, options, locked=locked, observer=observe)
     return {
         **asdict_of(new_plan),
-        "moves_told": min(tried, MOVES_TOLD_MAX),
-        "moves_tried": tried,
+        "moves_told": min(moves_tried, MOVES_TOLD_MAX),
+        "moves_tried": moves_tried,
         "scale": SCALE,
         "snapshot": snapshot(traffic, current, new_plan),
         "course": course(traffic, current, request.k, new_plan),
@@ -110,7 +110,7 @@ def asdict_of(made: Plan) -> dict[str, Any]:
 
 
 def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
-    """Show how cost and balance change as the plan's moves are made, measured on the plan's window.
+    """Show how cost and balance change as the plan's moves are made, measured on the window ``seen``.
 
     Each row is (moves made, km1, load imbalance, account imbalance). km1 counts the clusters that
     transactions touch beyond their first. An imbalance is the percentage by which the heaviest cluster
@@ -121,23 +121,25 @@ def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
         return []
     moves = np.array(made.moves, dtype=np.int64)
     weights = _weights(seen, current, k)
-    km1 = made.table[0].km1 + int(moves[: made.table[0].moves, 3].sum())
+    # The plan's table starts after some moves. Add back what they saved (column 3) to get the initial km1.
+    first_benefit = made.table[0]
+    km1 = first_benefit.km1 + int(moves[: first_benefit.moves, 3].sum())
     rows: list[list[float]] = []
     done = 0
     for count in np.unique(np.linspace(0, len(moves), COURSE_POINTS + 1).astype(int)).tolist():
-        _, source, target, saved, _, _, weight = moves[done:count].T
+        _, source, target, saved, _, _, load = moves[done:count].T
         done = count
         km1 -= int(saved.sum())
-        weights[0] += np.bincount(target, weight, k) - np.bincount(source, weight, k)
+        weights[0] += np.bincount(target, load, k) - np.bincount(source, load, k)
         weights[1] += np.bincount(target, minlength=k) - np.bincount(source, minlength=k)
         imbalance_pct = 100 * (weights.max(axis=1) / np.maximum(weights.mean(axis=1), 1e-9) - 1)
         rows.append([count, km1, *np.maximum(imbalance_pct, 0).round(3).tolist()])
     return rows
 
 
-def _weights(seen: Window, part: Ids, k: int) -> Any:
+def _weights(traffic: Window, part: Ids, k: int) -> Any:
     """Load and number of accounts of each block, shape (2, k)."""
-    load = np.bincount(seen.accounts, minlength=seen.vertices) + seen.reads
+    load = np.bincount(traffic.accounts, minlength=traffic.vertices) + traffic.reads
     return np.stack([np.bincount(part, load, k), np.bincount(part, minlength=k)])
 
 
@@ -148,21 +150,21 @@ def partners(seen: Window, current: Ids, made: Plan) -> list[list[list[int]]]:
     partner's block at the time of the move).
     """
     part = current.copy()
-    nets = np.repeat(np.arange(len(seen.weight)), np.diff(seen.start))
-    order = np.argsort(seen.accounts, kind="stable")
-    by_account = seen.accounts[order]
-    by_move: list[list[list[int]]] = []
+    net_of_pin = np.repeat(np.arange(len(seen.weight)), np.diff(seen.start))
+    pin_order = np.argsort(seen.accounts, kind="stable")
+    sorted_accounts = seen.accounts[pin_order]
+    partners_by_move: list[list[list[int]]] = []
     for move in made.moves[:EXPLAINED_MAX]:
-        first, last = np.searchsorted(by_account, [move.account, move.account + 1])
+        first, last = np.searchsorted(sorted_accounts, [move.account, move.account + 1])
         counts: dict[int, int] = {}
-        for net in nets[order[first:last]].tolist():
+        for net in net_of_pin[pin_order[first:last]].tolist():
             for other in seen.accounts[seen.start[net] : seen.start[net + 1]].tolist():
                 if other != move.account:
                     counts[other] = counts.get(other, 0) + int(seen.weight[net])
         top = sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:PARTNERS_SHOWN]
-        by_move.append([[other, weight, int(part[other])] for other, weight in top])
+        partners_by_move.append([[other, weight, int(part[other])] for other, weight in top])
         part[move.account] = move.target
-    return by_move
+    return partners_by_move
 
 
 def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
@@ -174,53 +176,55 @@ def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
     window.
     """
     load = np.bincount(seen.accounts, minlength=seen.vertices) + seen.reads
-    rank = load.astype(np.float64)
-    movers = [move.account for move in made.moves[: VERTICES_SHOWN // 2]]
-    rank[movers] += float(load.max(initial=0)) + 1.0
-    busiest = np.argsort(-rank, kind="stable")[:VERTICES_SHOWN]
-    busiest = busiest[rank[busiest] > 0]
+    priority = load.astype(np.float64)
+    moving = [move.account for move in made.moves[: VERTICES_SHOWN // 2]]
+    priority[moving] += float(load.max(initial=0)) + 1.0  # above every account that stays
+    drawn = np.argsort(-priority, kind="stable")[:VERTICES_SHOWN]
+    drawn = drawn[priority[drawn] > 0]
     index_of = np.full(seen.vertices, -1, dtype=np.int64)
-    index_of[busiest] = np.arange(len(busiest))
+    index_of[drawn] = np.arange(len(drawn))
     nets: dict[tuple[int, ...], int] = {}
     pin_indexes = index_of[seen.accounts]
-    for number in np.flatnonzero(_inside(seen.start, pin_indexes)):
-        net_indexes = pin_indexes[seen.start[number] : seen.start[number + 1]]
-        key = tuple(sorted({int(end) for end in net_indexes if end >= 0}))
+    for net in np.flatnonzero(_has_two_drawn_pins(seen.start, pin_indexes)):
+        net_indexes = pin_indexes[seen.start[net] : seen.start[net + 1]]
+        key = tuple(sorted({int(index) for index in net_indexes if index >= 0}))
         if len(key) > 1:
-            nets[key] = nets.get(key, 0) + int(seen.weight[number])
+            nets[key] = nets.get(key, 0) + int(seen.weight[net])
     heaviest = sorted(nets.items(), key=lambda item: (-item[1], item[0]))[:NETS_SHOWN]
     return {
-        "vertices": [[int(v), int(current[v]), int(load[v])] for v in busiest],
+        "vertices": [[int(vertex), int(current[vertex]), int(load[vertex])] for vertex in drawn],
         "nets": [[weight, *key] for key, weight in heaviest],
         "vertices_total": int((load > 0).sum()),
         "nets_total": len(seen.weight),
     }
 
 
-def _inside(start: Ints, ends: Ints) -> Any:
-    """Whether each transaction has two or more accounts in the snapshot; shape (t,)."""
+def _has_two_drawn_pins(start: Ints, pin_indexes: Ints) -> Any:
+    """Whether each transaction has two or more accounts in the snapshot. Other accounts have index -1."""
     if len(start) < 2:
         return np.zeros(0, dtype=np.bool_)
-    return np.add.reduceat((ends >= 0).astype(np.int64), start[:-1]) >= 2
+    return np.add.reduceat((pin_indexes >= 0).astype(np.int64), start[:-1]) >= 2
 
 
 def warm() -> None:
     """Compile everything that a plan needs, by making small plans in all modes."""
     rng = np.random.default_rng(1)
-    firsts = rng.integers(0, WARM_ACCOUNTS, 8 * WARM_ACCOUNTS)
+    senders = rng.integers(0, WARM_ACCOUNTS, 8 * WARM_ACCOUNTS)
     # Accounts trade in groups of three, which start in different clusters.
-    seconds = firsts - firsts % 3 + (firsts + 1 + rng.integers(0, 2, len(firsts))) % 3
-    pairs = np.stack([firsts, seconds], axis=1).astype(np.int32).ravel()
-    seen = window(WARM_ACCOUNTS, np.arange(0, len(pairs) + 1, 2), pairs)
+    group_start = senders - senders % 3
+    other_member = (senders + 1 + rng.integers(0, 2, len(senders))) % 3
+    receivers = group_start + other_member
+    pairs = np.stack([senders, receivers], axis=1).astype(np.int32).ravel()
+    traffic = window(WARM_ACCOUNTS, np.arange(0, len(pairs) + 1, 2), pairs)
     current = (np.arange(WARM_ACCOUNTS) % 3).astype(np.int32)
-    crowded = np.zeros(WARM_ACCOUNTS, dtype=np.int32)
+    all_in_one_cluster = np.zeros(WARM_ACCOUNTS, dtype=np.int32)
     locked = np.zeros(WARM_ACCOUNTS, dtype=np.bool_)
     locked[0] = True
     for options in (Options(3), Options(3, max_moves=200), Options(3, flat_only=True), Options(3, price=0)):
-        for start, flags in ((current, None), (current, locked), (crowded, None)):
-            made = plan(seen, start, options, locked=flags)
-    snapshot(seen, current, made)
-    course(seen, current, 3, made)
+        for placement, locked_flags in ((current, None), (current, locked), (all_in_one_cluster, None)):
+            new_plan = plan(traffic, placement, options, locked=locked_flags)
+    snapshot(traffic, current, new_plan)
+    course(traffic, current, 3, new_plan)
 
 
 def main() -> int:

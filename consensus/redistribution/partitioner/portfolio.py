@@ -121,34 +121,36 @@ def partition(
     pull = homeward(graph, current, k, price)
     results: list[Result] = []
 
-    flat = partial(_flat, graph, current, k, terms(limit, k, pull=pull, locked=locked_flags), seed, effort)
+    run_flat = partial(
+        _refine_flat, graph, current, k, terms(limit, k, pull=pull, locked=locked_flags), seed, effort
+    )
 
-    def judge_flat(part: Ids) -> None:
+    def record_flat(part: Ids) -> None:
         results.insert(0, judged(graph, part, k, limit, current, FLAT))
         tell_quality(observer, graph, results[0], k)
 
-    def search(receiver: Observer | None) -> None:
-        def judge(part: Ids, method: str) -> Result:
+    def run_multilevel(search_observer: Observer | None) -> None:
+        def record(part: Ids, method: str) -> Result:
             if current is not None and not len(locked_flags):
                 part = matched(graph, part, current, k)
             result = judged(graph, part, k, limit, current, method)
             results.append(result)
-            tell_quality(receiver, graph, result, k)
+            tell_quality(search_observer, graph, result, k)
             return result
 
         fixed = None
         if len(locked_flags) and current is not None:
             fixed = np.where(locked_flags, current, -1).astype(np.int32)
-        _search(graph, k, limit, seeds, fixed, start, effort, judge, receiver)
+        _multilevel_search(graph, k, limit, seeds, fixed, start, effort, record, search_observer)
 
     if flat_only:
-        judge_flat(flat(observer))
+        record_flat(run_flat(observer))
     elif current is None or start is not None:
-        search(observer)
+        run_multilevel(observer)
     else:
-        with Parallel(flat, judge_flat, observer) as both:
-            search(both.second)
-            both.join()
+        with Parallel(run_flat, record_flat, observer) as parallel:
+            run_multilevel(parallel.second)
+            parallel.join()
     best = min(results, key=lambda candidate: key(candidate, price))
     tell_quality(observer, graph, best, k, final=True)
     return best
@@ -159,13 +161,14 @@ def rounds(graph: Hypergraph, effort: Effort = THOROUGH, *, again: bool = False)
 
     Set ``again`` if the search starts from a good partition.
     """
-    room = WORK // max(len(graph.pins), 1)
+    affordable_cycles = WORK // max(len(graph.pins), 1)
     if again:
-        return 0, min(effort.cycles, room, AGAIN_CYCLES)
-    return max(1, min(effort.repeats, room // 4)), min(effort.cycles, room)
+        return 0, min(effort.cycles, affordable_cycles, AGAIN_CYCLES)
+    affordable_repeats = affordable_cycles // 4
+    return max(1, min(effort.repeats, affordable_repeats)), min(effort.cycles, affordable_cycles)
 
 
-def _flat(
+def _refine_flat(
     graph: Hypergraph,
     current: Ids | None,
     k: int,
@@ -175,7 +178,7 @@ def _flat(
     observer: Observer | None,
 ) -> Ids:
     """Refine ``current`` directly, without coarsening."""
-    part, _gain, _above = refine(
+    part, _gain, _overload = refine(
         rows(graph),
         np.ascontiguousarray(current, dtype=np.int32),
         k,
@@ -188,7 +191,7 @@ def _flat(
     return part
 
 
-def _search(
+def _multilevel_search(
     graph: Hypergraph,
     k: int,
     limit: Ints,
@@ -196,13 +199,16 @@ def _search(
     fixed: Ids | None,
     start: Ids | None,
     effort: Effort,
-    judge: Any,
+    record: Any,
     observer: Observer | None,
 ) -> None:
-    """Partition from scratch several times, unless ``start`` is given; then run V-cycles on the best."""
+    """Partition from scratch several times, unless ``start`` is given; then run V-cycles on the best.
+
+    ``record(part, method)`` is called with every partition. It stores and returns the :class:`Result`.
+    """
     best: Result | None = None
     if start is not None:
-        best = judge(start, "v-cycle")
+        best = record(start, "v-cycle")
     repeats, cycles = rounds(graph, effort, again=start is not None)
     for _number in range(repeats):
         label = {"method": "multilevel"}
@@ -217,8 +223,8 @@ def _search(
             observer=observer,
             label=label,
         )
-        result = judge(part, "multilevel")
-        if best is None or key(result, 0) < key(best, 0):
+        result = record(part, "multilevel")
+        if best is None or key(result, price=0) < key(best, price=0):
             best = result
     assert best is not None
     # For a large hypergraph, ``cycles`` may be 0, so that ``start`` is returned unimproved. That is
@@ -229,8 +235,8 @@ def _search(
             graph, k, limit, seeds, start=best.part, fixed=fixed, stall=effort.stall,
             observer=observer, label=label,
         )  # fmt: skip
-        result = judge(part, "v-cycle")
-        if key(result, 0) < key(best, 0):
+        result = record(part, "v-cycle")
+        if key(result, price=0) < key(best, price=0):
             best = result
 
 
@@ -254,9 +260,9 @@ def homeward(graph: Hypergraph, current: Ids | None, k: int, price: int) -> Ints
 def judged(graph: Hypergraph, part: Ids, k: int, limit: Ints, current: Ids | None, method: str) -> Result:
     """Compute the costs of ``part``."""
     km1, cut = costs(graph, part, k)
-    above = np.maximum(block_weights(graph, part, k) - limit, 0) / np.maximum(limit, 1)
+    excess = np.maximum(block_weights(graph, part, k) - limit, 0) / np.maximum(limit, 1)
     moved = 0 if current is None else int(graph.vertex_weight[part != current, ACCOUNTS].sum())
-    return Result(part, km1, cut, float(above.sum()), moved, method)
+    return Result(part, km1, cut, float(excess.sum()), moved, method)
 
 
 def tell_quality(

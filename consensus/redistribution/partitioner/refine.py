@@ -21,9 +21,11 @@ PASSES_MAX: Final = 20
 class Stall(NamedTuple):
     """When a refinement gives up.
 
-    A pass ends after ``share * vertices`` moves without improvement, clamped between ``fewest`` and ``most``.
-    The whole refinement stops after a pass that achieves too little: its gain is at most ``least *
-    first_pass_gain``, or it moves at most ``few * vertices`` vertices.
+    Attributes:
+        share: a pass ends after ``share * vertices`` moves without improvement.
+        fewest, most: the lower and the upper bound of that number of moves.
+        least: the refinement stops after a pass that gains at most this fraction of the first pass's gain.
+        few: the refinement also stops after a pass that moves at most this fraction of the vertices.
     """
 
     share: float = 1.0
@@ -33,6 +35,7 @@ class Stall(NamedTuple):
     few: float = 0.0
 
     def moves(self, vertices: int) -> int:
+        """The number of moves without improvement after which a pass ends."""
         return max(self.fewest, min(int(self.share * vertices), self.most))
 
 
@@ -78,19 +81,19 @@ def refine(
     gain = 0
     if overload(state, term) > 0:
         moves = rebalance(graph, state, term, seeds)
-        gain += int(moves[:, 3].sum())
+        gain += int(moves[:, 3].sum())  # column 3 is each move's gain
         report_moves(observer, {**(label or {}), "pass": 0, "why": "rebalance"}, moves)
     stall_moves = stall.moves(len(part))
     min_gain = 0.0
-    for number in range(1, passes + 1):
-        before = overload(state, term)
+    for pass_number in range(1, passes + 1):
+        overload_before = overload(state, term)
         moves, pass_gain = fm_pass(graph, state, term, seeds, stall_moves)
         gain += int(pass_gain)
-        report_moves(observer, {**(label or {}), "pass": number, "gain": int(pass_gain)}, moves)
-        if number == 1:
+        report_moves(observer, {**(label or {}), "pass": pass_number, "gain": int(pass_gain)}, moves)
+        if pass_number == 1:
             min_gain = stall.least * max(0, int(pass_gain))
         is_negligible = pass_gain <= min_gain or len(moves) <= stall.few * len(part)
-        if not len(moves) or (is_negligible and overload(state, term) >= before):
+        if not len(moves) or (is_negligible and overload(state, term) >= overload_before):
             break
     return state.part, gain, float(overload(state, term))
 

@@ -59,7 +59,8 @@ def coverage(transactions: int, uses: Ints) -> Coverage:
     """
     active = int(np.count_nonzero(uses))
     once, twice = int(np.count_nonzero(uses == 1)), int(np.count_nonzero(uses == 2))
-    unseen = min(once * (once - 1) / (2 * (twice + 1)), float(len(uses) - active))
+    chao_estimate = once * (once - 1) / (2 * (twice + 1))
+    unseen = min(chao_estimate, float(len(uses) - active))
     return Coverage(transactions, active, unseen, math.ceil(TRANSFERS_PER_ACCOUNT_MIN * (active + unseen)))
 
 

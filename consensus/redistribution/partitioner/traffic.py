@@ -62,22 +62,23 @@ class Sample:
         return float(100.0 * across.mean())
 
     def partners(self, account: int, most: int) -> list[tuple[int, int]]:
-        """The vertices that share most transactions with ``account``, and how many each."""
-        own = np.repeat(np.arange(self.count), np.diff(self.start))[self.accounts == account]
-        shares = np.isin(np.repeat(np.arange(self.count), np.diff(self.start)), own)
-        others = self.accounts[shares & (self.accounts != account)]
+        """Up to ``most`` vertices that share the most transactions with ``account``, and how many each."""
+        transaction_of = np.repeat(np.arange(self.count), np.diff(self.start))
+        own_transactions = transaction_of[self.accounts == account]
+        in_own_transaction = np.isin(transaction_of, own_transactions)
+        others = self.accounts[in_own_transaction & (self.accounts != account)]
         counts = np.bincount(others, minlength=self.vertices)
-        first = np.argsort(-counts, kind="stable")[:most]
-        return [(int(other), int(counts[other])) for other in first if counts[other]]
+        top = np.argsort(-counts, kind="stable")[:most]
+        return [(int(other), int(counts[other])) for other in top if counts[other]]
 
     def load(self, part: Ids, k: int) -> Ints:
         """Shape (k,): accesses of each block."""
-        own = np.bincount(part[self.accounts], minlength=k)
-        return own + np.bincount(part, weights=self.reads, minlength=k).astype(np.int64)
+        transactions = np.bincount(part[self.accounts], minlength=k)
+        return transactions + np.bincount(part, weights=self.reads, minlength=k).astype(np.int64)
 
 
 @dataclass(slots=True)
-class _Source:
+class _Cursors:
     """The positions up to which a node has been read, and when its process started."""
 
     started_ms: int
@@ -97,7 +98,7 @@ class _Chunk:
     def __len__(self) -> int:
         return len(self.at_ms)
 
-    def then(self, later: _Chunk) -> _Chunk:
+    def followed_by(self, later: _Chunk) -> _Chunk:
         start = np.concatenate((self.start, self.start[-1] + later.start[1:]))
         return _Chunk(
             np.concatenate((self.at_ms, later.at_ms)), start, np.concatenate((self.accounts, later.accounts))
@@ -114,7 +115,7 @@ class _RecentEntries:
     def add(self, chunk: _Chunk) -> None:
         self._entry_count += len(chunk)
         if self._chunks and len(self._chunks[-1]) + len(chunk) <= CHUNK:
-            chunk = self._chunks.pop().then(chunk)
+            chunk = self._chunks.pop().followed_by(chunk)
         self._chunks.append(chunk)
         while self._entry_count > KEPT:
             self._entry_count -= len(self._chunks.popleft())
@@ -134,45 +135,49 @@ class Traffic:
 
     accounts: int
     missed: int = 0
-    _sources: dict[NodeId, _Source] = field(default_factory=dict)
+    _cursors_by_node: dict[NodeId, _Cursors] = field(default_factory=dict)
     _sets: _RecentEntries = field(default_factory=_RecentEntries)
+    """All transactions, from both ``pairs`` and ``sets``."""
     _reads: _RecentEntries = field(default_factory=_RecentEntries)
 
     def cursors(self, node: NodeId) -> dict[str, int]:
         """The arguments of the next ``access`` command to ``node``."""
-        source = self._sources.get(node)
-        return {} if source is None else {"pairs": source.pairs, "sets": source.sets, "reads": source.reads}
+        cursors = self._cursors_by_node.get(node)
+        if cursors is None:
+            return {}
+        return {"pairs": cursors.pairs, "sets": cursors.sets, "reads": cursors.reads}
 
     def add(self, node: NodeId, answer: dict[str, Any]) -> bool:
         """Add the entries of an answer. Returns whether another request is needed.
 
         If the node has restarted, the requested positions are stale and the answer is dropped.
         """
-        source = self._sources.get(node)
-        if source is None or source.started_ms != answer["started_ms"]:
-            fresh = self._sources[node] = _Source(answer["started_ms"])
-            if source is not None:
+        cursors = self._cursors_by_node.get(node)
+        if cursors is None or cursors.started_ms != answer["started_ms"]:
+            has_restarted = cursors is not None
+            cursors = self._cursors_by_node[node] = _Cursors(answer["started_ms"])
+            if has_restarted:
                 return True
-            source = fresh
         pairs, sets, reads = answer["pairs"], answer["sets"], answer["reads"]
+        # A list that starts after the requested position has lost the entries in between.
         self.missed += (
-            pairs["first"] - source.pairs + sets["first"] - source.sets + reads["first"] - source.reads
+            pairs["first"] - cursors.pairs + sets["first"] - cursors.sets + reads["first"] - cursors.reads
         )
         marks = answer["marks"]
         packed = np.frombuffer(pairs["data"], dtype="<u8")
         pair_accounts = np.column_stack((packed >> SEEN_BITS, packed & ((1 << SEEN_BITS) - 1))).reshape(-1)
         # A mark is (time, position in pairs, position in sets, position in reads).
-        at_ms = _times(marks, 1, pairs["first"], len(packed), answer["now_ms"])
+        at_ms = _entry_times(marks, 1, pairs["first"], len(packed), answer["now_ms"])
         self._add_entries(self._sets, at_ms, np.arange(len(packed) + 1) * 2, pair_accounts)
         rows = sets["rows"]
         lengths = np.array([0, *map(len, rows)], dtype=np.int64)
         flat = np.array([account for row in rows for account in row], dtype=np.int64)
-        at_ms = _times(marks, 2, sets["first"], len(rows), answer["now_ms"])
+        at_ms = _entry_times(marks, 2, sets["first"], len(rows), answer["now_ms"])
         self._add_entries(self._sets, at_ms, np.cumsum(lengths), flat)
         ids = np.frombuffer(reads["data"], dtype="<u4")
-        at_ms = _times(marks, 3, reads["first"], len(ids), answer["now_ms"])
+        at_ms = _entry_times(marks, 3, reads["first"], len(ids), answer["now_ms"])
         self._add_entries(self._reads, at_ms, np.arange(len(ids) + 1), ids)
-        source.pairs, source.sets, source.reads = pairs["next"], sets["next"], reads["next"]
+        cursors.pairs, cursors.sets, cursors.reads = pairs["next"], sets["next"], reads["next"]
         return any(kind["next"] < kind["total"] for kind in (pairs, sets, reads))
 
     def window(self, now_ms: float, half_life_s: float, seed: int = 0, *, since_ms: float = 0.0) -> Sample:
@@ -213,11 +218,10 @@ class Traffic:
             selected = (ages >= 0) & (ages < buckets)
             if selected.any():
                 lengths = np.diff(chunk.start)
-                rows = np.repeat(ages[selected], lengths[selected])
+                age_bucket = np.repeat(ages[selected], lengths[selected])
                 chosen = chunk.accounts[np.repeat(selected, lengths)].astype(np.int64)
-                accesses += np.bincount(
-                    rows * bins + chosen * bins // self.accounts, minlength=buckets * bins
-                )
+                account_bin = chosen * bins // self.accounts
+                accesses += np.bincount(age_bucket * bins + account_bin, minlength=buckets * bins)
         return accesses.reshape(buckets, bins)
 
     def since(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Sample:
@@ -243,17 +247,17 @@ class Traffic:
         accounts = ids.astype(np.int64)
         if not len(at_ms):
             return
-        wrong = (accounts < 1) | (accounts > self.accounts)
-        if wrong.any():
+        unknown_account = (accounts < 1) | (accounts > self.accounts)
+        if unknown_account.any():
             lengths = np.diff(start)
-            bad = np.add.reduceat(wrong, start[:-1]) > 0
-            accounts = accounts[np.repeat(~bad, lengths)]
-            start = np.concatenate(([0], np.cumsum(lengths[~bad])))
-            at_ms = at_ms[~bad]
+            invalid_entry = np.add.reduceat(unknown_account, start[:-1]) > 0
+            accounts = accounts[np.repeat(~invalid_entry, lengths)]
+            start = np.concatenate(([0], np.cumsum(lengths[~invalid_entry])))
+            at_ms = at_ms[~invalid_entry]
         store.add(_Chunk(at_ms, start.astype(np.int64), (accounts - 1).astype(np.int32)))
 
 
-def _times(marks: list[list[int]], column: int, first: int, count: int, now_ms: int) -> Times:
+def _entry_times(marks: list[list[int]], column: int, first: int, count: int, now_ms: int) -> Times:
     """The times of ``count`` entries from position ``first``; ``marks`` maps times to positions."""
     if not count:
         return np.zeros(0)

@@ -62,7 +62,7 @@ def window(
 
 def hypergraph(seen: Window) -> Hypergraph:
     """The hypergraph of a window: accounts are vertices (weights: 1 and load), transactions are nets."""
-    load = seen.reads + _uses(seen.vertices, seen.start, seen.accounts, seen.weight)
+    load = seen.reads + _transactions_per_account(seen.vertices, seen.start, seen.accounts, seen.weight)
     weights = np.column_stack((np.ones(seen.vertices, dtype=np.int64), load))
     return build(seen.start, seen.accounts, seen.weight, weights)
 
@@ -70,39 +70,45 @@ def hypergraph(seen: Window) -> Hypergraph:
 def split(seen: Window, share: float, seed: int) -> tuple[Window, Window]:
     """Split the traffic at random into two windows, the first with about ``share`` of it."""
     rng = np.random.default_rng(seed)
-    first = rng.binomial(seen.weight, share)
-    reads = rng.binomial(seen.reads, share)
-    return _reweighted(seen, first, reads), _reweighted(seen, seen.weight - first, seen.reads - reads)
+    first_weight = rng.binomial(seen.weight, share)
+    first_reads = rng.binomial(seen.reads, share)
+    first = _reweighted(seen, first_weight, first_reads)
+    second = _reweighted(seen, seen.weight - first_weight, seen.reads - first_reads)
+    return first, second
 
 
 def cross_shard_pct(seen: Window, part: Ids) -> float:
     """The percentage of transactions that cross clusters if account i is in cluster ``part[i]``."""
     total = seen.count
-    return 100.0 * _crossing(seen.start, seen.accounts, seen.weight, part) / total if total else 0.0
+    if not total:
+        return 0.0
+    return 100.0 * _count_cross_cluster(seen.start, seen.accounts, seen.weight, part) / total
 
 
-def _reweighted(seen: Window, weight: Ints, reads: Ints) -> Window:
+def _reweighted(original: Window, weight: Ints, reads: Ints) -> Window:
     non_zero = weight > 0
-    lengths = np.diff(seen.start)
+    lengths = np.diff(original.start)
     start = np.concatenate(([0], np.cumsum(lengths[non_zero])))
-    return Window(seen.vertices, start, seen.accounts[np.repeat(non_zero, lengths)], weight[non_zero], reads)
+    return Window(
+        original.vertices, start, original.accounts[np.repeat(non_zero, lengths)], weight[non_zero], reads
+    )
 
 
 @compiled
-def _uses(vertices: int, start: Ints, accounts: Ids, weight: Ints) -> Ints:
+def _transactions_per_account(vertices: int, start: Ints, accounts: Ids, weight: Ints) -> Ints:
     load = np.zeros(vertices, dtype=np.int64)
-    for number in range(len(weight)):
-        for at in range(start[number], start[number + 1]):
-            load[accounts[at]] += weight[number]
+    for transaction in range(len(weight)):
+        for at in range(start[transaction], start[transaction + 1]):
+            load[accounts[at]] += weight[transaction]
     return load
 
 
 @compiled
-def _crossing(start: Ints, accounts: Ids, weight: Ints, part: Ids) -> int:
+def _count_cross_cluster(start: Ints, accounts: Ids, weight: Ints, part: Ids) -> int:
     total = 0
-    for number in range(len(weight)):
-        for at in range(start[number] + 1, start[number + 1]):
-            if part[accounts[at]] != part[accounts[start[number]]]:
-                total += weight[number]
+    for transaction in range(len(weight)):
+        for at in range(start[transaction] + 1, start[transaction + 1]):
+            if part[accounts[at]] != part[accounts[start[transaction]]]:
+                total += weight[transaction]
                 break
     return int(total)
