@@ -62,43 +62,46 @@ class CrashPoints:
     """
 
     def __init__(self, cluster_of: dict[NodeId, int], act: Callable[[Point], None]) -> None:
-        self._act = act
+        self._on_point = act
         self._cluster_of = cluster_of
         self._counts: Counter[tuple[str, str, NodeId, NodeId, str]] = Counter()
-        self._names: dict[tuple[int, Slot], str] = {}
+        self._slot_labels: dict[tuple[int, Slot], str] = {}
         """Labels of a slot's entries (see ``ENTRY_NAMES``), by cluster and slot."""
 
     def moment(self, moment: Moment) -> None:
         """Handle one :class:`Moment`. Assign this method to ``World.hook``."""
         cluster = self._cluster_of[moment.node]
         if moment.act == "persist":
-            label = "+".join(filter(None, [self._record(cluster, record) for record in moment.about]))
+            label = "+".join(filter(None, [self._record_label(cluster, record) for record in moment.about]))
         else:
-            label = self._message(cluster, moment.about)
+            label = self._message_label(cluster, moment.about)
         if not label:
             return
         key = (moment.act, moment.phase, moment.node, moment.other, label)
         self._counts[key] += 1
-        self._act(Point(*key, self._counts[key]))
+        self._on_point(Point(*key, self._counts[key]))
 
-    def _record(self, cluster: int, record: Record) -> str:
-        return self._value(cluster, record.slot, record.value) if isinstance(record, AcceptedValue) else ""
+    def _record_label(self, cluster: int, record: Record) -> str:
+        if isinstance(record, AcceptedValue):
+            return self._value_label(cluster, record.slot, record.value)
+        return ""
 
-    def _message(self, cluster: int, message: Message) -> str:
+    def _message_label(self, cluster: int, message: Message) -> str:
         if isinstance(message, BETWEEN_CLUSTERS):
             return type(message).__name__
         if isinstance(message, Accept):
-            name = self._value(cluster, message.slot, message.value)
+            label = self._value_label(cluster, message.slot, message.value)
         elif isinstance(message, Accepted):
-            name = self._names.get((cluster, message.slot), "")
+            label = self._slot_labels.get((cluster, message.slot), "")
         else:
             return ""
-        return name and f"{type(message).__name__} {name}"
+        return f"{type(message).__name__} {label}" if label else ""
 
-    def _value(self, cluster: int, slot: Slot, value: bytes) -> str:
-        name = self._names.get((cluster, slot))
-        if name is None:
+    def _value_label(self, cluster: int, slot: Slot, value: bytes) -> str:
+        label = self._slot_labels.get((cluster, slot))
+        if label is None:
             entries = decode_batch(value).entries
-            name = "+".join(dict.fromkeys([n for e in entries if (n := ENTRY_NAMES.get(type(e)))]))
-            self._names[cluster, slot] = name
-        return name
+            entry_labels = [name for entry in entries if (name := ENTRY_NAMES.get(type(entry)))]
+            label = "+".join(dict.fromkeys(entry_labels))  # without duplicates, in order
+            self._slot_labels[cluster, slot] = label
+        return label

@@ -53,13 +53,13 @@ class Disk:
     def __init__(self, seed: int, node: NodeId, segment_bytes: int) -> None:
         self.node = node
         self._rng = SeededRandom(seed, "disk", node)
-        self._size = segment_bytes
+        self._segment_bytes = segment_bytes
         self._files = MemoryFiles()
         self._rows: dict[tuple[str, Any], Row] = {}
         self._staged: list[Row] = []
         self.writing: Write | None = None
         """The write in flight."""
-        self._waiting: deque[Write] = deque()
+        self._queued_writes: deque[Write] = deque()
         self._nonce = 0
         self.crashes_writing = 0
         """Number of crashes during a write."""
@@ -71,7 +71,7 @@ class Disk:
 
     def format(self, promised: Ballot) -> None:
         """Create the data folder of a new bank, with ``promised`` as the initial promise."""
-        self._create_journal(Tracked(promised, 0, False))
+        self._create_journal(Tracked(promised, watermark=0, learner=False))
 
     def wipe(self, life: int = 0) -> None:
         """Delete everything, so that the node restarts as a learner and does not vote until it has caught up.
@@ -80,11 +80,12 @@ class Disk:
         """
         self._files = MemoryFiles()
         self._rows = {}
-        self._create_journal(Tracked(BALLOT_NONE, 0, True, {self.node: life} if life else {}))
+        lives = {self.node: life} if life else {}
+        self._create_journal(Tracked(BALLOT_NONE, watermark=0, learner=True, lives=lives))
 
     def _create_journal(self, tracked: Tracked) -> None:
-        identity = self._identity(1)
-        fd = segments.prepare(self._files, _FOLDER, identity, self._size)
+        identity = self._new_segment_id(1)
+        fd = segments.prepare(self._files, _FOLDER, identity, self._segment_bytes)
         head = encode_record(tracked.head(INCARNATION), seed_of(encode_header(identity)))
         self._files.write(fd, head, HEADER_BYTES)
         self._files.close(fd)
@@ -93,27 +94,28 @@ class Disk:
     def recover(self, bootstrap: bool) -> tuple[Recovered, str]:
         """Read the disk at process start. Returns the recovered state and a description of any data loss."""
         rows = decode_rows(encode_rows([self._rows[key] for key in sorted(self._rows, key=repr)]))
-        found = segments.recover(
-            self._files, _FOLDER, self.node, INCARNATION, self._size, self.checkpoint_slot
+        journal = segments.recover(
+            self._files, _FOLDER, self.node, INCARNATION, self._segment_bytes, self.checkpoint_slot
         )
-        self._begin(found)
-        return Recovered(INCARNATION, bootstrap, found.tracked.learner, rows, found.records), found.loss
+        self._open_journal(journal)
+        return Recovered(INCARNATION, bootstrap, journal.tracked.learner, rows, journal.records), journal.loss
 
-    def _begin(self, journal: Found) -> None:
+    def _open_journal(self, journal: Found) -> None:
         current = journal.current
         self._fd = current.fd
         self._current = current.identity
-        self._seed = current.seed
-        self._end = self._written = current.offset
-        self._slot = current.slot
+        self._checksum_seed = current.seed
+        self._append_offset = self._write_offset = current.offset
+        self._highest_slot = current.slot
         self._tracked = journal.tracked
-        self._accepted: AcceptedValue | None = None
-        self._closed = dict(journal.closed)
+        self._last_accepted: AcceptedValue | None = None
+        self._closed_segments = dict(journal.closed)
         self._parts: list[bytes] = []
         self._records: list[Record] = []
-        self._entering: SegmentId | None = None
+        self._new_segment: SegmentId | None = None
         self._position: Position = 0
-        self._entered: Position = 0
+        self._position_at_roll: Position = 0
+        """Position of the last record before the current segment; 0 until this process starts a segment."""
         self.synced: Position = 0
 
     def crash(self) -> list[Record]:
@@ -124,34 +126,35 @@ class Disk:
         survived: list[Record] = []
         write, self.writing = self.writing, None
         if write is not None:
-            reached = self._tear(write)
+            intact_bytes = self._tear(write)
             # A segment's head comes before its records, and is not one of them.
-            ends = list(accumulate(map(len, write.parts)))[len(write.parts) - len(write.records) :]
-            survived = write.records[: bisect_right(ends, reached)]
-        self._waiting.clear()
+            head_count = len(write.parts) - len(write.records)
+            record_ends = list(accumulate(map(len, write.parts)))[head_count:]
+            survived = write.records[: bisect_right(record_ends, intact_bytes)]
+        self._queued_writes.clear()
         self._parts, self._records, self._staged = [], [], []
-        self._entering = None
+        self._new_segment = None
         return survived
 
     def _tear(self, write: Write) -> int:
         """Store a random subset of the write's sectors. Returns the number of bytes before the first gap."""
-        whole = self._rng.chance(0.25)
-        nothing = not whole and self._rng.chance(0.33)
-        data, content, start = write.data, self._files.bytes_of(self._fd), self._written
+        all_stored = self._rng.chance(0.25)
+        none_stored = not all_stored and self._rng.chance(0.33)
+        data, content, start = write.data, self._files.bytes_of(self._fd), self._write_offset
         stored_sectors = 0
-        reached = len(data)
+        intact_bytes = len(data)
         sectors = range(start // SECTOR_BYTES, (start + len(data) - 1) // SECTOR_BYTES + 1)
         for sector in sectors:
-            if whole or (not nothing and self._rng.chance(0.5)):
+            if all_stored or (not none_stored and self._rng.chance(0.5)):
                 low = max(start, sector * SECTOR_BYTES)
                 high = min(start + len(data), (sector + 1) * SECTOR_BYTES)
                 content[low:high] = data[low - start : high - start]
                 stored_sectors += 1
             else:
-                reached = min(reached, max(0, sector * SECTOR_BYTES - start))
+                intact_bytes = min(intact_bytes, max(0, sector * SECTOR_BYTES - start))
         self.crashes_writing += 1
         self.crashes_torn += 0 < stored_sectors < len(sectors)
-        return reached
+        return intact_bytes
 
     # --- appending -------------------------------------------------------------------
 
@@ -159,25 +162,25 @@ class Disk:
         """Add records to the next write."""
         for appended in appends:
             record, slot = appended.record, appended.slot
-            data = encode_record(record, self._seed)
-            if self._end + len(data) > self._size and self._end > HEADER_BYTES:
+            data = encode_record(record, self._checksum_seed)
+            if self._append_offset + len(data) > self._segment_bytes and self._append_offset > HEADER_BYTES:
                 self._roll()
-                data = encode_record(record, self._seed)
+                data = encode_record(record, self._checksum_seed)
             if type(record) is AcceptedValue:
-                self._accepted = record
+                self._last_accepted = record
             else:
                 self._tracked = self._tracked.after(record)
             self._position += 1
             self._parts.append(data)
             self._records.append(record)
-            self._end += len(data)
-            if slot > self._slot:
-                self._slot = slot
+            self._append_offset += len(data)
+            if slot > self._highest_slot:
+                self._highest_slot = slot
 
     @property
     def dirty(self) -> bool:
         """Whether any appended record is not synced."""
-        return self.writing is not None or bool(self._parts or self._waiting)
+        return self.writing is not None or bool(self._parts or self._queued_writes)
 
     def start_write(self) -> bool:
         """Start the next write. Returns False if a write is in flight or there are no records."""
@@ -185,9 +188,9 @@ class Disk:
             return False
         if self._parts:
             self._queue_write()
-        if not self._waiting:
+        if not self._queued_writes:
             return False
-        self.writing = self._waiting.popleft()
+        self.writing = self._queued_writes.popleft()
         if self.writing.enter is not None:
             self._switch_segment(self.writing.enter)
         return True
@@ -197,38 +200,38 @@ class Disk:
         write = self.writing
         assert write is not None
         self.writing = None
-        self._files.write(self._fd, write.data, self._written)
-        self._written += len(write.data)
+        self._files.write(self._fd, write.data, self._write_offset)
+        self._write_offset += len(write.data)
         self.synced = write.position
         return write.position, write.records
 
     def _queue_write(self) -> None:
         data = b"".join(self._parts)
-        self._waiting.append(Write(data, self._parts, self._records, self._position, self._entering))
-        self._parts, self._records, self._entering = [], [], None
+        self._queued_writes.append(Write(data, self._parts, self._records, self._position, self._new_segment))
+        self._parts, self._records, self._new_segment = [], [], None
 
     def _roll(self) -> None:
         """Close the current segment and start the next one with a head record."""
         if self._parts:
             self._queue_write()
-        self._closed[self._current.number] = self._slot
-        self._current = self._entering = self._identity(self._current.number + 1)
-        self._seed = seed_of(encode_header(self._current))
-        if self._accepted is not None:
-            self._tracked = self._tracked.after(self._accepted)
-        head = encode_record(self._tracked.head(INCARNATION), self._seed)
+        self._closed_segments[self._current.number] = self._highest_slot
+        self._current = self._new_segment = self._new_segment_id(self._current.number + 1)
+        self._checksum_seed = seed_of(encode_header(self._current))
+        if self._last_accepted is not None:
+            self._tracked = self._tracked.after(self._last_accepted)
+        head = encode_record(self._tracked.head(INCARNATION), self._checksum_seed)
         self._parts = [head]
-        self._end = HEADER_BYTES + len(head)
-        self._slot = 0
-        self._entered = self._position
+        self._append_offset = HEADER_BYTES + len(head)
+        self._highest_slot = 0
+        self._position_at_roll = self._position
 
     def _switch_segment(self, identity: SegmentId) -> None:
         self._files.close(self._fd)
-        self._fd = segments.prepare(self._files, _FOLDER, identity, self._size)
+        self._fd = segments.prepare(self._files, _FOLDER, identity, self._segment_bytes)
         segments.publish(self._files, _FOLDER, identity.number)
-        self._written = HEADER_BYTES
+        self._write_offset = HEADER_BYTES
 
-    def _identity(self, number: int) -> SegmentId:
+    def _new_segment_id(self, number: int) -> SegmentId:
         self._nonce += 1
         return SegmentId(self.node, INCARNATION, number, self._nonce)
 
@@ -238,18 +241,18 @@ class Disk:
         The current segment is never removed.
         """
         # Keep the old segments until the current one has a synced record.
-        if self._entered and self.synced <= self._entered:
+        if self._position_at_roll and self.synced <= self._position_at_roll:
             return
-        numbers: list[int] = []
-        for number, highest in self._closed.items():
-            if highest > slot:
+        droppable: list[int] = []
+        for number, highest_slot in self._closed_segments.items():
+            if highest_slot > slot:
                 break
-            numbers.append(number)
-        if numbers:
-            for number in numbers:
-                del self._closed[number]
-            self.segments_dropped += len(numbers)
-            segments.drop(self._files, _FOLDER, numbers, numbers[-1] + 1, slot)
+            droppable.append(number)
+        if droppable:
+            for number in droppable:
+                del self._closed_segments[number]
+            self.segments_dropped += len(droppable)
+            segments.drop(self._files, _FOLDER, droppable, droppable[-1] + 1, slot)
 
     # --- checkpoints -----------------------------------------------------------------
 

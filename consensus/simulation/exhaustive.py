@@ -142,17 +142,17 @@ class Search:
         self._on_progress = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
         self._locals: list[Local] = []
-        """All distinct node states, by index."""
+        """All distinct node states. A ``local_id`` is an index into this list."""
         self._local_ids: dict[object, int] = {}
-        self._moves: list[dict[tuple[int | str, bool], Move | None]] = []
+        self._move_cache: list[dict[tuple[int | str, bool], Move | None]] = []
         self._messages: list[tuple[NodeId, NodeId, Message]] = []
         self._message_ids: dict[tuple[NodeId, NodeId, object], int] = {}
         self._addressed = dict.fromkeys(NODES, 0)
         """For each node, the bit set of the messages that are addressed to it."""
-        self._questions = 0
+        self._question_mask = 0
         """Bit set of the messages that request an answer (Fetch and Prepare)."""
-        self._accepts = 0
-        self._spent: dict[tuple[int, bool], tuple[int, int]] = {}
+        self._accept_mask = 0
+        self._spent_cache: dict[tuple[int, bool], tuple[int, int]] = {}
         """Cache of the messages that can no longer affect a node.
 
         The key is (index of the node state, whether a restart is possible). The value is (number of messages
@@ -161,6 +161,7 @@ class Search:
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
         self._chosen: dict[int, dict[Slot, bytes]] = {}
+        """Cache of the chosen values, by bit set of votes."""
         self._predecessors, self._steps = array("L", [0]), array("L", [0])
         """For each state, in the order of visits: its predecessor, and the step that led from there."""
         self._step_ids: dict[Step, int] = {}
@@ -170,8 +171,11 @@ class Search:
 
     def run(self) -> Found:
         found = self.found
-        disk = self._scope.restarts > 0
-        starts = [self._intern(node, begin(node, self._topology, self._scope.asks, disk)) for node in NODES]
+        keys_include_disk = self._scope.restarts > 0
+        starts = [
+            self._intern(node, begin(node, self._topology, self._scope.asks, keys_include_disk))
+            for node in NODES
+        ]
         first: State = (
             starts[0].local,
             starts[1].local,
@@ -179,13 +183,13 @@ class Search:
             starts[0].sent | starts[1].sent | starts[2].sent,
             starts[0].votes | starts[1].votes | starts[2].votes,
         )
-        seen = {name_of(first)}
+        seen_hashes = {name_of(first)}
         queue = deque([first])
         while queue:
             state = queue.popleft()
-            current = found.states
+            visit_number = found.states
             found.states += 1
-            for step in self._events(state):
+            for step in self._possible_steps(state):
                 try:
                     move = self._move(state[step.node - 1], step.event, step.crash)
                     if move is None:
@@ -193,17 +197,17 @@ class Search:
                     found.transitions += 1
                     after = self._after(state, step.node, move)
                     state_hash = name_of(after)
-                    if state_hash in seen:
+                    if state_hash in seen_hashes:
                         continue
                     self._check(after, step.node)
                 except (ViolationError, AssertionError) as error:
                     found.violation = str(error) or "an assertion of the core"
-                    steps = [*self._path_to(current), step]
-                    found.way = list(map(self._line, steps))
-                    self.way = list(map(self._event, steps))
+                    steps = [*self._path_to(visit_number), step]
+                    found.way = list(map(self._describe, steps))
+                    self.way = list(map(self._as_event, steps))
                     return self._summary()
-                seen.add(state_hash)
-                self._predecessors.append(current)
+                seen_hashes.add(state_hash)
+                self._predecessors.append(visit_number)
                 self._steps.append(self._step_ids.setdefault(step, len(self._step_ids)))
                 queue.append(after)
             if found.states % PROGRESS_EVERY == 0:
@@ -216,83 +220,84 @@ class Search:
         return self.found
 
     def _after(self, state: State, node: NodeId, move: Move) -> State:
-        numbers = [*state[:3]]
-        numbers[node - 1] = move.local
-        one, two, three = numbers
+        local_ids = [*state[:3]]
+        local_ids[node - 1] = move.local
+        one, two, three = local_ids
         sent = state[3] | move.sent
         if self.forgetful:
-            sent &= ~self._unneeded(numbers, sent)
+            sent &= ~self._unneeded(local_ids, sent)
         votes = state[4] | move.votes
         if self.forgetful:
-            votes = self._relevant_votes(numbers, votes)
+            votes = self._relevant_votes(local_ids, votes)
         return (one, two, three, sent, votes)
 
-    def _unneeded(self, numbers: list[int], sent: int) -> int:
+    def _unneeded(self, local_ids: list[int], sent: int) -> int:
         """The subset of messages ``sent`` that has no further effect."""
-        locals_ = [self._locals[number] for number in numbers]
-        may_restart = sum(local.budget.restarts for local in locals_) < self._scope.restarts
+        local_states = [self._locals[local_id] for local_id in local_ids]
+        may_restart = sum(local.budget.restarts for local in local_states) < self._scope.restarts
         unneeded = 0
-        for number in numbers:
-            unneeded |= self._spent_for(number, may_restart)
+        for local_id in local_ids:
+            unneeded |= self._spent_for(local_id, may_restart)
         # A wrongly omitted Accept could hide a violation, so deliver each one to verify that it has no
         # effect.
-        for message_id in _bits(sent & unneeded & self._accepts):
+        for message_id in _bits(sent & unneeded & self._accept_mask):
             target = self._messages[message_id][1]
             try:
-                has_effect = self._move(numbers[target - 1], message_id, crash=False) is not None
+                has_effect = self._move(local_ids[target - 1], message_id, crash=False) is not None
             except (ViolationError, AssertionError):
                 has_effect = True  # keep it, so that its delivery reports the violation with a path
             if has_effect:
                 unneeded ^= 1 << message_id
-        for message_id in _bits(sent & self._questions & ~unneeded):
+        for message_id in _bits(sent & self._question_mask & ~unneeded):
             source, target, message = self._messages[message_id]
-            if unwanted(message, locals_[target - 1], locals_[source - 1], may_restart):
+            if unwanted(message, local_states[target - 1], local_states[source - 1], may_restart):
                 unneeded |= 1 << message_id
         return unneeded
 
-    def _relevant_votes(self, numbers: list[int], votes: int) -> int:
+    def _relevant_votes(self, local_ids: list[int], votes: int) -> int:
         """The ``votes`` that can still be part of a majority.
 
         Once a majority has voted for a value in a ballot, further votes for it are dropped.
         """
-        promised = tuple(self._locals[number].promised for number in numbers)
+        promised = tuple(self._locals[local_id].promised for local_id in local_ids)
         relevant = self._relevant_votes_cache.get((promised, votes))
         if relevant is None:
             votes_by_value: dict[tuple[Slot, Ballot, bytes], list[int]] = {}
-            for number, vote in enumerate(self._votes):
-                if votes >> number & 1:
-                    votes_by_value.setdefault((vote.slot, vote.ballot, vote.value), []).append(number)
+            for vote_id, vote in enumerate(self._votes):
+                if votes >> vote_id & 1:
+                    votes_by_value.setdefault((vote.slot, vote.ballot, vote.value), []).append(vote_id)
             relevant = 0
             for (_, ballot, _), vote_ids in votes_by_value.items():
-                voted = {self._votes[number].node for number in vote_ids}
+                voted = {self._votes[vote_id].node for vote_id in vote_ids}
                 may_vote = {node for node, promise in zip(NODES, promised, strict=True) if promise <= ballot}
                 if len(voted | may_vote) >= MAJORITY:
-                    for number in vote_ids[:MAJORITY]:
-                        relevant |= 1 << number
+                    for vote_id in vote_ids[:MAJORITY]:
+                        relevant |= 1 << vote_id
             self._relevant_votes_cache[promised, votes] = relevant
         return relevant
 
-    def _spent_for(self, number: int, may_restart: bool) -> int:
-        """Bit set of the messages that can no longer affect the node state with index ``number``."""
-        examined, mask = self._spent.get((number, may_restart), (0, 0))
+    def _spent_for(self, local_id: int, may_restart: bool) -> int:
+        """Bit set of the messages that can no longer affect the node state with index ``local_id``."""
+        examined, mask = self._spent_cache.get((local_id, may_restart), (0, 0))
         if examined < len(self._messages):
-            local = self._locals[number]
+            local = self._locals[local_id]
             for message_id in range(examined, len(self._messages)):
                 source, target, message = self._messages[message_id]
                 if target == local.node and spent(source, message, local, may_restart):
                     mask |= 1 << message_id
-            self._spent[number, may_restart] = (len(self._messages), mask)
+            self._spent_cache[local_id, may_restart] = (len(self._messages), mask)
         return mask
 
-    def _events(self, state: State) -> Iterator[Step]:
+    def _possible_steps(self, state: State) -> Iterator[Step]:
         """All steps that are possible in a state."""
         scope = self._scope
-        locals_ = [self._locals[number] for number in state[:3]]
-        may_crash = sum(local.budget.restarts for local in locals_) < scope.restarts
+        local_states = [self._locals[local_id] for local_id in state[:3]]
+        may_crash = sum(local.budget.restarts for local in local_states) < scope.restarts
         crashes = (False, True) if may_crash else (False,)
-        for local in locals_:
+        sent = state[3]
+        for local in local_states:
             node = local.node
-            for message_id in _bits(state[3] & self._addressed[node]):
+            for message_id in _bits(sent & self._addressed[node]):
                 for crash in crashes:
                     yield Step(node, message_id, crash)
             if node in scope.candidates and local.may_campaign and not local.budget.campaigns:
@@ -305,24 +310,24 @@ class Search:
 
     # --- moves -----------------------------------------------------------------------------
 
-    def _move(self, number: int, event: int | str, crash: bool) -> Move | None:
+    def _move(self, local_id: int, event: int | str, crash: bool) -> Move | None:
         """The transition of a node's state by ``event``; None if nothing changes."""
-        cache = self._moves[number]
+        cache = self._move_cache[local_id]
         # The cache itself is the marker for a miss, because None is a valid cached result.
-        move = cache.get((event, crash), cache)
-        if move is not cache:
-            return move  # type: ignore[return-value]
-        local = self._locals[number]
+        cached = cache.get((event, crash), cache)
+        if cached is not cache:
+            return cached  # type: ignore[return-value]
+        local = self._locals[local_id]
         message = None
         if isinstance(event, int):
             source, _, content = self._messages[event]
             message = (source, content)
-        disk = self._scope.restarts > 0
+        keys_include_disk = self._scope.restarts > 0
         name = event if isinstance(event, str) else "message"
-        done = act(local, self._topology, name, message, crash, disk)
+        done = act(local, self._topology, name, message, crash, keys_include_disk)
         self._check_node(local, done, restarted=crash or event == "restart")
         transition: Move | None = self._intern(local.node, done)
-        if transition == Move(number, 0, 0):
+        if transition == Move(local_id, 0, 0):  # the same state, no messages and no votes
             transition = None
         cache[event, crash] = transition
         return transition
@@ -330,19 +335,19 @@ class Search:
     def _intern(self, node: NodeId, done: Done) -> Move:
         """Assign indexes to the new state, messages and votes of an event."""
         key = done.after.key
-        number = self._local_ids.setdefault(key, len(self._locals))
-        if number == len(self._locals):
+        local_id = self._local_ids.setdefault(key, len(self._locals))
+        if local_id == len(self._locals):
             self._locals.append(done.after)
-            self._moves.append({})
+            self._move_cache.append({})
         sent = 0
         for target, message in done.sent:
-            name = (node, target, meaning_of(message))
-            message_id = self._message_ids.setdefault(name, len(self._messages))
+            message_key = (node, target, meaning_of(message))
+            message_id = self._message_ids.setdefault(message_key, len(self._messages))
             if message_id == len(self._messages):
                 self._messages.append((node, target, message))
                 self._addressed[target] |= 1 << message_id
-                self._questions |= isinstance(message, QUESTIONS) << message_id
-                self._accepts |= isinstance(message, Accept) << message_id
+                self._question_mask |= isinstance(message, QUESTIONS) << message_id
+                self._accept_mask |= isinstance(message, Accept) << message_id
             sent |= 1 << message_id
         votes = 0
         for vote in done.votes:
@@ -350,7 +355,7 @@ class Search:
             if vote_id == len(self._votes):
                 self._votes.append(vote)
             votes |= 1 << vote_id
-        return Move(number, sent, votes)
+        return Move(local_id, sent, votes)
 
     # --- invariants ------------------------------------------------------------------------
 
@@ -359,20 +364,21 @@ class Search:
         check_node(local, done.after, done.votes, restarted)
 
     def _check(self, state: State, node: NodeId) -> None:
-        chosen = self._chosen.get(state[4])
+        votes = state[4]
+        chosen = self._chosen.get(votes)
         if chosen is None:
-            chosen = self._chosen[state[4]] = self._decided(state[4])
+            chosen = self._chosen[votes] = self._chosen_values(votes)
         check_chosen(self._locals[state[node - 1]], chosen)
 
-    def _decided(self, votes: int) -> dict[Slot, bytes]:
+    def _chosen_values(self, votes: int) -> dict[Slot, bytes]:
         """Chosen values by slot."""
-        chosen, twice = decide([self._votes[number] for number in _bits(votes)], MAJORITY)
-        self.found.chosen += twice
+        chosen, chosen_in_two_ballots = decide([self._votes[vote_id] for vote_id in _bits(votes)], MAJORITY)
+        self.found.chosen += chosen_in_two_ballots
         return chosen
 
     # --- description -----------------------------------------------------------------------
 
-    def _line(self, step: Step) -> str:
+    def _describe(self, step: Step) -> str:
         if isinstance(step.event, int):
             source, _, message = self._messages[step.event]
             what = f"{type(message).__name__} from node {source}: {message}"
@@ -380,19 +386,19 @@ class Search:
             what = step.event
         return f"node {step.node}: {what}" + (", then crashes before syncing its disk" if step.crash else "")
 
-    def _event(self, step: Step) -> Event:
+    def _as_event(self, step: Step) -> Event:
         if isinstance(step.event, int):
             source, _, message = self._messages[step.event]
             return Event(step.node, "message", step.crash, source, message)
         return Event(step.node, step.event, step.crash)
 
-    def _path_to(self, number: int) -> list[Step]:
-        """The steps to the ``number``-th visited state."""
-        names = list(self._step_ids)
+    def _path_to(self, visit_number: int) -> list[Step]:
+        """The steps to a state. States are numbered in the order of their visits, from 0."""
+        step_by_id = list(self._step_ids)
         steps: list[Step] = []
-        while number:
-            steps.append(names[self._steps[number]])
-            number = self._predecessors[number]
+        while visit_number:
+            steps.append(step_by_id[self._steps[visit_number]])
+            visit_number = self._predecessors[visit_number]
         return steps[::-1]
 
 
@@ -409,6 +415,6 @@ def meaning_of(message: Message) -> object:
 def _bits(mask: int) -> Iterator[int]:
     """Indexes of the bits that are set."""
     while mask:
-        bit = mask & -mask
+        bit = mask & -mask  # the lowest bit that is set
         mask ^= bit
         yield bit.bit_length() - 1

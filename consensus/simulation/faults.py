@@ -74,8 +74,8 @@ class Injector:
             nodes = [world.nodes[member] for member in cluster.members]
             crash_count = 0 if world.checkers[cluster.id].damaged() else (len(nodes) - 1) // 2
             leader = self._leader(nodes[0])
-            order = sorted(nodes, key=lambda node: (node is not leader, node.id))
-            for node in order[:crash_count]:
+            leader_first = sorted(nodes, key=lambda node: (node is not leader, node.id))
+            for node in leader_first[:crash_count]:
                 node.crash()
                 self.crashes += 1
 
@@ -87,16 +87,21 @@ class Injector:
         """The leader of the node's cluster; if several nodes lead, the one with the highest ballot."""
         world = self.world
         members = world.config.topology.cluster_by_node[node.id].members
-        leading = [
-            (r.leader.ballot, m) for m in members if (r := world.nodes[m].replica) and r.leader is not None
+        leaders = [
+            (replica.leader.ballot, member)
+            for member in members
+            if (replica := world.nodes[member].replica) and replica.leader is not None
         ]
-        return world.nodes[max(leading)[1]] if leading else None
+        if not leaders:
+            return None
+        _, newest_leader = max(leaders)
+        return world.nodes[newest_leader]
 
-    def _later(self, fault: Fault, act: Callable[[Any], None], argument: Any) -> None:
+    def _at_end_of(self, fault: Fault, act: Callable[[Any], None], argument: Any) -> None:
         """Schedule ``act(argument)`` for the time at which ``fault`` ends."""
         self.world.push(self.world.now_us + max(1, fault.for_us), act, argument)
 
-    def _others(self, node: SimNode) -> list[int]:
+    def _peers(self, node: SimNode) -> list[int]:
         members = self.world.config.topology.cluster_by_node[node.id].members
         return [member for member in members if member != node.id]
 
@@ -107,7 +112,7 @@ class Injector:
             return False
         node.crash()
         self.crashes += 1
-        self._later(fault, self._restart, (node, node.life))
+        self._at_end_of(fault, self._restart, (node, node.life))
         return True
 
     def _restart(self, argument: tuple[SimNode, int]) -> None:
@@ -131,7 +136,7 @@ class Injector:
         if not node.up or node.frozen:
             return False
         self.world.step(node, node.freeze())
-        self._later(fault, self._thaw, (node, node.life))
+        self._at_end_of(fault, self._thaw, (node, node.life))
         return True
 
     def _thaw(self, argument: tuple[SimNode, int]) -> None:
@@ -148,18 +153,20 @@ class Injector:
         return self._cut_links([(node.id, fault.other)], fault)
 
     def _isolate(self, node: SimNode, fault: Fault) -> bool:
-        others = self._others(node)
-        return self._cut_links([(node.id, o) for o in others] + [(o, node.id) for o in others], fault)
+        others = self._peers(node)
+        outgoing = [(node.id, other) for other in others]
+        incoming = [(other, node.id) for other in others]
+        return self._cut_links(outgoing + incoming, fault)
 
     def _deaf(self, node: SimNode, fault: Fault) -> bool:
         """Drop all messages to the node; it can still send."""
-        return self._cut_links([(other, node.id) for other in self._others(node)], fault)
+        return self._cut_links([(other, node.id) for other in self._peers(node)], fault)
 
     def _cut_links(self, links: list[tuple[int, int]], fault: Fault) -> bool:
         links = [link for link in links if link[0] != link[1]]
         for source, target in links:
             self.world.network.cut(source, target)
-        self._later(fault, self._heal, links)
+        self._at_end_of(fault, self._heal, links)
         return bool(links)
 
     def _heal(self, links: list[tuple[int, int]]) -> None:
@@ -170,14 +177,14 @@ class Injector:
         if node.id == fault.other:
             return False
         self.world.network.link(node.id, fault.other).delay_us = int(fault.strength * SLOW_LINK_US)
-        self._later(fault, self._heal, [(node.id, fault.other)])
+        self._at_end_of(fault, self._heal, [(node.id, fault.other)])
         return True
 
     def _lossy_link(self, node: SimNode, fault: Fault) -> bool:
         if node.id == fault.other:
             return False
         self.world.network.link(node.id, fault.other).loss = fault.strength
-        self._later(fault, self._heal, [(node.id, fault.other)])
+        self._at_end_of(fault, self._heal, [(node.id, fault.other)])
         return True
 
     def _reset_connections(self, node: SimNode, fault: Fault) -> bool:
@@ -189,15 +196,15 @@ class Injector:
 
     def _slow_disk(self, node: SimNode, fault: Fault) -> bool:
         node.disk_slowdown = max(2, int(fault.strength * SLOW_DISK_FACTOR))
-        self._later(fault, self._fast_again, node)
+        self._at_end_of(fault, self._restore_disk_speed, node)
         return True
 
-    def _fast_again(self, node: SimNode) -> None:
+    def _restore_disk_speed(self, node: SimNode) -> None:
         node.disk_slowdown = 1
 
     def _stuck_disk(self, node: SimNode, fault: Fault) -> bool:
         node.disk_stuck = True
-        self._later(fault, self._unstick, node)
+        self._at_end_of(fault, self._unstick, node)
         return True
 
     def _unstick(self, node: SimNode) -> None:
@@ -208,27 +215,27 @@ class Injector:
         return self._damage(node, fault, self._wipe)
 
     def _flip_bit(self, node: SimNode, fault: Fault) -> bool:
-        return self._damage(node, fault, lambda hit: hit.disk.flip_bit())
+        return self._damage(node, fault, lambda victim: victim.disk.flip_bit())
 
     def _damage_checkpoint(self, node: SimNode, fault: Fault) -> bool:
-        return self._damage(node, fault, lambda hit: hit.disk.damage_checkpoint())
+        return self._damage(node, fault, lambda victim: victim.disk.damage_checkpoint())
 
     def _wipe(self, node: SimNode) -> bool:
         node.disk.wipe()
         return True
 
-    def _damage(self, node: SimNode, fault: Fault, act: Callable[[SimNode], bool]) -> bool:
+    def _damage(self, node: SimNode, fault: Fault, damage_disk: Callable[[SimNode], bool]) -> bool:
         """Crash the node, damage its disk, and restart it later.
 
         The fault is skipped unless a majority of the cluster stays undamaged.
         """
         damaged = set(node.checker.damaged()) | {node.id}
-        members = len(self._others(node)) + 1
-        if len(damaged) > (members - 1) // 2:
+        cluster_size = len(self._peers(node)) + 1
+        if len(damaged) > (cluster_size - 1) // 2:
             return False
         if node.up:
             self._crash(node, fault)
-        if not act(node):
+        if not damage_disk(node):
             return False
         node.checker.lost(node.id)
         return True

@@ -83,12 +83,15 @@ class Hosts:
 
     def _build(self, cluster: Cluster) -> None:
         config = self.config
+        # A run may lower the limit on sessions, and the checker's model must use the same value.
         sessions_max = config.tight.get(SESSION_NAMES[0], SESSIONS_MAX)
         checker = Checker(config.topology, cluster, self.whole, config.hash_every, sessions_max)
         self.checkers[cluster.id] = checker
         for member in cluster.members:
             rng = SeededRandom(config.seed, "clock", member)
-            clock = Clock(rng.below(1 << 40), rng.between(-config.drift_ppm, config.drift_ppm))
+            clock = Clock(
+                offset_us=rng.below(1 << 40), drift_ppm=rng.between(-config.drift_ppm, config.drift_ppm)
+            )
             disk = Disk(config.seed, member, config.segment_bytes)
             node = SimNode(config.seed, member, config.topology, disk, clock, checker)
             self.nodes[member] = node
@@ -134,23 +137,23 @@ class Hosts:
                 return
         push = self.push
         delays = self.network.delays
-        wire = self.config.wire
-        lazy = self.config.lazy
+        sends_bytes = self.config.wire
+        defers_idle = self.config.lazy
         for send in sends:
             data = encode(send.message)
             hash_input += data
-            message = data if wire else send.message
-            deliver = self._store_idle if lazy and send.is_idle else self._deliver
+            message = data if sends_bytes else send.message
+            deliver = self._store_idle if defers_idle and send.is_idle else self._deliver
             for to in send.to:
                 if hooked and self._crashed_by_hook("send", "before", node, send.message, to):
                     return
                 arrivals = delays(node.id, to)
-                number = 0
+                trace_number = 0
                 if tracer is not None:
-                    number = tracer.sent(self, node.id, to, data, send.message, lost=not arrivals)
+                    trace_number = tracer.sent(self, node.id, to, data, send.message, lost=not arrivals)
                 for delay in arrivals:
-                    push(now + delay, deliver, (node.id, to, message, number))
-                    number = 0  # a duplicate is not traced
+                    push(now + delay, deliver, (node.id, to, message, trace_number))
+                    trace_number = 0  # a duplicate is not traced
                 if hooked and self._crashed_by_hook("send", "after", node, send.message, to):
                     return
         for reply in out.replies:
@@ -170,17 +173,17 @@ class Hosts:
             self._hash.update(hash_input)
             hash_input.clear()
 
-    def _add_input(self, node: SimNode, input: Input, idle: Iterable[Input] = ()) -> None:
+    def _add_input(self, node: SimNode, input: Input, idle_inputs: Iterable[Input] = ()) -> None:
         """Add inputs to the node's current turn. If ``turn_us`` is 0, step the node immediately."""
         if not self.config.turn_us:
-            node.inbox += idle
+            node.inbox += idle_inputs
             self.step(node, input)
             return
         starts_turn = not node.inbox
-        node.inbox += (*idle, input)
+        node.inbox += (*idle_inputs, input)
         if starts_turn:
-            took_us = self._turn_rngs[node.id].below(self.config.turn_us)
-            self.push(self.now_us + took_us, self._end_turn, (node, node.life))
+            turn_duration_us = self._turn_rngs[node.id].below(self.config.turn_us)
+            self.push(self.now_us + turn_duration_us, self._end_turn, (node, node.life))
 
     def _end_turn(self, argument: tuple[SimNode, int]) -> None:
         node, life = argument
@@ -205,7 +208,7 @@ class Hosts:
     def _sync_us(self, node: SimNode) -> int:
         rng = self._disk_rngs[node.id]
         duration_us = self.config.sync_us + rng.below(self.config.sync_us)
-        if rng.chance(0.02):
+        if rng.chance(0.02):  # an occasional slow sync
             duration_us += rng.below(20_000)
         return duration_us * node.disk_slowdown
 
@@ -216,12 +219,12 @@ class Hosts:
         """
         clock = node.clock
         now = self.now_us
-        at = max(now, clock.world(wake_at_us)) if wake_at_us > clock.local(now) else now
-        if at < node.wake_us:
-            node.wake_us, node.wake_due_us = at, wake_at_us
+        fires_at_us = max(now, clock.world(wake_at_us)) if wake_at_us > clock.local(now) else now
+        if fires_at_us < node.wake_us:
+            node.wake_us, node.wake_due_us = fires_at_us, wake_at_us
             rng = self._timer_rngs[node.id]
-            late = rng.below(60_000) if rng.chance(0.002) else rng.below(40)
-            self.push(at + late, self._wake, (node, node.life, at))
+            lateness_us = rng.below(60_000) if rng.chance(0.002) else rng.below(40)
+            self.push(fires_at_us + lateness_us, self._wake, (node, node.life, fires_at_us))
 
     def _deferred(self, node: SimNode, act: Callable[[Any], None], argument: Any) -> bool:
         """If the node's process is paused, reschedule the event for the end of the pause and return True."""
@@ -232,21 +235,21 @@ class Hosts:
         return False
 
     def _wake(self, argument: tuple[SimNode, int, int]) -> None:
-        node, life, at = argument
+        node, life, fires_at_us = argument
         if node.life != life or node.replica is None or self._deferred(node, self._wake, argument):
             return
-        if node.wake_us == at:
+        if node.wake_us == fires_at_us:
             node.wake_us = node.wake_due_us = FAR_US
-        due = node.replica.wake_at_us
-        if node.clock.local(self.now_us) >= due:
+        due_us = node.replica.wake_at_us
+        if node.clock.local(self.now_us) >= due_us:
             node.inbox += self._idle_inputs(node)
             self.step(node, _WAKE)
-        elif due < node.wake_due_us:
-            self._schedule_wake(node, due)
+        elif due_us < node.wake_due_us:
+            self._schedule_wake(node, due_us)
 
     def _deliver(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
         """Deliver a message. ``argument`` is (source, target, message, its number in the trace or 0)."""
-        source, target, message, number = argument
+        source, target, message, trace_number = argument
         node = self.nodes[target]
         if node.replica is None:
             self._undelivered(argument, "down")
@@ -260,8 +263,9 @@ class Hosts:
         hooked = self.hook is not None
         if hooked and self._crashed_by_hook("receive", "before", node, messages[0], source):
             return
-        if self.tracer is not None and number:
-            self.tracer.received(self, source, target, messages[0], number)
+        if self.tracer is not None and trace_number:
+            self.tracer.received(self, source, target, messages[0], trace_number)
+        # Before a PreVote, process the idle messages of all senders: they may show that the leader is alive.
         idle = self._idle_inputs(node, 0 if type(messages[0]) is PreVote else source)
         self._add_input(node, Receive(source, messages), idle)
         if hooked and node.replica is not None:
@@ -275,14 +279,14 @@ class Hosts:
         elif not self._deferred(node, self._store_idle, argument):
             node.idle.append(Idle(*argument, node.clock.local(self.now_us)))
 
-    def _idle_inputs(self, node: SimNode, sender: NodeId = 0) -> list[Input]:
-        """Dequeue the idle messages from ``sender`` (0: from all senders) for the node's next step."""
+    def _idle_inputs(self, node: SimNode, only_from: NodeId = 0) -> list[Input]:
+        """Dequeue the idle messages of sender ``only_from`` (0: of all senders) for the node's next step."""
         inputs: list[Input] = []
         if not node.idle:
             return inputs
         waiting, node.idle = node.idle, []
         for idle in waiting:
-            if sender and idle.source != sender:
+            if only_from and idle.source != only_from:
                 node.idle.append(idle)
                 continue
             messages = decoded(idle.message)
@@ -293,10 +297,10 @@ class Hosts:
 
     def _undelivered(self, argument: tuple[NodeId, NodeId, Any, int], why: str) -> None:
         """Trace a message that arrives at a node that has crashed or is simulating a disconnection."""
-        source, target, message, number = argument
-        if self.tracer is not None and number:
+        source, target, message, trace_number = argument
+        if self.tracer is not None and trace_number:
             data = message if type(message) is bytes else encode(message)
-            self.tracer.lost(self, source, target, data, decoded(data)[0], number, why)
+            self.tracer.lost(self, source, target, data, decoded(data)[0], trace_number, why)
 
     def _synced(self, argument: tuple[SimNode, int]) -> None:
         node, life = argument
@@ -373,11 +377,14 @@ class Hosts:
             self.push(self.now_us + wait_us, self._tick, client)
 
     def _tick_once(self, client: SimClient) -> None:
-        self._send_frames(client, client.tick(self.now_us)[0])
+        """Run an extra tick after a reply, without scheduling the next tick."""
+        frames, _ = client.tick(self.now_us)
+        self._send_frames(client, frames)
 
     def _send_frames(self, client: SimClient, frames: list[tuple[NodeId, list[Message]]]) -> None:
         for target, messages in frames:
             connection = self.connection(client.number, target)
+            # On the network, a client's address is its negated number.
             for delay in self.network.delays(-client.number, target):
                 self.push(self.now_us + delay, self._request, (target, connection, messages))
 

@@ -71,6 +71,7 @@ class Watched:
         self.floor: Slot = 0
         self.applied: Slot = 0
         self.leads: Ballot = BALLOT_NONE
+        """The last ballot in which this process was the leader."""
         self.synced_promise: Ballot = BALLOT_NONE
         self.sent_promise: Ballot = BALLOT_NONE
         self.damaged = False
@@ -103,20 +104,20 @@ class Checker(ReplyChecker):
         self.cluster = cluster
         self.majority = majority(len(cluster.members))
         self.chosen: dict[Slot, bytes] = {}
-        self._chosen_in: dict[Slot, Ballot] = {}
+        self._chosen_in_ballot: dict[Slot, Ballot] = {}
         self.chosen_to: Slot = 0
-        """Every slot up to this one is chosen; ``chosen_top`` is the highest chosen slot."""
-        self.chosen_top: Slot = 0
-        self._changed: dict[Slot, set[AccountId]] = {}
-        self._values: dict[Slot, dict[Ballot, bytes]] = {}
-        self._accepted: dict[Slot, dict[Ballot, set[NodeId]]] = {}
+        """Every slot up to this one is chosen."""
+        self.highest_chosen: Slot = 0
+        self._changed_accounts: dict[Slot, set[AccountId]] = {}
+        self._values_by_ballot: dict[Slot, dict[Ballot, bytes]] = {}
+        self._acceptors: dict[Slot, dict[Ballot, set[NodeId]]] = {}
         self._own: dict[NodeId, dict[Slot, AcceptedValue]] = {node: {} for node in cluster.members}
         """For each node and slot, the last accepted value that the node has synced."""
         self._ever_damaged: set[NodeId] = set()
         self.state_transfers = 0
         self.rebuilt = 0
         self._leaders: dict[Ballot, int] = {}
-        self._hashes: dict[Slot, bytes] = {}
+        self._state_hashes: dict[Slot, bytes] = {}
         self._hash_every = hash_every
         self._watched = {node: Watched() for node in cluster.members}
 
@@ -133,7 +134,7 @@ class Checker(ReplyChecker):
     def appended(self, record: Record) -> None:
         """Check an appended record: each (ballot, slot) has one value."""
         if type(record) is AcceptedValue:
-            values = self._values.setdefault(record.slot, {})
+            values = self._values_by_ballot.setdefault(record.slot, {})
             first_value = values.setdefault(record.ballot, record.value)
             if first_value is not record.value and first_value != record.value:
                 raise Violation(
@@ -149,7 +150,7 @@ class Checker(ReplyChecker):
                 assert isinstance(record, AcceptedValue)
                 watched.synced_promise = max(watched.synced_promise, record.ballot)
                 self._own[node][record.slot] = record
-                acceptors = self._accepted.setdefault(record.slot, {}).setdefault(record.ballot, set())
+                acceptors = self._acceptors.setdefault(record.slot, {}).setdefault(record.ballot, set())
                 acceptors.add(node)
                 if len(acceptors) >= self.majority:
                     self._choose(record.slot, record.ballot, record.value)
@@ -167,12 +168,14 @@ class Checker(ReplyChecker):
                 raise Violation("agreement", f"slot {slot}: two values chosen")
             return
         self.chosen[slot] = value
-        self._chosen_in[slot] = ballot
-        self.chosen_top = max(self.chosen_top, slot)
+        self._chosen_in_ballot[slot] = ballot
+        self.highest_chosen = max(self.highest_chosen, slot)
         while (next_value := self.chosen.get(self.chosen_to + 1)) is not None:
             self.chosen_to += 1
             try:
-                self._changed[self.chosen_to] = self.bank.apply(self.chosen_to, decode_batch(next_value))
+                self._changed_accounts[self.chosen_to] = self.bank.apply(
+                    self.chosen_to, decode_batch(next_value)
+                )
             except ModelError as error:
                 raise Violation("money and sessions", str(error)) from error
 
@@ -231,6 +234,7 @@ class Checker(ReplyChecker):
                     "watermark never goes back", f"n{node}: {watched.watermark} to {log.watermark}"
                 )
             before, watched.watermark = watched.watermark, log.watermark
+            # If the floor has passed the old watermark, the node skipped those slots by a state transfer.
             self.state_transfers += log.floor > before
             self._check_chosen(node, replica, before)
         if log.floor != watched.floor:
@@ -250,13 +254,13 @@ class Checker(ReplyChecker):
         if watched.damaged and not acceptor.learner:
             self._check_rebuilt(node, replica)
 
-    def _check_chosen(self, node: NodeId, replica: Replica, after: Slot) -> None:
+    def _check_chosen(self, node: NodeId, replica: Replica, checked_to: Slot) -> None:
         log = replica.acceptor.log
         if log.watermark > self.chosen_to:
             raise Violation(
                 "chosen by a majority", f"n{node} says {log.watermark}, chosen is {self.chosen_to}"
             )
-        for slot in range(max(after, log.floor) + 1, log.watermark + 1):
+        for slot in range(max(checked_to, log.floor) + 1, log.watermark + 1):
             entry = log.get(slot)
             if entry is None or not entry.chosen:
                 raise Violation("log", f"n{node}: slot {slot} is missing below the watermark {log.watermark}")
@@ -265,7 +269,7 @@ class Checker(ReplyChecker):
                     "agreement", f"n{node}: the value in slot {slot} differs from the chosen value"
                 )
 
-    def _check_state(self, node: NodeId, replica: Replica, after: Slot) -> None:
+    def _check_state(self, node: NodeId, replica: Replica, checked_to: Slot) -> None:
         """The applied state must equal the model's at that slot."""
         state = replica.machine.state
         slot = state.slot
@@ -273,31 +277,33 @@ class Checker(ReplyChecker):
             raise Violation("applied before chosen", f"n{node}: {slot}")
         history = self.bank.history
         touched: set[AccountId] = set()
-        for s in range(after + 1, slot + 1):
-            touched |= self._changed[s]
+        for applied_slot in range(checked_to + 1, slot + 1):
+            touched |= self._changed_accounts[applied_slot]
         for account_id in touched:
             account = state.accounts.get(account_id)
             if (account is not None) != self.bank.owned_at(account_id, slot):
                 raise Violation("owners follow from the log", f"n{node} at {slot}: account {account_id}")
             if account is None:
                 continue
-            committed = account.balance - state.cross.undo.get(account_id, 0)
-            if not shown_at(history[account_id], account.version, committed, slot):
+            # The replica's balance includes the delta of a prepared transaction; the model's does not.
+            committed_balance = account.balance - state.cross.undo.get(account_id, 0)
+            if not shown_at(history[account_id], account.version, committed_balance, slot):
                 raise Violation(
                     "state follows from the log",
-                    f"n{node} at {slot}: account {account_id} is at {committed}, v{account.version}",
+                    f"n{node} at {slot}: account {account_id} is at {committed_balance}, v{account.version}",
                 )
         check_locks(self.bank, node, state)
         if slot == self.bank.slot and state.moves.migrating != self.bank.migrating:
             raise Violation("taken follows from the log", f"n{node} at {slot}: {state.moves.migrating}")
         if state.audit and (cut := replica.machine.audits.get(state.audit)) is not None:
             self._check_cut(cut)
-        if slot % self._hash_every == 0 or slot - after > 1:
+        if slot % self._hash_every == 0 or slot - checked_to > 1:
             digest = state.digest()
-            if self._hashes.setdefault(slot, digest) != digest:
+            if self._state_hashes.setdefault(slot, digest) != digest:
                 raise Violation("replicas equal at equal slots", f"n{node} at slot {slot}")
 
     def _check_cut(self, cut: AuditReport) -> None:
+        """Check this cluster's report for an audit cut, a consistent snapshot of the money in the bank."""
         try:
             self.whole.cut(cut)
         except WholeBankError as error:
@@ -309,14 +315,15 @@ class Checker(ReplyChecker):
         assert leader is not None
         ballot = leader.ballot
         # The leader is identified by node and process start (``life``), packed into one integer.
-        if self._leaders.setdefault(ballot, node << 32 | life) != node << 32 | life:
+        process = node << 32 | life
+        if self._leaders.setdefault(ballot, process) != process:
             raise Violation("one leader per ballot", f"{ballot} twice")
         log = replica.acceptor.log
-        for slot in range(log.watermark + 1, self.chosen_top + 1):
+        for slot in range(log.watermark + 1, self.highest_chosen + 1):
             value = self.chosen.get(slot)
             if value is None:
                 continue
-            if self._chosen_in[slot] > ballot:
+            if self._chosen_in_ballot[slot] > ballot:
                 continue
             entry = log.get(slot)
             if entry is None or entry.value != value:
@@ -343,8 +350,9 @@ class Checker(ReplyChecker):
         if kind is Accepted:
             assert isinstance(message, Accepted)
             self._check_vote(node, replica, message.ballot)
-            own = self._own[node].get(message.slot)
-            if (own is None or own.ballot < message.ballot) and message.slot not in self.chosen:
+            last_synced = self._own[node].get(message.slot)
+            is_synced = last_synced is not None and last_synced.ballot >= message.ballot
+            if not is_synced and message.slot not in self.chosen:
                 raise Violation("synced before sent", f"n{node}: Accepted of slot {message.slot}")
         elif kind is Accept or kind is Commit or kind is Heartbeat:
             assert isinstance(message, (Accept, Commit, Heartbeat))

@@ -44,7 +44,7 @@ def settle(world: World) -> None:
     Raises:
         Violation: the bank is not at rest within :data:`SETTLE_US`, or replicas differ.
     """
-    recover(world, 0)
+    recover(world, commits=0)
     for client in world.clients.values():
         client.draining = True
     if world.config.left_down:
@@ -60,10 +60,15 @@ def _run_to_rest(world: World) -> None:
             "liveness", f"not at rest {SETTLE_US // 1_000_000} s after the faults: {unrest(world)}"
         )
     for cluster in world.config.topology.clusters:
-        replicas = {m: r for m in cluster.members if (r := world.nodes[m].replica) is not None}
+        replicas = {
+            member: replica
+            for member in cluster.members
+            if (replica := world.nodes[member].replica) is not None
+        }
         world.checkers[cluster.id].at_rest(replicas)
+    total_balance = sum(sum(checker.bank.balances.values()) for checker in world.checkers.values())
     try:
-        world.whole.at_rest(sum(sum(c.bank.balances.values()) for c in world.checkers.values()))
+        world.whole.at_rest(total_balance)
     except WholeBankError as error:
         raise Violation("money of the whole bank", str(error)) from error
 
@@ -81,12 +86,14 @@ def unrest(world: World) -> str:
 
 def _unrest_in(world: World, cluster: Cluster) -> str:
     checker = world.checkers[cluster.id]
-    replicas = {member: r for member in cluster.members if (r := world.nodes[member].replica) is not None}
+    replicas = {
+        member: replica for member in cluster.members if (replica := world.nodes[member].replica) is not None
+    }
     for member, replica in replicas.items():
         if replica.acceptor.learner:
             return f"n{member} is a learner: {replica.learner.reason}"
-        if replica.machine.state.slot != checker.chosen_top:
-            return f"n{member} has applied {replica.machine.state.slot} of {checker.chosen_top}"
+        if replica.machine.state.slot != checker.highest_chosen:
+            return f"n{member} has applied {replica.machine.state.slot} of {checker.highest_chosen}"
         cross = replica.machine.state.cross
         if cross.prepared or cross.unfinished:
             return f"n{member} has {len(cross.prepared)} prepared, {len(cross.unfinished)} unfinished"

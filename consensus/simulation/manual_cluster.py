@@ -81,8 +81,10 @@ class ManualCluster:
         for cluster in self.topology.clusters:
             checker = self.checkers[cluster.id] = self.make_checker(self.topology, cluster)
             for member in cluster.members:
-                disk = Disk(member, member, segment_bytes)
-                node = SimNode(1, member, self.topology, disk, Clock(), checker)
+                disk = Disk(seed=member, node=member, segment_bytes=segment_bytes)
+                node = SimNode(
+                    seed=1, node=member, topology=self.topology, disk=disk, clock=Clock(), checker=checker
+                )
                 self.nodes[member] = node
                 node.format()
                 node.boot(bootstrap=True)
@@ -108,7 +110,9 @@ class ManualCluster:
     @property
     def leaders(self) -> list[NodeId]:
         """The nodes that believe they are leaders, including deposed leaders that have not noticed yet."""
-        return [n for n, node in self.nodes.items() if node.replica is not None and node.replica.leads]
+        return [
+            node_id for node_id, node in self.nodes.items() if node.replica is not None and node.replica.leads
+        ]
 
     def replies(self, connection: int, kind: type[Message]) -> list[Any]:
         """All replies of one type on ``connection``."""
@@ -132,18 +136,18 @@ class ManualCluster:
 
     def step(self, node: NodeId, input: Input) -> None:
         """Step a node and queue its messages and replies."""
-        target = self.nodes[node]
+        sim_node = self.nodes[node]
         watch = self.watch
         watch(Note("input", node, input))
-        out, leaving = target.step(self.now_us, input)
+        out, sends = sim_node.step(self.now_us, input)
         for append in out.persist:
             watch(Note("persist", node, append.record))
-        for send in leaving:
+        for send in sends:
             watch(Note("send", node, send))
             for to in send.to:
                 self._send(Flight(node, to, send.message))
         for reply in out.replies:
-            if not target.frozen:
+            if not sim_node.frozen:
                 watch(Note("reply", node, reply))
                 self.answers.setdefault(reply.connection, []).append(reply.message)
         for event in out.events:
@@ -191,21 +195,21 @@ class ManualCluster:
 
     def sync(self, node: NodeId) -> bool:
         """Write and sync the appended records of ``node``. Returns False if there are none."""
-        target = self.nodes[node]
-        target.disk.start_write()
-        if target.disk.writing is None:
+        sim_node = self.nodes[node]
+        sim_node.disk.start_write()
+        if sim_node.disk.writing is None:
             return False
-        persisted = target.synced()
+        persisted = sim_node.synced()
         self.watch(Note("synced", node, persisted))
         self.step(node, persisted)
         return True
 
     def checkpoint(self, node: NodeId, rows: int = 1_000) -> bool:
         """Write the next piece of the checkpoint of ``node``. Returns False if none is in progress."""
-        target = self.nodes[node]
-        if target.capture is None:
+        sim_node = self.nodes[node]
+        if sim_node.capture is None:
             return False
-        done = target.write_checkpoint(rows)
+        done = sim_node.write_checkpoint(rows)
         if done is not None:
             self.watch(Note("checkpoint", node, done))
             self.step(node, done)
@@ -218,7 +222,7 @@ class ManualCluster:
         """
         for other in self.nodes.values():
             if other.replica is not None:
-                other.replica.election.leader_seen_us = -FAR_US
+                other.replica.election.leader_seen_us = -FAR_US  # long ago
         self.replica(node).election.deadline_us = self.now_us
         self.replica(node).wake_at_us = self.now_us
 
@@ -230,8 +234,8 @@ class ManualCluster:
 
     def wake(self, node: NodeId) -> bool:
         """Wake a node if its wake time has passed."""
-        target = self.nodes[node]
-        replica = target.replica
+        sim_node = self.nodes[node]
+        replica = sim_node.replica
         if replica is None or node in self.stopped or replica.wake_at_us > self.now_us:
             return False
         self.step(node, Wake())
@@ -248,15 +252,15 @@ class ManualCluster:
         """Run one event that is due. Returns False if there is none."""
         # Crash tests call this hundreds of thousands of times. The cheap conditions below avoid needless
         # method calls.
-        for node, target in self.nodes.items():
-            replica = target.replica
+        for node, sim_node in self.nodes.items():
+            replica = sim_node.replica
             if replica is None or node in self.stopped:
                 continue
-            if target.disk.dirty and node not in self.stuck and self.sync(node):
+            if sim_node.disk.dirty and node not in self.stuck and self.sync(node):
                 return True
             if replica.wake_at_us <= self.now_us and self.wake(node):
                 return True
-            if target.capture is not None and node not in self.unsaved and self.checkpoint(node):
+            if sim_node.capture is not None and node not in self.unsaved and self.checkpoint(node):
                 return True
         for i, flight in enumerate(self.flying):
             if (flight.source, flight.target) not in self._held and flight.target not in self.stopped:
@@ -270,12 +274,12 @@ class ManualCluster:
         end = self.now_us + int(ms * 1000)
         self.quiet()
         while True:
-            due = [
+            wake_times = [
                 node.replica.wake_at_us
-                for number, node in self.nodes.items()
-                if node.replica is not None and number not in self.stopped
+                for node_id, node in self.nodes.items()
+                if node.replica is not None and node_id not in self.stopped
             ]
-            soonest = min(due, default=FAR_US)
+            soonest = min(wake_times, default=FAR_US)
             if soonest > end:
                 break
             self.now_us = max(self.now_us, soonest)

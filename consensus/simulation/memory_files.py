@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
 
 from consensus.storage.files import Files
@@ -12,20 +13,20 @@ class MemoryFiles(Files):
 
     def __init__(self) -> None:
         self.content: dict[Path, bytearray] = {}
-        self._open: dict[int, bytearray] = {}
-        self._next = 3
+        self._content_by_fd: dict[int, bytearray] = {}
+        self._next_fd = 3  # after stdin, stdout and stderr
 
     def open(self, path: Path) -> int:
-        fd = self._next
-        self._next += 1
-        self._open[fd] = self.content[path] = bytearray()
+        fd = self._next_fd
+        self._next_fd += 1
+        self._content_by_fd[fd] = self.content[path] = bytearray()
         return fd
 
     def bytes_of(self, fd: int) -> bytearray:
-        return self._open[fd]
+        return self._content_by_fd[fd]
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
-        content = self._open[fd]
+        content = self._content_by_fd[fd]
         if len(content) < offset:
             content.extend(bytes(offset - len(content)))
         content[offset : offset + len(data)] = data
@@ -47,12 +48,12 @@ class MemoryFiles(Files):
         pass
 
     def close(self, fd: int) -> None:
-        del self._open[fd]
+        del self._content_by_fd[fd]
 
     def read(self, path: Path) -> bytes:
         content = self.content.get(path)
         if content is None:
-            raise FileNotFoundError(2, "no such file", str(path))
+            raise FileNotFoundError(errno.ENOENT, "no such file", str(path))
         return bytes(content)
 
     def rename(self, old: Path, new: Path) -> None:

@@ -45,9 +45,7 @@ from consensus.protocol.types import (
     TxId,
 )
 from consensus.simulation.model_migration import ModelMigration, MoveEntry
-from consensus.simulation.model_state import (
-    OPEN_SPAN as OPEN_SPAN,
-)  # re-exported for programs that import it from here
+from consensus.simulation.model_state import OPEN_SPAN as OPEN_SPAN  # re-exported for compatibility
 from consensus.simulation.model_state import Held, ModelError, ModelSession, ModelState, Snapshot, Verdict
 from consensus.simulation.whole_bank import Part, WholeBank, WholeBankError
 
@@ -115,7 +113,7 @@ class Bank(ModelState):
         return changed
 
     def _transact(self, entry: Transact, changed: set[AccountId]) -> None:
-        session = self._used(entry.session)
+        session = self._touch_session(entry.session)
         if session is None:
             return
         session.settle(entry.settled_below)
@@ -124,7 +122,7 @@ class Bank(ModelState):
                 continue
             if TxId(entry.session, item.number) in self.held:
                 continue
-            verdict = self._run(item, changed)
+            verdict = self._execute(item, changed)
             if verdict is not None:
                 self._record_outcome(entry.session, session, item.number, verdict)
 
@@ -136,7 +134,7 @@ class Bank(ModelState):
         Skip those that are prepared or already have an outcome, and those whose payer is migrating or in
         another cluster.
         """
-        session = self._used(session_id)
+        session = self._touch_session(session_id)
         if session is None:
             return
         for i, number in enumerate(numbers):
@@ -154,12 +152,12 @@ class Bank(ModelState):
         self, session_id: SessionId, session: ModelSession, number: int, verdict: Verdict
     ) -> None:
         tx = TxId(session_id, number)
-        before = self.ended.setdefault(tx, verdict)
-        if before is not verdict:
-            raise ModelError(f"{tx} ended at slot {before.slot} and again at {verdict.slot}")
+        first = self.ended.setdefault(tx, verdict)
+        if first is not verdict:
+            raise ModelError(f"{tx} ended at slot {first.slot} and again at {verdict.slot}")
         session.verdicts[number] = verdict
 
-    def _run(self, item: Item, changed: set[AccountId]) -> Verdict | None:
+    def _execute(self, item: Item, changed: set[AccountId]) -> Verdict | None:
         legs = dict(zip(item.legs[::2], item.legs[1::2], strict=False))
         status = self._status(item, legs)
         if status is None:
@@ -221,7 +219,7 @@ class Bank(ModelState):
 
     def _apply_two_phase(self, entry: Entry, changed: set[AccountId]) -> None:
         if isinstance(entry, CrossPrepare):
-            session = self._used(entry.session)
+            session = self._touch_session(entry.session)
             if session is not None:
                 session.settle(entry.settled_below)
                 for item in entry.items:
@@ -254,31 +252,31 @@ class Bank(ModelState):
             return
         if tx in self.unfinished:
             return
-        own = _legs_in(item.legs, item.homes, self.own)
+        own_legs = _legs_in(item.legs, item.homes, self.own)
         status = Status.INVALID
         leg_states: tuple[int, ...] = ()
         if _is_well_formed(item) and len(item.homes) == len(item.legs) // 2:
-            missing = [account for account in own if account not in self.balances]
+            missing = [account for account in own_legs if account not in self.balances]
             moved_away = any(1 <= account <= self.accounts_total for account in missing)
-            if moved_away or any(account in self.migrating for account in own):
+            if moved_away or any(account in self.migrating for account in own_legs):
                 self.unfinished.add(tx)
                 return
             if missing:
                 status = Status.UNKNOWN_ACCOUNT
-            elif self.busy(own):
+            elif self.busy(own_legs):
                 return
             else:
-                status = self._check_funds_and_conditions(own, item.conditions)
+                status = self._check_funds_and_conditions(own_legs, item.conditions)
                 leg_states = self._in_leg_order(
-                    item.legs, item.homes, {self.own: self._versions_and_balances(own)}
+                    item.legs, item.homes, {self.own: self._versions_and_balances(own_legs)}
                 )
-        if status:
+        if status != Status.COMMITTED:
             self._record_outcome(tx.session, session, tx.number, Verdict(status, self.slot, leg_states))
-            self.whole.decided(self.own, tx, self.slot, False, {})
+            self.whole.decided(self.own, tx, self.slot, commit=False, legs={})
             self.unfinished.add(tx)
             return
-        self.held[tx] = Held(self.own, self.slot, _flat(own), item.legs, item.homes)
-        self.whole.prepared(self.own, tx, self._part(own))
+        self.held[tx] = Held(self.own, self.slot, _flat(own_legs), item.legs, item.homes)
+        self.whole.prepared(self.own, tx, self._prepared_part(own_legs))
 
     def _prepare_part(self, coordinator: ClusterId, row: PrepareRow) -> None:
         """Prepare this cluster's legs of a transaction as a participant."""
@@ -288,18 +286,17 @@ class Bank(ModelState):
             if held.coordinator == coordinator and held.legs == row.legs and row.attempt_slot > held.at:
                 self.held[tx] = held._replace(at=row.attempt_slot)
             return
-        if row.attempt_slot < self._below.get(coordinator, 0) or self._is_over(
-            tx, coordinator, row.attempt_slot
-        ):
+        finished_below = self._finished_below.get(coordinator, 0)
+        if row.attempt_slot < finished_below or self._is_over(tx, coordinator, row.attempt_slot):
             return
         legs = dict(zip(row.legs[::2], row.legs[1::2], strict=True))
         if any(account not in self.balances for account in legs) or self.busy(legs):
             return
         if self._check_funds_and_conditions(legs, row.conditions) == Status.COMMITTED:
             self.held[tx] = Held(coordinator, row.attempt_slot, row.legs)
-            self.whole.prepared(self.own, tx, self._part(legs))
+            self.whole.prepared(self.own, tx, self._prepared_part(legs))
 
-    def _part(self, legs: dict[AccountId, int]) -> Part:
+    def _prepared_part(self, legs: dict[AccountId, int]) -> Part:
         after: list[int] = []
         for account, delta in legs.items():
             after += (self.versions[account] + (delta != 0), self.balances[account] + delta)
@@ -309,25 +306,26 @@ class Bank(ModelState):
         """Apply a decision as the coordinator."""
         tx = TxId(row.session, row.number)
         held = self.held.get(tx)
-        if held is None or not held.homes:
+        if held is None or not held.homes:  # only the coordinator stores ``homes``
             return
         del self.held[tx]
         self.unfinished.add(tx)
-        legs = {home: _flat(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
-        if row.status == MOVED:
+        legs_by_cluster = {home: _flat(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
+        if row.status == MOVED:  # an account is migrating, so the attempt is cancelled without an outcome
             return
-        parts = self.whole.decided(self.own, tx, held.at, not row.status, legs)
+        parts = self.whole.decided(self.own, tx, held.at, row.status == Status.COMMITTED, legs_by_cluster)
         if row.status == Status.COMMITTED:
-            after = self._in_leg_order(
-                held.all_legs, held.homes, {c: part.after for c, part in parts.items()}
+            expected_states = self._in_leg_order(
+                held.all_legs, held.homes, {cluster: part.after for cluster, part in parts.items()}
             )
-            if row.legs != after:
-                raise ModelError(f"{tx} reports {row.legs}, not {after}")
+            if row.legs != expected_states:
+                raise ModelError(f"{tx} reports {row.legs}, not {expected_states}")
             self._commit(held.legs, changed)
         else:
-            own = _legs_in(held.all_legs, held.homes, self.own)
-            pairs = zip(held.homes, _pairs(row.legs), strict=True)
-            if [pair for home, pair in pairs if home == self.own] != _pairs(self._versions_and_balances(own)):
+            own_legs = _legs_in(held.all_legs, held.homes, self.own)
+            reported_states = zip(held.homes, _pairs(row.legs), strict=True)
+            own_reported = [state for home, state in reported_states if home == self.own]
+            if own_reported != _pairs(self._versions_and_balances(own_legs)):
                 raise ModelError(f"{tx} aborts and reports {row.legs}")
         session = self.sessions.get(row.session)
         if session is not None and session.in_window(row.number):
@@ -349,38 +347,45 @@ class Bank(ModelState):
             self.whole.settled(self.own, tx, (coordinator, at), commit)
             if commit:
                 self._commit(held.legs, changed)
-        if not self._is_over(tx, coordinator, at) and at >= self._below.get(coordinator, 0):
-            self._finished[tx] = (coordinator, at, commit)
+        if not self._is_over(tx, coordinator, at) and at >= self._finished_below.get(coordinator, 0):
+            self._decided_attempts[tx] = (coordinator, at, commit)
 
     def _is_over(self, tx: TxId, coordinator: ClusterId, at: Slot) -> bool:
         """Whether this participant has committed ``tx``, or has finished attempt ``at`` or a later one."""
-        finished = self._finished.get(tx)
-        return finished is not None and (finished[2] or (finished[0] == coordinator and finished[1] >= at))
+        last_attempt = self._decided_attempts.get(tx)
+        if last_attempt is None:
+            return False
+        last_coordinator, last_at, committed = last_attempt
+        return committed or (last_coordinator == coordinator and last_at >= at)
 
     def _advance_finished_below(self, coordinator: ClusterId, at: Slot) -> None:
         """Record that the coordinator has finished all attempts before slot ``at``, and forget them."""
-        if at > self._below.get(coordinator, 0):
-            self._below[coordinator] = at
-            gone = [tx for tx, (c, number, _) in self._finished.items() if c == coordinator and number < at]
-            for tx in gone:
-                del self._finished[tx]
+        if at > self._finished_below.get(coordinator, 0):
+            self._finished_below[coordinator] = at
+            finished = [
+                tx
+                for tx, (its_coordinator, attempt_slot, _) in self._decided_attempts.items()
+                if its_coordinator == coordinator and attempt_slot < at
+            ]
+            for tx in finished:
+                del self._decided_attempts[tx]
 
     def _in_leg_order(
         self, legs: tuple[int, ...], homes: tuple[ClusterId, ...], values_of: dict[ClusterId, tuple[int, ...]]
     ) -> tuple[int, ...]:
         """(version, balance) of each leg, in leg order; (-1, -1) if the leg's cluster reported nothing."""
-        rest = {cluster: list(values) for cluster, values in values_of.items()}
+        remaining = {cluster: list(values) for cluster, values in values_of.items()}
         flat: list[int] = []
         for home in homes:
-            values = rest.get(home)
+            values = remaining.get(home)
             flat += (values.pop(0), values.pop(0)) if values else (-1, -1)
         return tuple(flat)
 
 
 def _legs_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> dict[AccountId, int]:
     """The legs in ``cluster``."""
-    pairs = zip(legs[::2], legs[1::2], homes, strict=False)
-    return {account: delta for account, delta, home in pairs if home == cluster}
+    triples = zip(legs[::2], legs[1::2], homes, strict=False)
+    return {account: delta for account, delta, home in triples if home == cluster}
 
 
 def _flat(legs: dict[AccountId, int]) -> tuple[int, ...]:
@@ -407,7 +412,7 @@ def _is_well_formed(item: Item | CrossItem) -> bool:
         return False
     if any(abs(delta) > AMOUNT_MAX for delta in deltas):
         return False
-    if len(item.conditions) % 3 or len(item.conditions) > 48:
+    if len(item.conditions) % 3 or len(item.conditions) // 3 > 16:  # three numbers per condition
         return False
     kinds = (Condition.BALANCE_AT_LEAST, Condition.VERSION_EQUALS)
     return all(account in accounts and kind in kinds for account, kind, _ in _triples(item.conditions))

@@ -30,6 +30,9 @@ MoveEntry = (
     MovePrepare | MoveReserve | MoveInstall | MoveFlip | MoveActivate | MoveRollback | MoveDrop | MoveFinish
 )
 BatchId = tuple[ClusterId, int]
+"""(source cluster, batch number)."""
+NOWHERE = -1
+"""Placeholder balance for a version that was created in another cluster."""
 
 
 class Out(NamedTuple):
@@ -46,12 +49,14 @@ class ModelMigration:
     def __init__(self, bank: ModelState) -> None:
         self._bank = bank
         self.epochs: dict[AccountId, int] = {}
+        """For each account that has migrated here, how many times it has moved."""
         self.out: dict[int, Out] = {}
-        self.coming: dict[BatchId, str] = {}
+        self.incoming_stages: dict[BatchId, str] = {}
         """The stage of each incoming batch: "reserved", "installed", "active" or "dropped"."""
         self._installed: dict[BatchId, list[MovedAccount]] = {}
-        self._parts: set[tuple[bytes, int]] = set()
-        self._below: dict[ClusterId, int] = {}
+        self._prepared_parts: set[tuple[bytes, int]] = set()
+        """(plan, part) of each MovePrepare so far. Each new one gets the next batch number."""
+        self._finished_below: dict[ClusterId, int] = {}
         """For each source cluster, a batch number: all of its batches with lower numbers are finished."""
 
     def apply(self, entry: MoveEntry, changed: set[AccountId]) -> None:
@@ -67,24 +72,24 @@ class ModelMigration:
                 if number in self.out and self.out[number].end:
                     del self.out[number]
         else:
-            self._arrive(entry, changed)
+            self._apply_incoming(entry, changed)
 
     # --- source ------------------------------------------------------------------------
 
     def _prepare(self, entry: MovePrepare) -> None:
-        if (entry.plan, entry.part) in self._parts:
+        if (entry.plan, entry.part) in self._prepared_parts:
             return
-        self._parts.add((entry.plan, entry.part))
-        number = len(self._parts)
+        self._prepared_parts.add((entry.plan, entry.part))
+        number = len(self._prepared_parts)
         bank = self._bank
-        free = [
+        movable = [
             account
             for account in sorted(set(entry.accounts))
             if account in bank.balances and not bank.busy({account: 0})
         ]
-        if free and entry.destination != bank.own:
-            self.out[number] = Out(entry.destination, tuple(free), "")
-            self._bank.migrating.update(dict.fromkeys(free, number))
+        if movable and entry.destination != bank.own:
+            self.out[number] = Out(entry.destination, tuple(movable), "")
+            self._bank.migrating.update(dict.fromkeys(movable, number))
 
     def _end_outgoing(self, number: int, end: str) -> Out | None:
         batch = self.out.get(number)
@@ -112,36 +117,39 @@ class ModelMigration:
 
     # --- destination ---------------------------------------------------------------------
 
-    def _arrive(
+    def _apply_incoming(
         self, entry: MoveReserve | MoveInstall | MoveActivate | MoveDrop, changed: set[AccountId]
     ) -> None:
         batch = (entry.source, entry.number)
         if not isinstance(entry, MoveInstall):
             self._advance_finished_below(entry.source, entry.below)
-        step = self.coming.get(batch, "")
+        stage = self.incoming_stages.get(batch, "")
         if isinstance(entry, MoveReserve):
-            if not step and not self._is_finished(batch):
-                self.coming[batch] = "reserved"
+            if not stage and not self._is_finished(batch):
+                self.incoming_stages[batch] = "reserved"
         elif isinstance(entry, MoveInstall):
-            if step == "reserved":
+            if stage == "reserved":
                 self._install(batch, entry)
         elif isinstance(entry, MoveActivate):
-            if step == "installed":
-                self.coming[batch] = "active"
+            if stage == "installed":
+                self.incoming_stages[batch] = "active"
                 self._activate(batch, changed)
-        elif step != "active" and not self._is_finished(batch):
-            self.coming[batch] = "dropped"
+        elif stage != "active" and not self._is_finished(batch):  # a MoveDrop
+            self.incoming_stages[batch] = "dropped"
 
     def _is_finished(self, batch: BatchId) -> bool:
-        return batch[1] < self._below.get(batch[0], 0)
+        source, number = batch
+        return number < self._finished_below.get(source, 0)
 
     def _advance_finished_below(self, source: ClusterId, below: int) -> None:
-        self._below[source] = max(below, self._below.get(source, 0))
-        self.coming = {batch: step for batch, step in self.coming.items() if not self._is_finished(batch)}
+        self._finished_below[source] = max(below, self._finished_below.get(source, 0))
+        self.incoming_stages = {
+            batch: stage for batch, stage in self.incoming_stages.items() if not self._is_finished(batch)
+        }
 
     def _install(self, batch: BatchId, entry: MoveInstall) -> None:
         if entry.accounts:
-            self.coming[batch] = "installed"
+            self.incoming_stages[batch] = "installed"
             self._installed[batch] = entry.accounts
         bank = self._bank
         for moved in entry.sessions:
@@ -164,23 +172,24 @@ class ModelMigration:
         bank = self._bank
         accounts = self._installed.pop(batch)
         bank.whole.arrived(
-            batch, bank.own, {a.id: Carried(a.balance, a.version, a.epoch + 1) for a in accounts}
+            batch,
+            bank.own,
+            {
+                account.id: Carried(account.balance, account.version, account.epoch + 1)
+                for account in accounts
+            },
         )
-        for a in accounts:
-            bank.balances[a.id] = a.balance
-            bank.versions[a.id] = a.version
-            bank.total += a.balance
-            self.epochs[a.id] = a.epoch + 1
-            changed.add(a.id)
-            bank.owned.setdefault(a.id, [(0, False)]).append((bank.slot, True))
+        for account in accounts:
+            bank.balances[account.id] = account.balance
+            bank.versions[account.id] = account.version
+            bank.total += account.balance
+            self.epochs[account.id] = account.epoch + 1
+            changed.add(account.id)
+            bank.owned.setdefault(account.id, [(0, False)]).append((bank.slot, True))
             # The history is indexed by version, so pad it for the versions that were created in other
             # clusters.
-            history = bank.history.setdefault(a.id, [])
-            while len(history) < a.version:
+            history = bank.history.setdefault(account.id, [])
+            while len(history) < account.version:
                 history.append((bank.slot, NOWHERE))
-            if len(history) == a.version:
-                history.append((bank.slot, a.balance))
-
-
-NOWHERE = -1
-"""Placeholder balance for a version that was created in another cluster."""
+            if len(history) == account.version:
+                history.append((bank.slot, account.balance))

@@ -61,11 +61,11 @@ class Snapshot(NamedTuple):
         """Derive locks and undo records from the prepared legs."""
         legs = [
             (account, tx, delta)
-            for tx, h in held.items()
-            for account, delta in zip(h.legs[::2], h.legs[1::2], strict=True)
+            for tx, prepared in held.items()
+            for account, delta in zip(prepared.legs[::2], prepared.legs[1::2], strict=True)
         ]
         return cls(
-            {tx: (h.coordinator, h.at, h.legs) for tx, h in held.items()},
+            {tx: (prepared.coordinator, prepared.at, prepared.legs) for tx, prepared in held.items()},
             {account: tx for account, tx, _ in legs},
             {account: delta for account, _, delta in legs},
         )
@@ -120,6 +120,7 @@ class ModelState:
     ) -> None:
         self.sessions_max = sessions_max
         self.own = own
+        """The id of this cluster."""
         self.whole = whole
         self.slot: Slot = 0
         self.accounts_total = accounts_total
@@ -134,6 +135,7 @@ class ModelState:
         """The outcome of every transaction so far; nothing is ever removed."""
         whole.ended[own] = self.ended
         self.views = 0
+        """Number of NewView entries applied."""
         self.history: dict[AccountId, list[tuple[Slot, int]]] = {
             account: [(0, balance)] for account in self.balances
         }
@@ -149,10 +151,11 @@ class ModelState:
         self.unfinished: set[TxId] = set()
         """Transactions that this coordinator has ended, but whose Finish entry is not applied yet."""
         self.audit = 0
-        self._finished: dict[TxId, tuple[ClusterId, Slot, bool]] = {}
+        """The highest audit number in the log so far."""
+        self._decided_attempts: dict[TxId, tuple[ClusterId, Slot, bool]] = {}
         """Each transaction's last decided attempt as a participant: (coordinator, attempt slot, committed).
         """
-        self._below: dict[ClusterId, Slot] = {}
+        self._finished_below: dict[ClusterId, Slot] = {}
         """For each coordinator, the slot below which all its attempts are finished."""
         self._snapshots: list[Snapshot] = [Snapshot.of({})]
         self._snapshot_slots: list[Slot] = [0]
@@ -164,9 +167,12 @@ class ModelState:
 
     def owned_at(self, account: AccountId, slot: Slot) -> bool:
         """Whether the account was owned here after ``slot``."""
-        owned = self.owned.get(account, [])
-        index = bisect_right(owned, (slot, True))
-        return bool(index) and owned[index - 1][1]
+        changes = self.owned.get(account, [])
+        index = bisect_right(changes, (slot, True))
+        if not index:
+            return False
+        _, is_owned = changes[index - 1]
+        return is_owned
 
     def is_news(self, session: SessionId, settled_below: int) -> bool:
         """Whether a migrated session that has no outcomes must be stored.
@@ -182,8 +188,8 @@ class ModelState:
     def moved_in(self, session: SessionId, opened: bool) -> ModelSession:
         """Get or create a migrated session; if the table is full, evict the least recently used session."""
         if session not in self.sessions and len(self.sessions) >= self.sessions_max:
-            idle = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
-            self._evict(idle)
+            least_recent = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
+            self._evict(least_recent)
             self.displaced += 1
         stored = self.sessions.setdefault(session, ModelSession(self.slot, opened))
         stored.used = self.slot
@@ -195,7 +201,7 @@ class ModelState:
             self.evicted.add(session)
             self.whole.forget(self.own, session, gone.verdicts)
 
-    def _used(self, session: SessionId) -> ModelSession | None:
+    def _touch_session(self, session: SessionId) -> ModelSession | None:
         """The session of an entry, marked as used; None if it does not exist."""
         stored = self.sessions.get(session)
         if stored is not None:

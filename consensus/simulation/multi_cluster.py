@@ -43,15 +43,18 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     nodes = rng.pick((1, 3, 3, 3))
     if nodes == 3 and SeededRandom(seed, "five").chance(0.15):
         nodes = 5
-    topology = topology_of(nodes, 12, rng.pick((20, 60, 1_000)), limits, rng.pick((2, 3)))
+    topology = topology_of(
+        nodes, accounts=12, balance=rng.pick((20, 60, 1_000)), limits=limits, clusters=rng.pick((2, 3))
+    )
     kinds = tuple(rng.subset(KINDS, rng.pick((0.1, 0.3, 0.7))))
     if not CRASHES.intersection(kinds) and SeededRandom(seed, "crash").chance(0.6):
         kinds = (*kinds, SeededRandom(seed, "crash", 1).pick(sorted(CRASHES)))
     members = topology.clusters[0].members
-    if len(members) == 1:
+    if len(members) == 1:  # a lone node has no peers to be cut off from, or to be rebuilt by
         kinds = tuple(kind for kind in kinds if kind in ("crash", "pause", "slow_disk", "reset_connections"))
     gap_us = rng.pick((100_000, 400_000))
     if schedule is None:
+        # Each cluster draws its faults from a separate seed, which combines the run's seed and its id.
         faults = [
             fault
             for cluster in topology.clusters

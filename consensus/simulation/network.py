@@ -80,11 +80,13 @@ class Network:
         if link.cut or loss_roll < profile.loss + link.loss:
             self.lost += 1
             return ()
-        first = link.delay_us + self._delay(delay_roll)
+        delay_us = link.delay_us + self._delay(delay_roll)
+        # The lowest values of ``loss_roll`` lose the message, and the highest duplicate it. Rescaled, the
+        # roll also gives the duplicate's delay, so that no third random number is needed.
         if 1 - loss_roll <= profile.duplicate:
             self.doubled += 1
-            return (first, link.delay_us + self._delay((1 - loss_roll) / profile.duplicate))
-        return (first,)
+            return (delay_us, link.delay_us + self._delay((1 - loss_roll) / profile.duplicate))
+        return (delay_us,)
 
     def _delay(self, roll: float) -> int:
         """Map ``roll``, a uniform random number in [0, 1), to a delay.

@@ -92,9 +92,9 @@ class SimNode:
 
     def format(self) -> None:
         """Create the data folder of a new bank, with a promise to the cluster's first leader."""
-        first = Ballot(1, self._topology.cluster_by_node[self.id].first_leader)
-        self.disk.format(first)
-        self.checker.formatted(self.id, first)
+        first_ballot = Ballot(1, self._topology.cluster_by_node[self.id].first_leader)
+        self.disk.format(first_ballot)
+        self.checker.formatted(self.id, first_ballot)
 
     def boot(self, bootstrap: bool = False) -> None:
         """Start a process from what is on the disk."""
@@ -140,7 +140,8 @@ class SimNode:
             self.disk.begin_checkpoint()
         if out.truncate_to:
             self.disk.drop_below(out.truncate_to)
-        return out, self._release_sends(out.sends) if out.sends or self._waiting_sends else []
+        sends = self._release_sends(out.sends) if out.sends or self._waiting_sends else []
+        return out, sends
 
     def _release_sends(self, sends: list[Send]) -> list[Send]:
         """Return the messages whose records are synced, and keep the rest. A frozen node sends nothing."""
@@ -152,7 +153,7 @@ class SimNode:
             self._waiting_sends = []
         leaving: list[Send] = []
         for send in sends:
-            if send.after > synced:
+            if send.after > synced:  # both are journal positions
                 self._waiting_sends.append(send)
             elif not replica.frozen:
                 self.checker.leaving(self.id, replica, send.message)

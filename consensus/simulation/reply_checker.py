@@ -55,10 +55,11 @@ class ReplyChecker:
 
         ``values`` is a flat tuple of (version, balance) pairs.
         """
-        known = self.whole.seen_versions
+        seen_by_account = self.whole.seen_versions
         for account, version in zip(accounts, values[::2], strict=False):
-            seen = known.setdefault(account, [(0, 0)])
-            if version > seen[-1][1]:
+            seen = seen_by_account.setdefault(account, [(0, 0)])  # (time, version) pairs
+            _, newest_version = seen[-1]
+            if version > newest_version:
                 seen.append((now_us, version))
 
     def least_versions(
@@ -73,7 +74,7 @@ class ReplyChecker:
     def _known_at(self, account: AccountId, at_us: int) -> int:
         """The newest version that any client had received by simulated time ``at_us``."""
         seen = self.whole.seen_versions.get(account, [])
-        index = bisect_right(seen, at_us, key=lambda known: known[0])
+        index = bisect_right(seen, at_us, key=lambda time_and_version: time_and_version[0])
         return seen[index - 1][1] if index else 0
 
     def read(self, item: ReadItem, result: ReadResult, least: tuple[int, ...]) -> None:
@@ -91,7 +92,16 @@ class ReplyChecker:
 
 
 def shown_at(history: list[tuple[Slot, int]], version: int, balance: int, slot: Slot) -> bool:
-    """Whether an account with this history had this version and balance at ``slot``."""
-    if version >= len(history) or history[version][1] != balance or history[version][0] > slot:
+    """Whether an account with this history had this version and balance at ``slot``.
+
+    ``history`` is indexed by version.
+    """
+    if version >= len(history):
         return False
-    return version + 1 == len(history) or history[version + 1][0] > slot
+    created_in_slot, expected_balance = history[version]
+    if expected_balance != balance or created_in_slot > slot:
+        return False
+    if version + 1 == len(history):
+        return True
+    replaced_in_slot, _ = history[version + 1]
+    return replaced_in_slot > slot

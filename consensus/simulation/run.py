@@ -38,7 +38,7 @@ COMMITS: Final = 100
 """Minimum number of commits per run. If necessary, the run continues without faults until it is reached."""
 LATER_US: Final = 500_000
 """A shrunk schedule may fail at most this much later than the full schedule."""
-_COLLECT_EVERY: Final = 50_000
+_GC_THRESHOLD: Final = 50_000
 """The garbage collector's threshold. It can be high, because a run creates few reference cycles."""
 
 
@@ -131,8 +131,8 @@ def run_seed(
         faults = [fault for fault in config.schedule if fault.at_us <= world.now_us]
         failed_world = world
         if small:
-            # A smaller schedule must fail no later than about the same time; otherwise it found another
-            # failure.
+            # A smaller schedule that fails much later has found a different failure. There is no deadline
+            # (0) if the run failed after the faults had ended.
             until_us = 0 if world.injector.ended else world.now_us + LATER_US
             faults, failed_world, violation = _shrunk(
                 faults, world, violation, seed, steps, scenario, until_us
@@ -157,7 +157,7 @@ def _freeze_gc() -> None:
     """Exempt existing objects, mostly modules, from garbage collection, and raise its threshold."""
     gc.collect()
     gc.freeze()
-    gc.set_threshold(_COLLECT_EVERY)
+    gc.set_threshold(_GC_THRESHOLD)
 
 
 @contextmanager
@@ -165,7 +165,7 @@ def _infrequent_gc() -> Iterator[None]:
     """Collect the objects of earlier runs, then raise the collector's threshold."""
     gc.collect()
     old_threshold = gc.get_threshold()
-    gc.set_threshold(_COLLECT_EVERY)
+    gc.set_threshold(_GC_THRESHOLD)
     try:
         yield
     finally:
@@ -202,13 +202,14 @@ def _shrunk(
     Returns that schedule, and the world and violation of its run.
     """
 
-    def fails(tried: list[Fault]) -> bool:
+    def fails(candidate: list[Fault]) -> bool:
         nonlocal world, violation
-        config = config_of(seed, tried, scenario)
-        ended, other = play(config, steps, commits=COMMITS, until_us=until_us)
-        if other is None or other.invariant != violation.invariant:
+        config = config_of(seed, candidate, scenario)
+        candidate_world, candidate_violation = play(config, steps, commits=COMMITS, until_us=until_us)
+        if candidate_violation is None or candidate_violation.invariant != violation.invariant:
             return False
-        world, violation = ended, other  # the last schedule that fails is the one that is returned
+        # The last schedule that fails is the one that is returned.
+        world, violation = candidate_world, candidate_violation
         return True
 
     return shrink(faults, fails), world, violation
@@ -233,8 +234,8 @@ def run_seeds(
             gc.set_threshold(*old_threshold)
             gc.unfreeze()
         return
-    context = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(min(jobs, len(seeds)), context, _freeze_gc) as pool:
+    spawn_context = multiprocessing.get_context("spawn")
+    with ProcessPoolExecutor(min(jobs, len(seeds)), spawn_context, initializer=_freeze_gc) as pool:
         yield from pool.map(
             _run_within, repeat(around), seeds, repeat(steps), repeat(schedule), repeat(scenario)
         )
@@ -318,9 +319,9 @@ def _steps_per_second(runs: list[Run]) -> int:
 
 def _assertion_location(error: AssertionError) -> str:
     """Name the function and module in which an assertion failed. Used when it has no message."""
-    frame = error.__traceback__
-    while frame is not None and frame.tb_next is not None:
-        frame = frame.tb_next
-    if frame is None:
+    traceback = error.__traceback__
+    while traceback is not None and traceback.tb_next is not None:
+        traceback = traceback.tb_next
+    if traceback is None:
         return "somewhere"
-    return f"{frame.tb_frame.f_code.co_qualname} in {frame.tb_frame.f_globals.get('__name__', '?')}"
+    return f"{traceback.tb_frame.f_code.co_qualname} in {traceback.tb_frame.f_globals.get('__name__', '?')}"

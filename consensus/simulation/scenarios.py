@@ -86,8 +86,10 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
     """
     scenario = SCENARIOS[name]
     base = cross_config(seed, schedule=[])
-    topology = topology_of(scenario.nodes, 12, 1_000, Limits(checkpoint_slots=60, retain_slots=30), 3)
+    limits = Limits(checkpoint_slots=60, retain_slots=30)
+    topology = topology_of(scenario.nodes, accounts=12, balance=1_000, limits=limits, clusters=3)
     if schedule is None:
+        # Each cluster draws its faults from a separate seed, which combines the run's seed and its id.
         faults = [
             fault
             for cluster in topology.clusters

@@ -51,24 +51,24 @@ def draw(
     """Generate random faults of these kinds up to ``until_us``, in bursts ``gap_us`` apart on average."""
     rng = SeededRandom(seed, "schedule")
     faults: list[Fault] = []
-    at = rng.below(2 * gap_us)
-    while at < until_us and kinds:
-        start = at
+    burst_at_us = rng.below(2 * gap_us)
+    while burst_at_us < until_us and kinds:
+        fault_at_us = burst_at_us
         while True:
-            fault = _draw_one(rng, members, kinds, start)
+            fault = _draw_one(rng, members, kinds, fault_at_us)
             faults.append(fault)
             if not rng.chance(BURST):
                 break
-            around = rng.pick((fault.at_us, fault.at_us + fault.for_us))
-            start = max(0, around + rng.between(-3_000, 30_000))
-        at += 1 + rng.below(2 * gap_us)
+            anchor_us = rng.pick((fault.at_us, fault.at_us + fault.for_us))
+            fault_at_us = max(0, anchor_us + rng.between(-3_000, 30_000))
+        burst_at_us += 1 + rng.below(2 * gap_us)
     return sorted(faults, key=lambda fault: fault.at_us)
 
 
-def _draw_one(rng: SeededRandom, members: tuple[NodeId, ...], kinds: tuple[str, ...], at: int) -> Fault:
+def _draw_one(rng: SeededRandom, members: tuple[NodeId, ...], kinds: tuple[str, ...], at_us: int) -> Fault:
     node, other = rng.pick(members), rng.pick(members)
     for_us = rng.between(5_000, 80_000) if rng.chance(0.4) else rng.between(80_000, 900_000)
-    return Fault(at, rng.pick(kinds), node, other, for_us, rng.between(1, 60) / 100)
+    return Fault(at_us, rng.pick(kinds), node, other, for_us, strength=rng.between(1, 60) / 100)
 
 
 def to_plain(faults: list[Fault]) -> list[dict[str, Any]]:
@@ -102,9 +102,9 @@ def load(path: Path) -> Replay:
         if isinstance(data, list):
             data = {"schedule": data}
         elif "failures" in data:
-            first = data["failures"][0]
-            names = ("schedule", "seed", "steps", "scenario")
-            data = {name: first[name] for name in names if name in first}
+            first_failure = data["failures"][0]
+            replay_fields = ("schedule", "seed", "steps", "scenario")
+            data = {name: first_failure[name] for name in replay_fields if name in first_failure}
         replay = msgspec.convert(data, Replay)
     except OSError as error:
         raise ScheduleError(f"{path} cannot be read: {error.strerror}") from error

@@ -59,6 +59,7 @@ class SeededRandom:
 
     def raw(self, size: int) -> bytes:
         """Return ``size`` random bytes."""
-        words = -(-size // _WORD_BYTES)
-        drawn = [self.below(1 << 8 * _WORD_BYTES).to_bytes(_WORD_BYTES, "little") for _ in range(words)]
-        return b"".join(drawn)[:size]
+        word_count = (size + _WORD_BYTES - 1) // _WORD_BYTES
+        word_bound = 1 << (8 * _WORD_BYTES)
+        words = [self.below(word_bound).to_bytes(_WORD_BYTES, "little") for _ in range(word_count)]
+        return b"".join(words)[:size]

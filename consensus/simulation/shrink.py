@@ -18,17 +18,17 @@ def shrink(
 ) -> list[Fault]:
     """The smallest failing schedule found within ``tries_max`` runs. ``faults`` itself must fail."""
     tries = 0
-    size = max(1, len(faults) // 2)
+    chunk_size = max(1, len(faults) // 2)
     while faults and tries < tries_max:
-        start, before = 0, len(faults)
+        start, count_before = 0, len(faults)
         while start < len(faults) and tries < tries_max:
-            rest = faults[:start] + faults[start + size :]
+            without_chunk = faults[:start] + faults[start + chunk_size :]
             tries += 1
-            if fails(rest):
-                faults = rest
+            if fails(without_chunk):
+                faults = without_chunk
             else:
-                start += size
-        if size == 1 and len(faults) == before:
+                start += chunk_size
+        if chunk_size == 1 and len(faults) == count_before:
             break
-        size = max(1, size // 2)
+        chunk_size = max(1, chunk_size // 2)
     return faults

@@ -58,8 +58,8 @@ def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
     """
     for slot, value in local.chosen.items():
         if decided.get(slot) != value:
-            what = describe(value)
-            raise ViolationError(f"node {local.node} wrongly considers {what} chosen in slot {slot}")
+            description = describe(value)
+            raise ViolationError(f"node {local.node} wrongly considers {description} chosen in slot {slot}")
 
 
 def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], bool]:
@@ -72,18 +72,18 @@ def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], boo
     for vote in votes:
         voters.setdefault((vote.slot, vote.ballot), {}).setdefault(vote.value, set()).add(vote.node)
     chosen: dict[Slot, bytes] = {}
-    twice = False
-    for (slot, ballot), values in sorted(voters.items()):
-        if len(values) > 1:
+    chosen_in_two_ballots = False
+    for (slot, ballot), voters_by_value in sorted(voters.items()):
+        if len(voters_by_value) > 1:
             raise ViolationError(f"two values for slot {slot} in ballot {ballot}")
-        ((value, nodes),) = values.items()
+        ((value, nodes),) = voters_by_value.items()
         if len(nodes) < majority:
             continue
-        twice = twice or slot in chosen
+        chosen_in_two_ballots = chosen_in_two_ballots or slot in chosen
         if chosen.setdefault(slot, value) != value:
             both = f"{describe(chosen[slot])} and {describe(value)}"
             raise ViolationError(f"{both} are both chosen in slot {slot}")
-    return chosen, twice
+    return chosen, chosen_in_two_ballots
 
 
 def describe(value: bytes) -> str:

@@ -32,11 +32,13 @@ SESSION_NAMES: Final = (
     "consensus.core.bank.migration_rules:SESSIONS_MAX",
     "consensus.core.replica.admission:SESSIONS_MAX",
 )
+"""The copies of the limit on sessions, which must all get the same value."""
 
 
 def draw_tight(draws: SeededRandom) -> dict[str, int]:
     """Pick smaller limits for one run. Half of the runs leave most limits at their real values."""
     probability = draws.pick((0.1, 0.6))
+    # ``choices[:-1]`` leaves out the production value.
     values = {
         name: draws.pick(choices[:-1]) for name, choices in CHOICES.items() if draws.chance(probability)
     }
@@ -49,14 +51,14 @@ def draw_tight(draws: SeededRandom) -> dict[str, int]:
 @contextmanager
 def tightened(values: dict[str, int]) -> Iterator[None]:
     """Set the constants to these values inside the block."""
-    before: list[tuple[ModuleType, str, int]] = []
+    originals: list[tuple[ModuleType, str, int]] = []
     try:
         for name, value in values.items():
             module_name, attribute = name.split(":")
             module = importlib.import_module(module_name)
-            before.append((module, attribute, getattr(module, attribute)))
+            originals.append((module, attribute, getattr(module, attribute)))
             setattr(module, attribute, value)
         yield
     finally:
-        for changed, attribute, value in before:
-            setattr(changed, attribute, value)
+        for patched_module, attribute, value in originals:
+            setattr(patched_module, attribute, value)

@@ -74,7 +74,7 @@ class Local:
         replica = run.replica
         self.node = run.node
         self.inputs = tuple(run.inputs)
-        self.records = run.found
+        self.records = run.records_at_start
         self.fresh = run.fresh
         self.budget = budget
         self.promised = replica.acceptor.promised
@@ -82,18 +82,23 @@ class Local:
         self.watermark = replica.acceptor.log.watermark
         self.accepted = {slot: entry.ballot for slot, entry in _entries(replica).items()}
         self.preparing = replica.election._ballot if replica.election.phase is Phase.PREPARE else None
+        """The ballot for which this node is collecting promises, if any."""
         self.promises = frozenset(replica.election._promises) if self.preparing else frozenset()
+        """The nodes whose promises for that ballot have arrived."""
         leader = replica.leader
         self.ballot = leader.ballot if leader is not None else None
-        self.counting: dict[Slot, frozenset[NodeId]] = {}
+        self.pending_acceptors: dict[Slot, frozenset[NodeId]] = {}
         """Slots in flight that are not chosen yet, with the nodes that have accepted them."""
         if leader is not None:
-            self.counting = {s: frozenset(p.accepted_by) for s, p in leader.in_flight.items()}
+            self.pending_acceptors = {
+                slot: frozenset(proposal.accepted_by) for slot, proposal in leader.in_flight.items()
+            }
         self.may_commit = replica.leader is not None and replica.leader.commit_us > 0
+        """Whether this node leads, and has chosen slots that it has not announced yet."""
         self.may_campaign = replica.leader is None
         self.chosen = {slot: entry.value for slot, entry in _entries(replica).items() if entry.chosen}
         for slot in self.chosen:
-            self.counting.pop(slot, None)
+            self.pending_acceptors.pop(slot, None)
         on_disk = _disk_key(run.records, replica.topology, run.node) if disk else None
         self.key = (run.node, budget, _key(replica), on_disk)
 
@@ -108,8 +113,8 @@ class Local:
 class Run:
     """Steps one replica and collects its messages and votes.
 
-    Records are synced immediately. ``found`` holds the journal records at the start of the process, and
-    ``records`` the current ones. ``fresh`` is whether this is the node's first start.
+    Records are synced immediately. ``records_at_start`` is the journal when the process started, and
+    ``records`` is the current journal. ``fresh`` is whether this is the node's first start.
     """
 
     def __init__(self, node: NodeId, topology: Topology, records: tuple[Record, ...], fresh: bool) -> None:
@@ -118,7 +123,7 @@ class Run:
         self.node = node
         self.fresh = fresh
         self.now_us = START_US
-        self.found = records
+        self.records_at_start = records
         self.records = records
         self.inputs: list[tuple[int, Input]] = []
         self.sends: list[Send] = []
@@ -162,7 +167,8 @@ class Run:
 
 def begin(node: NodeId, topology: Topology, asks: int, disk: bool) -> Done:
     """Start a node of a new bank. If it is the first leader, it proposes ``asks`` slots."""
-    head = SegmentHead(1, Ballot(1, topology.cluster_by_node[node].first_leader), 0, False)
+    first_ballot = Ballot(1, topology.cluster_by_node[node].first_leader)
+    head = SegmentHead(incarnation=1, promised=first_ballot, watermark=0, learner=False)
     run = Run(node, topology, (head,), fresh=True)
     run.feed(START_US, Wake())
     if run.replica.leads:
@@ -213,7 +219,8 @@ def _propose_slot(run: Run, number: int) -> None:
     leader = run.replica.leader
     assert leader is not None
     slot = leader.next_slot
-    run.feed(run.now_us, Requests(number, [Open(bytes([number]) * 16)]))
+    session_id = bytes([number]) * 16
+    run.feed(run.now_us, Requests(number, [Open(session_id)]))
     run.wake_until(lambda: leader.next_slot > slot)
 
 
@@ -241,37 +248,31 @@ def _entries(replica: Replica) -> dict[Slot, Any]:
 
 def _key(replica: Replica) -> tuple[Any, ...]:
     acceptor, election, leader, catchup = replica.acceptor, replica.election, replica.leader, replica.catchup
-    idle = election.phase is Phase.IDLE
-    chosen = {slot for slot, entry in _entries(replica).items() if entry.chosen}
+    entries = _entries(replica)
+    chosen = {slot for slot, entry in entries.items() if entry.chosen}
+    log_key = tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries.items())
+    election_key = None
+    if election.phase is not Phase.IDLE:
+        promises = tuple(
+            (sender, tuple(encode(part) for part in parts))
+            for sender, parts in sorted(election._promises.items())
+        )
+        election_key = (election.phase, election._ballot, election.target, election.source, promises)
+    leader_key = None
+    if leader is not None:
+        proposals = tuple(
+            (slot, proposal.value, () if slot in chosen else tuple(sorted(proposal.accepted_by)))
+            for slot, proposal in leader.in_flight.items()
+        )
+        leader_key = (leader.ballot, leader.next_slot, leader.view_slot, leader.commit_us > 0, proposals)
+    catchup_key = (catchup.target, catchup.source, catchup.too_old) if catchup.retry_us else None
     return (
         acceptor.promised,
         acceptor.log.watermark,
-        tuple((s, e.ballot, e.chosen, e.value) for s, e in _entries(replica).items()),
-        None
-        if idle
-        else (
-            election.phase,
-            election._ballot,
-            election.target,
-            election.source,
-            tuple(
-                (sender, tuple(encode(part) for part in parts))
-                for sender, parts in sorted(election._promises.items())
-            ),
-        ),
-        None
-        if leader is None
-        else (
-            leader.ballot,
-            leader.next_slot,
-            leader.view_slot,
-            leader.commit_us > 0,
-            tuple(
-                (slot, proposal.value, () if slot in chosen else tuple(sorted(proposal.accepted_by)))
-                for slot, proposal in leader.in_flight.items()
-            ),
-        ),
-        (catchup.target, catchup.source, catchup.too_old) if catchup.retry_us else None,
+        log_key,
+        election_key,
+        leader_key,
+        catchup_key,
         replica.machine.state.slot,
     )
 
@@ -284,5 +285,8 @@ def _disk_key(records: tuple[Record, ...], topology: Topology, node: NodeId) -> 
         topology.cluster_by_node[node],
     )
     log = recovered.log
-    entries = [(s, e) for s in range(log.floor + 1, log.last + 1) if (e := log.get(s)) is not None]
-    return (recovered.promised, log.watermark, tuple((s, e.ballot, e.chosen, e.value) for s, e in entries))
+    entries = [
+        (slot, entry) for slot in range(log.floor + 1, log.last + 1) if (entry := log.get(slot)) is not None
+    ]
+    log_key = tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries)
+    return (recovered.promised, log.watermark, log_key)

@@ -33,23 +33,23 @@ def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
     """
     match message:
         case Accept():
-            accepted = target.promised == message.ballot == target.accepted.get(message.slot)
+            already_accepted = target.promised == message.ballot == target.accepted.get(message.slot)
             return message.ballot < target.promised or (
-                accepted and _is_known(message.watermark, target, again)
+                already_accepted and _is_known(message.watermark, target, again)
             )
         case Commit() | Heartbeat() | NewViewNotice():
-            adopted = message.ballot == target.promised and _is_known(message.watermark, target, again)
-            return message.ballot < target.promised or adopted
+            is_repeat = message.ballot == target.promised and _is_known(message.watermark, target, again)
+            return message.ballot < target.promised or is_repeat
         case Prepare():
             return message.ballot < target.promised
         case Promise():
             return message.ballot != target.preparing or source in target.promises
         case Accepted():
-            counted = target.counting.get(message.slot)
-            return message.ballot != target.ballot or counted is None or source in counted
+            acceptors = target.pending_acceptors.get(message.slot)
+            return message.ballot != target.ballot or acceptors is None or source in acceptors
         case Chosen():
-            known = all(entry.slot in target.chosen for entry in message.entries)
-            return known and not again and message.checkpoint <= target.watermark
+            all_known = all(entry.slot in target.chosen for entry in message.entries)
+            return all_known and not again and message.checkpoint <= target.watermark
     return False
 
 
@@ -71,4 +71,5 @@ QUESTIONS: Final = (Fetch, Prepare)
 
 
 def _is_known(watermark: Slot, target: Local, may_restart: bool) -> bool:
+    """Whether ``target`` knows that the log is chosen up to ``watermark``, and cannot forget it."""
     return watermark <= (0 if may_restart else target.watermark)

@@ -23,7 +23,10 @@ def check_locks(bank: Bank, node: NodeId, state: BankState) -> None:
     """
     expected = bank.held_at(state.slot)
     cross = state.cross
-    actual = {tx: (p.coordinator, p.attempt_slot, p.legs) for tx, p in cross.prepared.items()}
+    actual = {
+        tx: (prepared.coordinator, prepared.attempt_slot, prepared.legs)
+        for tx, prepared in cross.prepared.items()
+    }
     if actual != expected.prepared:
         detail = f"n{node} at {state.slot}: {actual}, not {expected.prepared}"
         raise Violation("prepared follows from the log", detail)
@@ -59,9 +62,12 @@ def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:
     if set(state.sessions) != set(bank.sessions):
         raise Violation("replicas identical at rest", f"n{node}: sessions")
     for session_id, session in state.sessions.items():
-        model = bank.sessions[session_id]
-        outcomes = {n: (o.status, o.slot, o.legs) for n, o in session.outcomes.items()}
-        if (session.settled_below, outcomes) != (model.settled_below, model.verdicts):
+        model_session = bank.sessions[session_id]
+        outcomes = {
+            number: (outcome.status, outcome.slot, outcome.legs)
+            for number, outcome in session.outcomes.items()
+        }
+        if (session.settled_below, outcomes) != (model_session.settled_below, model_session.verdicts):
             raise Violation("replicas identical at rest", f"n{node}: session {session_id.hex()}")
     if state.views_total != bank.views:
         raise Violation("replicas identical at rest", f"n{node}: views")

@@ -75,13 +75,13 @@ class Tracer:
         self._causes = Causes()
         self._clusters = topology.cluster_by_node
         self._sequence = dict.fromkeys(topology.nodes, 0)
-        self._up: dict[NodeId, int] = {}
+        self._life_by_node: dict[NodeId, int] = {}
         """For each node that is up, how many times its process has started."""
         self._now_us = 0
-        self._window_us = 0
-        self._counts: Counter[tuple[NodeId, NodeId]] = Counter()
-        self._slots: dict[NodeId, SlotTrace] = {}
-        self._elections: dict[NodeId, ElectionTrace] = {}
+        self._next_status_us = 0
+        self._sent_counts: Counter[tuple[NodeId, NodeId]] = Counter()
+        self._slot_traces: dict[NodeId, SlotTrace] = {}
+        self._election_traces: dict[NodeId, ElectionTrace] = {}
         self._submitted: dict[tuple[NodeId, str], int] = {}
         """The arrival time of each unanswered transaction, by (node, transaction)."""
         plain = trace.plain_topology(topology.clusters)
@@ -107,18 +107,18 @@ class Tracer:
         for event in events:
             kind, fields = event.kind, event.fields
             if kind in _SLOT_EVENTS:
-                self._slots[node.id].passed(kind == "paxos.accepted")
-                self._slots[node.id].on_event(kind, fields, everything=True)
+                self._slot_traces[node.id].passed(1 if kind == "paxos.accepted" else 0)
+                self._slot_traces[node.id].on_event(kind, fields, everything=True)
             elif kind in ELECTION_EVENTS:
-                self._elections[node.id].on_event(kind, fields)
+                self._election_traces[node.id].on_event(kind, fields)
             else:
                 if kind in _TX_IN_SLOT_EVENTS:
-                    self._slots[node.id].touched(fields["s"], 1)
+                    self._slot_traces[node.id].touched(fields["s"], 1)
                 elif kind == "tx.submit":
                     self._submitted.setdefault((node.id, fields["tx"]), world.now_us)
                 self._write_event(node.id, kind, 0, fields)
-        if world.now_us >= self._window_us:
-            self._window_us = world.now_us + WINDOW_US
+        if world.now_us >= self._next_status_us:
+            self._next_status_us = world.now_us + WINDOW_US
             self._write_statuses(world)
 
     def replied(self, world: Watched, node: NodeId, message: Message) -> None:
@@ -127,13 +127,13 @@ class Tracer:
             return
         for number, outcome in zip(message.numbers, message.outcomes, strict=True):
             tx = str(TxId(message.session, number))
-            since_us = self._submitted.pop((node, tx), None)
-            if since_us is not None:
+            submitted_us = self._submitted.pop((node, tx), None)
+            if submitted_us is not None:
                 fields = {
                     "tx": tx,
                     "outcome": "aborted" if outcome.status else "committed",
                     "why": Status(outcome.status).name.lower() if outcome.status else None,
-                    "ms": round((world.now_us - since_us) / 1e3, 3),
+                    "ms": round((world.now_us - submitted_us) / 1e3, 3),
                     "s": outcome.slot,
                     "b": list(outcome.ballot),
                 }
@@ -144,13 +144,13 @@ class Tracer:
     ) -> int:
         """Trace a sent message, which will not arrive if ``lost`` is set. Returns its number on the link."""
         self._now_us = world.now_us
-        self._counts[source, to] += 1
-        number = self._counts[source, to]
+        self._sent_counts[source, to] += 1
+        number = self._sent_counts[source, to]
         kind = type(message)
         if kind in ELECTION_KINDS:
-            self._elections[source].sent(to, _message_id(source, to, number), data)
+            self._election_traces[source].sent(to, _message_id(source, to, number), data)
         elif kind in SLOT_KINDS:
-            self._slots[source].sent(to, CONNECTION, [data], number)
+            self._slot_traces[source].sent(to, CONNECTION, [data], number)
         else:
             self._write_message("msg.send", source, source, to, number, message, len(data))
         if lost:
@@ -163,9 +163,9 @@ class Tracer:
         self._write_process_changes(world)
         kind = type(message)
         if kind in ELECTION_KINDS:
-            self._elections[to].received(source, _message_id(source, to, number), message)
+            self._election_traces[to].received(source, _message_id(source, to, number), message)
         elif kind in SLOT_KINDS:
-            self._slots[to].received(source, CONNECTION, [message], number)
+            self._slot_traces[to].received(source, CONNECTION, [message], number)
         else:
             self._write_message("msg.recv", to, source, to, number, message, len(codec.encode(message)))
 
@@ -176,9 +176,9 @@ class Tracer:
         self._now_us = world.now_us
         kind = type(message)
         if kind in ELECTION_KINDS:
-            self._elections[source].lost(to, data, why)
+            self._election_traces[source].lost(to, data, why)
         elif kind in SLOT_KINDS:
-            self._slots[source].lost(to, data, why)
+            self._slot_traces[source].lost(to, data, why)
         else:
             self._write_message("msg.drop", source, source, to, number, message, len(data), why)
 
@@ -213,31 +213,32 @@ class Tracer:
         fields["m"] = _NAMES.get(type(message), "")
         rows = getattr(message, "rows", ()) if isinstance(message, txn.TxnMessage) else ()
         ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
-        for tx_field in [{"tx": tx} for tx in ids] or [{}]:
+        tx_fields = [{"tx": tx} for tx in ids] or [{}]  # a message without transactions gets one event
+        for tx_field in tx_fields:
             self._write_event(reporter, kind, 0, {**fields, **tx_field})
 
     def _write_process_changes(self, world: Watched) -> None:
         """Write which processes have started or crashed since the last step."""
         for node in world.nodes.values():
-            before = self._up.get(node.id)
-            now = node.life if node.up else None
-            if before == now:
+            traced_life = self._life_by_node.get(node.id)
+            current_life = node.life if node.up else None
+            if traced_life == current_life:
                 continue
-            if before is not None:
-                del self._up[node.id]
+            if traced_life is not None:
+                del self._life_by_node[node.id]
                 self._write_event(node.id, "node.down", 0, {})
-            if now is not None:
-                self._up[node.id] = now
-                self._begin(node.id)
+            if current_life is not None:
+                self._life_by_node[node.id] = current_life
+                self._begin_process(node.id)
                 self._write_event(node.id, "node.up", 0, {})
 
-    def _begin(self, node: NodeId) -> None:
+    def _begin_process(self, node: NodeId) -> None:
         """Create the trace state for a node's new process."""
         write = partial(self._write_event, node)
         others = tuple(member for member in self._clusters[node].members if member != node)
-        self._slots[node] = SlotTrace(node, others, write, _dropped, self)
-        self._slots[node].watched(1)
-        self._elections[node] = ElectionTrace(node, write, _dropped, self)
+        self._slot_traces[node] = SlotTrace(node, others, write, _ignore_dropped, self)
+        self._slot_traces[node].watched(1)
+        self._election_traces[node] = ElectionTrace(node, write, _ignore_dropped, self)
 
     def _write_statuses(self, world: Watched) -> None:
         nodes: dict[str, Any] = {}
@@ -249,12 +250,14 @@ class Tracer:
         self._write_event(0, "agg", 0, {"window": WINDOW_US // 1_000, "nodes": nodes})
 
     def _write_event(
-        self, node: NodeId, kind: str, least: int, fields: Mapping[str, Any], ts: int = 0
+        self, node: NodeId, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0
     ) -> int:
         """Write an event, and return its sequence number on ``node``.
 
-        Node 0 stands for the bank as a whole. ``least``, the event's minimum trace level, is ignored.
+        Node 0 stands for the bank as a whole. ``min_level``, the event's minimum trace level, is ignored.
         """
+        # The trace format's keys: k is the kind, n the node, inc the incarnation, ts the time, cl the
+        # cluster, and ns the node's sequence number.
         event: dict[str, Any] = {"k": kind, "n": node, "inc": 1, "ts": ts or self.wall_us()}
         if node:
             self._sequence[node] += 1
@@ -270,7 +273,7 @@ def _message_id(source: NodeId, to: NodeId, number: int) -> str:
     return f"{CONNECTION}.{source}.{to}.{number}"
 
 
-def _dropped(least: int) -> None:
+def _ignore_dropped(min_level: int) -> None:
     """Do not count events that the rate limits drop. Those limits are the same as on a real node."""
 
 

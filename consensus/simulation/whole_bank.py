@@ -53,11 +53,11 @@ class WholeBank:
         """Number of completed audit cuts. Each had the right total, since a wrong total raises an error."""
         self.seen_versions: dict[AccountId, list[tuple[int, int]]] = {}
         """For each account, pairs of (time, highest version that any client had received by then)."""
-        self._decided: dict[TxId, bool] = {}
+        self._is_committed: dict[TxId, bool] = {}
         self._aborted_attempts: set[tuple[TxId, ClusterId, int]] = set()
         """Attempts (transaction, coordinator, attempt slot) that a participant aborted."""
-        self._reported: dict[TxId, Any] = {}
-        self._forgotten: dict[TxId, set[ClusterId]] = {}
+        self._client_outcomes: dict[TxId, Any] = {}
+        self._evicted_by: dict[TxId, set[ClusterId]] = {}
         """Clusters that evicted a transaction's session while its client still used it."""
         self._parts: dict[TxId, dict[ClusterId, Part]] = {}
         self._unapplied: dict[tuple[TxId, ClusterId], int] = {}
@@ -67,8 +67,9 @@ class WholeBank:
         self.moved = 0
         """Number of accounts that have migrated."""
         self._owner: dict[AccountId, tuple[ClusterId, int]] = {}
+        """(owner, epoch) of each account that has migrated. The owner is 0 while the account is in flight."""
         self._migrating_batches: dict[tuple[ClusterId, int], tuple[ClusterId, dict[AccountId, Carried]]] = {}
-        self._reports: dict[int, dict[ClusterId, AuditReport]] = {}
+        self._audit_reports: dict[int, dict[ClusterId, AuditReport]] = {}
         self._last_cut = 0
         """Number of the last cut that was counted."""
 
@@ -93,24 +94,25 @@ class WholeBank:
             WholeBankError: an earlier decision differs, or this is a commit and a cluster is not prepared.
         """
         # If another cluster has evicted the outcome, the transaction may run again and end differently.
-        if self._forgotten.get(tx, {own}) != {own}:
-            self._decided[tx] = commit
-        before = self._decided.setdefault(tx, commit)
+        evicted_elsewhere = self._evicted_by.get(tx, {own}) != {own}
+        if evicted_elsewhere:
+            self._is_committed[tx] = commit
+        first_decision = self._is_committed.setdefault(tx, commit)
         parts = self._parts.get(tx, {})
-        if before != commit or (commit and (tx, own, at) in self._aborted_attempts):
+        if first_decision != commit or (commit and (tx, own, at) in self._aborted_attempts):
             raise WholeBankError(f"{tx} commits and aborts")
         if not commit:
             self.aborted += 1
             return parts
         self.committed += 1
-        for cluster, wanted in legs.items():
+        for cluster, expected_legs in legs.items():
             part = parts.get(cluster)
             if part is None:
                 raise WholeBankError(f"{tx} commits although cluster {cluster} is not prepared")
-            if part.legs != wanted:
-                raise WholeBankError(f"{tx}: cluster {cluster} prepared {part.legs}, not {wanted}")
+            if part.legs != expected_legs:
+                raise WholeBankError(f"{tx}: cluster {cluster} prepared {part.legs}, not {expected_legs}")
             if cluster != own:
-                self._unapplied[tx, cluster] = sum(wanted[1::2])
+                self._unapplied[tx, cluster] = sum(expected_legs[1::2])
         return parts
 
     def settled(self, cluster: ClusterId, tx: TxId, attempt: tuple[ClusterId, int], commit: bool) -> None:
@@ -121,7 +123,7 @@ class WholeBank:
         """
         self._parts[tx].pop(cluster, None)
         if commit:
-            if not self._decided.get(tx):
+            if not self._is_committed.get(tx):
                 raise WholeBankError(
                     f"{tx} commits in cluster {cluster} without a decision of its coordinator"
                 )
@@ -138,16 +140,16 @@ class WholeBank:
         Raises:
             WholeBankError: the cluster that owned the paying account earlier reported a different outcome.
         """
-        first = self._reported.setdefault(tx, verdict)
-        if first != verdict and tx not in self._forgotten:
+        first = self._client_outcomes.setdefault(tx, verdict)
+        if first != verdict and tx not in self._evicted_by:
             raise WholeBankError(f"a client received {first} for {tx}, and then {verdict}")
 
     told = outcome_received  # its name in an earlier release
 
     def _check_aborts(self) -> None:
         """No cluster may commit a transaction whose client received an abort."""
-        for tx, verdict in self._reported.items():
-            if not verdict.status or tx in self._forgotten:
+        for tx, verdict in self._client_outcomes.items():
+            if not verdict.status or tx in self._evicted_by:  # status 0 means committed
                 continue
             for cluster, ended in self.ended.items():
                 if tx in ended and not ended[tx].status:
@@ -163,7 +165,7 @@ class WholeBank:
         execution is guaranteed only while the session is stored (``docs/fault-model.md``).
         """
         for number in numbers:
-            self._forgotten.setdefault(TxId(session, number), set()).add(own)
+            self._evicted_by.setdefault(TxId(session, number), set()).add(own)
 
     # --- migrations --------------------------------------------------------------------
 
@@ -177,10 +179,11 @@ class WholeBank:
         """
         if batch in self._migrating_batches:
             raise WholeBankError(f"batch {batch} is flipped twice")
+        source, _ = batch
         for account, carried in accounts.items():
-            owner, epoch = self._owner.get(account, (batch[0], 0))
-            if (owner, epoch + 1) != (batch[0], carried.epoch):
-                raise WholeBankError(f"cluster {batch[0]} flips account {account} of cluster {owner}")
+            owner, epoch = self._owner.get(account, (source, 0))
+            if (owner, epoch + 1) != (source, carried.epoch):
+                raise WholeBankError(f"cluster {source} flips account {account} of cluster {owner}")
             self._owner[account] = (0, epoch)
         self._migrating_batches[batch] = (destination, accounts)
 
@@ -211,7 +214,7 @@ class WholeBank:
         """
         if report.number <= self._last_cut:
             return
-        reports = self._reports.setdefault(report.number, {})
+        reports = self._audit_reports.setdefault(report.number, {})
         if reports.setdefault(report.cluster, report) != report:
             raise WholeBankError(f"cut {report.number}: two reports of cluster {report.cluster}")
         if reports.keys() == self.clusters:
@@ -220,8 +223,8 @@ class WholeBank:
                 raise WholeBankError(f"cut {report.number} counts {counted}, not {self.money}")
             self.cuts += 1
             self._last_cut = report.number
-            self._reports = {
-                number: pending for number, pending in self._reports.items() if number > report.number
+            self._audit_reports = {
+                number: pending for number, pending in self._audit_reports.items() if number > report.number
             }
 
     def at_rest(self, balances: int) -> None:

@@ -34,6 +34,8 @@ ACCOUNTS: Final = 10
 BALANCE: Final = 100
 WAKES_MAX: Final = 200
 NODES: Final = 3
+_CONNECTION: Final = 1
+"""The client's connection, which is the default of :meth:`ManualCluster.request`."""
 
 
 class MoveError(Exception):
@@ -68,8 +70,8 @@ class SteppedCluster(ManualCluster):
     def __init__(self, checked: bool, filmed: bool = False) -> None:
         self._checked = checked
         self.film: Film | None = None
-        self._events: list[Event] = []
-        self._leaving: list[Flight] = []
+        self._step_events: list[Event] = []
+        self._step_messages: list[Flight] = []
         """Events and messages of the current step."""
         self._clocks: dict[NodeId, int] = {}
         """The time of each node. It is empty during the setup, when all nodes share one clock."""
@@ -89,7 +91,7 @@ class SteppedCluster(ManualCluster):
         """The payments that the client has requested."""
         super().__init__(topology=self.TOPOLOGY)
         self._open_session()
-        self.run(25)
+        self.run(ms=25)
         self._clocks = dict.fromkeys(self.nodes, self.now_us)
         self.flying.clear()
         self.watch = self._note
@@ -103,10 +105,11 @@ class SteppedCluster(ManualCluster):
         self.request(1, Open(CLIENT))
 
     def _begin_payment(self) -> None:
-        self.pay(1, 1, 2, 5)
+        self.pay(node=1, payer=1, payee=2, amount=5)
 
     def make_checker(self, topology: Topology, cluster: Any) -> Checker:
-        return (Checker if self._checked else Unchecked)(topology, cluster, self.whole)
+        checker_class = Checker if self._checked else Unchecked
+        return checker_class(topology, cluster, self.whole)
 
     def end_move(self) -> None:
         """Hook for checks that run after a whole move instead of each step; may raise BrokenError."""
@@ -115,13 +118,13 @@ class SteppedCluster(ManualCluster):
 
     def deliver(self, name: str, crash: bool = False) -> None:  # type: ignore[override]
         """Deliver the message ``name``. With ``crash``, the receiver crashes before it syncs its disk."""
-        chosen = next((sent for sent in self.sent if sent.name == name), None)
-        if chosen is None:
+        selected = next((sent for sent in self.sent if sent.name == name), None)
+        if selected is None:
             raise MoveError(f"No such message was sent: {name}")
         if self.film is not None:
-            self.film.received(chosen.source, chosen.target, chosen.message)
-        self._check_accept(chosen)
-        self.receive(Flight(chosen.source, chosen.target, chosen.message), crash)
+            self.film.received(selected.source, selected.target, selected.message)
+        self._check_accept(selected)
+        self.receive(Flight(selected.source, selected.target, selected.message), crash)
 
     def receive(self, flight: Flight, crash: bool = False) -> None:
         """Deliver a message. With ``crash``, the receiver crashes before it syncs its disk."""
@@ -130,7 +133,7 @@ class SteppedCluster(ManualCluster):
         if crash:
             self.restart(flight.target)
         else:
-            self._rest(flight.target)
+            self._run_due_events(flight.target)
 
     def stand(self, node: NodeId) -> None:
         """The election timeout of ``node`` expires, and another node grants the pre-vote."""
@@ -145,7 +148,7 @@ class SteppedCluster(ManualCluster):
         if election.phase is Phase.PREVOTE:
             granted = PreVoteReply(election._ballot, True, replica.acceptor.promised)
             self.step(node, Receive(replica.ctx.others[0], [granted]))
-            self._rest(node)
+            self._run_due_events(node)
 
     def announce(self, node: NodeId) -> None:
         """The leader ``node`` announces up to which slot the log is chosen."""
@@ -164,7 +167,7 @@ class SteppedCluster(ManualCluster):
         self.effects.append(f"n{node} crashes and starts again from its disk")
         super().restart(node)
         self.replica(node).trace_level = 1
-        self._rest(node)
+        self._run_due_events(node)
 
     def pay(self, node: NodeId, payer: AccountId, payee: AccountId, amount: int) -> None:
         """A client sends a payment to ``node``."""
@@ -172,40 +175,45 @@ class SteppedCluster(ManualCluster):
         if leader is None:
             raise MoveError(f"n{node} does not lead: a client would ask another node")
         self.payments.append(Item(len(self.payments) + 1, (payer, -amount, payee, amount)))
-        self._ask(node, leader.next_slot)
+        self._submit_last_payment(node, leader.next_slot)
 
     def retry(self, node: NodeId) -> None:
         """The client has received no answer, and sends its last payment again, to ``node``."""
         leader = self.replica(node).leader
         if leader is None:
             raise MoveError(f"n{node} does not lead: a client would ask another node")
-        self._ask(node, leader.next_slot)
+        self._submit_last_payment(node, leader.next_slot)
 
-    def _ask(self, node: NodeId, before: Slot) -> None:
+    def _submit_last_payment(self, node: NodeId, next_slot_before: Slot) -> None:
+        """Send the last payment to ``node``. Run until that node proposes it, answers, or steps down."""
         self.acting = (node, False)
-        answers = len(self.answers.get(1, ()))
+        answers_before = len(self.answers.get(_CONNECTION, ()))
         self.request(node, Submit(CLIENT, 0, self.payments[-1:]))
-        self._rest(node)
+        self._run_due_events(node)
 
         def is_handled() -> bool:
             leader = self.replica(node).leader
-            return leader is None or leader.next_slot > before or len(self.answers.get(1, ())) > answers
+            return (
+                leader is None
+                or leader.next_slot > next_slot_before
+                or len(self.answers.get(_CONNECTION, ())) > answers_before
+            )
 
         self._wake_until(node, is_handled)
 
     # --- steps -------------------------------------------------------------------------
 
     def step(self, node: NodeId, input: Input) -> None:
-        if self._clocks:
+        if self._clocks:  # the setup is over
             self.now_us = self._clocks[node]
         super().step(node, input)
         if self.film is not None:
-            self.film.stepped(node, self._events, self._leaving)
-        self._events, self._leaving = [], []
+            self.film.stepped(node, self._step_events, self._step_messages)
+        self._step_events, self._step_messages = [], []
         if self._clocks:
             self._check(node)
 
-    def _rest(self, node: NodeId) -> None:
+    def _run_due_events(self, node: NodeId) -> None:
         """Sync the disk of ``node`` and run the timers that are due by its clock."""
         for _ in range(WAKES_MAX):
             replica = self.replica(node)
@@ -223,11 +231,11 @@ class SteppedCluster(ManualCluster):
             if condition():
                 return
             self._clocks[node] = max(self._clocks[node], self.replica(node).wake_at_us)
-            self._rest(node)
+            self._run_due_events(node)
         raise AssertionError(f"n{node}: the condition did not come true")
 
     def _send(self, flight: Flight) -> None:
-        if not self._clocks:
+        if not self._clocks:  # still in the setup
             super()._send(flight)
             return
         source, target, message = flight
@@ -236,12 +244,13 @@ class SteppedCluster(ManualCluster):
             return
         self._meanings.add(meaning)
         kind = type(message).__name__
-        same = sum(
-            (s.source, s.target, type(s.message)) == (source, target, type(message)) for s in self.sent
+        earlier_of_kind = sum(
+            (sent.source, sent.target, type(sent.message)) == (source, target, type(message))
+            for sent in self.sent
         )
-        name = f"{source}-{target} {kind}" + (f" {same + 1}" if same else "")
+        name = f"{source}-{target} {kind}" + (f" {earlier_of_kind + 1}" if earlier_of_kind else "")
         self.sent.append(Sent(name, source, target, message))
-        self._leaving.append(flight)
+        self._step_messages.append(flight)
 
     # --- observations --------------------------------------------------------------------
 
@@ -250,7 +259,8 @@ class SteppedCluster(ManualCluster):
         leader = self.replica(node).leader
         if leader is None:
             return [f"stand {node}", f"restart {node}"]
-        return [*([f"announce {node}"] if leader.commit_us else []), f"retry {node}", f"restart {node}"]
+        announce = [f"announce {node}"] if leader.commit_us else []
+        return [*announce, f"retry {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
         """Check that ``node`` agrees with all chosen values seen so far, and that no account has overpaid.
@@ -274,10 +284,10 @@ class SteppedCluster(ManualCluster):
             values = self.chosen.setdefault(slot, {})
             values.setdefault(entry.value, node)
             if len(values) > 1:
-                (one, first), (other, second) = list(values.items())[:2]
+                (first_value, first_node), (second_value, second_node) = list(values.items())[:2]
                 raise BrokenError(
-                    f"Slot {slot} has two values: “{words.value(one)}” for n{first},"
-                    f" “{words.value(other)}” for n{second}.{self._damage}"
+                    f"Slot {slot} has two values: “{words.value(first_value)}” for n{first_node},"
+                    f" “{words.value(second_value)}” for n{second_node}.{self._harm_to_client}"
                 )
 
     def _check_accept(self, sent: Sent) -> None:
@@ -293,11 +303,11 @@ class SteppedCluster(ManualCluster):
         if entry is not None and entry.chosen and entry.value != message.value:
             raise BrokenError(
                 f"n{sent.target} considers “{words.value(entry.value)}” chosen in slot {message.slot},"
-                f" and n{sent.source} replaces it with “{words.value(message.value)}”.{self._damage}"
+                f" and n{sent.source} replaces it with “{words.value(message.value)}”.{self._harm_to_client}"
             )
 
     @property
-    def _damage(self) -> str:
+    def _harm_to_client(self) -> str:
         """A sentence about the harm to the client; empty if the client has received no outcome."""
         return (
             " A client was told that its payment is committed, and it can be lost." if self.answered else ""
@@ -305,18 +315,18 @@ class SteppedCluster(ManualCluster):
 
     def _requested_sums(self) -> dict[AccountId, int]:
         """For each account, the total that the client has asked it to pay."""
-        owed: dict[AccountId, int] = {}
+        sums: dict[AccountId, int] = {}
         for payment in self.payments:
-            payer, amount = payment.legs[0], payment.legs[3]
-            owed[payer] = owed.get(payer, 0) + amount
-        return owed
+            payer, amount = payment.legs[0], payment.legs[3]  # legs: (payer, -amount, payee, amount)
+            sums[payer] = sums.get(payer, 0) + amount
+        return sums
 
     def _note(self, note: Note) -> None:
         text = ""
         if note.kind == "persist":
             text = words.record(note.what)
         elif note.kind == "event":
-            self._events.append(note.what)
+            self._step_events.append(note.what)
             text = words.event(note.node, note.what)
         elif note.kind == "reply":
             if self.film is not None:

@@ -73,7 +73,7 @@ class CommitSearch:
         self._budget = budget
         self._locals: list[Local] = []
         self._local_ids: dict[object, int] = {}
-        self._steps: dict[tuple[int, str, int, bool], Step] = {}
+        self._step_cache: dict[tuple[int, str, int, bool], Step] = {}
         """Cached transitions, keyed by (node state, event, message, crash)."""
         self._messages: list[Flight] = []
         self._message_ids: dict[tuple[NodeId, NodeId, bytes], int] = {}
@@ -87,17 +87,17 @@ class CommitSearch:
         while queue:
             state = queue.popleft()
             found.states += 1
-            for bit, event in self._events(state):
+            for message_id, event in self._events(state):
                 try:
-                    after = self._after(state, bit, event)
+                    after = self._after(state, message_id, event)
                     found.transitions += after != state
                     if after in predecessors:
                         continue
-                    check_payment(*(self._locals[number].payment for number in after[:2]))
+                    check_payment(*(self._locals[local_id].payment for local_id in after[:2]))
                 except (BrokenError, AssertionError) as error:
                     found.violation = str(error) or "an assertion of the core"
                     self.way = [*_path_to(predecessors, state), event]
-                    found.way = list(map(_line, self.way))
+                    found.way = list(map(_describe, self.way))
                     return self._summary()
                 predecessors[after] = (state, event)
                 queue.append(after)
@@ -112,30 +112,33 @@ class CommitSearch:
 
     def _events(self, state: State) -> Iterator[tuple[int, Event]]:
         """All events that are possible in a state, each with the index of its message (-1 if it has none)."""
-        for number in state[:2]:
-            node, _, used, _ = self._locals[number]
-            crashes = (False, True) if used.restarts < self._budget.restarts else (False,)
-            for bit, (source, target, message) in enumerate(self._messages):
-                if target == node and state[2] >> bit & 1:
+        sent = state[2]
+        for local_id in state[:2]:
+            node, _, used, _ = self._locals[local_id]
+            may_restart = used.restarts < self._budget.restarts
+            crashes = (False, True) if may_restart else (False,)
+            for message_id, (source, target, message) in enumerate(self._messages):
+                if target == node and (sent >> message_id) & 1:
                     for crash in crashes:
-                        yield bit, Event(node, "message", crash, source, message)
+                        yield message_id, Event(node, "message", crash, source, message)
             if used.waits < self._budget.waits:
                 yield -1, Event(node, "wait", False)
-            if True in crashes:
+            if may_restart:
                 yield -1, Event(node, "restart", False)
 
-    def _after(self, state: State, bit: int, event: Event) -> State:
+    def _after(self, state: State, message_id: int, event: Event) -> State:
         """The state after ``event``."""
         one, two, sent = state
-        number = one if event.node == 1 else two
-        key = (number, event.name, bit, event.crash)
-        step = self._steps.get(key)
+        local_id = one if event.node == 1 else two
+        key = (local_id, event.name, message_id, event.crash)
+        step = self._step_cache.get(key)
         if step is None:
-            _, history, used, _ = self._locals[number]
+            _, history, used, _ = self._locals[local_id]
             is_restart = event.crash or event.name == "restart"
             used = Budget(used.waits + (event.name == "wait"), used.restarts + is_restart)
-            step = self._steps[key] = self._intern(event.node, (*history, event), used)
-        return (step.local, two, sent | step.sent) if event.node == 1 else (one, step.local, sent | step.sent)
+            step = self._step_cache[key] = self._intern(event.node, (*history, event), used)
+        sent |= step.sent
+        return (step.local, two, sent) if event.node == 1 else (one, step.local, sent)
 
     def _intern(self, node: NodeId, history: tuple[Event, ...], used: Budget) -> Step:
         """Replay ``history`` on ``node``.
@@ -146,17 +149,17 @@ class CommitSearch:
         for event in history:
             cluster.leaving = []
             cluster.make(event)
-        number = self._local_ids.setdefault((node, used, cluster.key()), len(self._locals))
-        if number == len(self._locals):
+        local_id = self._local_ids.setdefault((node, used, cluster.key()), len(self._locals))
+        if local_id == len(self._locals):
             self._locals.append(Local(node, history, used, cluster.payment_state(node)))
         sent = 0
         for flight in cluster.leaving:
-            name = (flight.source, flight.target, encode(flight.message))
-            bit = self._message_ids.setdefault(name, len(self._messages))
-            if bit == len(self._messages):
+            message_key = (flight.source, flight.target, encode(flight.message))
+            message_id = self._message_ids.setdefault(message_key, len(self._messages))
+            if message_id == len(self._messages):
                 self._messages.append(flight)
-            sent |= 1 << bit
-        return Step(number, sent)
+            sent |= 1 << message_id
+        return Step(local_id, sent)
 
 
 class _OneNode(TwoClusters):
@@ -174,7 +177,7 @@ class _OneNode(TwoClusters):
             getattr(self, event.name)(event.node)
 
     def _send(self, flight: Flight) -> None:
-        if not self._clocks:
+        if not self._clocks:  # still in the setup
             super()._send(flight)
         elif flight.source == self._node and type(flight.message) not in UNHEARD:
             self.leaving.append(flight)
@@ -191,7 +194,9 @@ class _OneNode(TwoClusters):
             tuple(entry.value for slot in range(log.floor + 1, log.last + 1) if (entry := log.get(slot))),
             replica.machine.state.slot,
             replica.queue.pending,
-            tuple((tx, open_.attempt_slot, tuple(open_.votes)) for tx, open_ in coordinator._open.items()),
+            tuple(
+                (tx, open_tx.attempt_slot, tuple(open_tx.votes)) for tx, open_tx in coordinator._open.items()
+            ),
             tuple((tx, tuple(unacked.waiting)) for tx, unacked in coordinator._unacked.items()),
             tuple(participant._proposed.items()),
             tuple(sorted(participant._deciding)),
@@ -201,13 +206,13 @@ class _OneNode(TwoClusters):
 def _path_to(predecessors: dict[State, tuple[State, Event] | None], state: State) -> list[Event]:
     """The events that lead to ``state``."""
     events: list[Event] = []
-    while (step := predecessors[state]) is not None:
-        state, event = step
+    while (predecessor := predecessors[state]) is not None:
+        state, event = predecessor
         events.append(event)
     return events[::-1]
 
 
-def _line(event: Event) -> str:
+def _describe(event: Event) -> str:
     what = event.name
     if event.message is not None:
         what = f"{type(event.message).__name__} from node {event.source}: {event.message}"

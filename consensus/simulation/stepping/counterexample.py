@@ -20,7 +20,7 @@ from consensus.simulation.stepping.rules import switched_off
 from consensus.simulation.stepping.searched_cluster import SearchedCluster
 from consensus.simulation.stepping.two_clusters import TwoClusters
 
-ACTS = {"campaign": "stand", "commit": "announce", "restart": "restart", "wait": "wait"}
+MOVE_NAMES = {"campaign": "stand", "commit": "announce", "restart": "restart", "wait": "wait"}
 """Maps the names of the search's events to the names of moves."""
 
 
@@ -34,23 +34,23 @@ def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> lis
         LookupError: the stepped cluster did not send a message of the path.
     """
     cluster = cluster or SteppedCluster(checked=False)
-    exact = isinstance(cluster, TwoClusters)
-    content = encode if exact else _content
-    shift = 0 if isinstance(cluster, SearchedCluster) else 1
+    match_exactly = isinstance(cluster, TwoClusters)
+    key_of = encode if match_exactly else _match_key
+    slot_shift = 0 if isinstance(cluster, SearchedCluster) else 1
     moves: list[str] = []
     for event in way:
         is_last = event is way[-1]
         if event.message is None:
-            act = ACTS[event.name]
+            move_name = MOVE_NAMES[event.name]
             if not is_last:
-                getattr(cluster, act)(event.node)
-            moves.append(f"{act} {event.node}")
+                getattr(cluster, move_name)(event.node)
+            moves.append(f"{move_name} {event.node}")
             continue
-        wanted = encode(event.message) if exact else _content(event.message, shift)
+        wanted_key = encode(event.message) if match_exactly else _match_key(event.message, slot_shift)
         names = [
             sent.name
             for sent in cluster.sent
-            if (sent.source, sent.target) == (event.source, event.node) and content(sent.message) == wanted
+            if (sent.source, sent.target) == (event.source, event.node) and key_of(sent.message) == wanted_key
         ]
         if not names:
             raise LookupError(f"n{event.source} sent no {event.message} to n{event.node}")
@@ -60,7 +60,7 @@ def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> lis
     return moves
 
 
-def _content(message: Message, shift: int = 0) -> tuple[Any, ...]:
+def _match_key(message: Message, shift: int = 0) -> tuple[Any, ...]:
     """A key for matching a message of the search with one of the stepped cluster.
 
     ``shift`` is added to slot numbers, because the stepped cluster may be one slot ahead: it used one to open
@@ -93,8 +93,9 @@ def search_of(scope: str, on_progress: Callable[[Found], None]) -> Search | Comm
 
 def step_before(search: Search | CommitSearch, rule: str = "") -> StepBefore:
     """Convert the violation that ``search`` found into moves. ``rule`` was switched off during the search."""
-    commit = isinstance(search, CommitSearch)
-    searched = 1 if commit else SCOPES[search.found.scope].asks
+    is_commit_search = isinstance(search, CommitSearch)
+    searched_slots = 1 if is_commit_search else SCOPES[search.found.scope].asks
     with switched_off(rule):
-        *moves, last = moves_of(search.way, begin("", commit=commit, searched=searched))
-    return StepBefore(moves, last, play(moves, rule, False, commit, searched).hash, searched, commit)
+        *moves, last = moves_of(search.way, begin("", commit=is_commit_search, searched=searched_slots))
+    view = play(moves, rule, commit=is_commit_search, searched=searched_slots)
+    return StepBefore(moves, last, view.hash, searched_slots, is_commit_search)

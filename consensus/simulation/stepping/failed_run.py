@@ -24,7 +24,7 @@ from consensus.simulation.run import COMMITS, Failure, config_of, play
 from consensus.simulation.schedule import Fault
 from consensus.simulation.stepping import words
 from consensus.simulation.stepping.rules import switched_off
-from consensus.simulation.stepping.view import End, MessageView, RunView, Turn, View, identified, node_view
+from consensus.simulation.stepping.view import End, MessageView, RunView, Turn, View, node_view, with_hash
 from consensus.simulation.tracing import Tracer
 from consensus.simulation.world import World
 
@@ -75,22 +75,22 @@ class _Effects:
     """Takes the place of a tracer, and collects sentences that describe the effects of a move."""
 
     def __init__(self) -> None:
-        self.found: list[str] = []
+        self.sentences: list[str] = []
 
     def stepped(self, world: World, node: SimNode, events: list[Event]) -> None:
-        self.found += [f"n{node.id} {text}" for event in events if (text := words.event(node.id, event))]
+        self.sentences += [f"n{node.id} {text}" for event in events if (text := words.event(node.id, event))]
 
     def sent(
         self, world: World, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
     ) -> int:
-        self.found.append(
+        self.sentences.append(
             f"n{source} sends {type(message).__name__} to n{to}{', which is lost' if lost else ''}"
         )
         return 0
 
     def replied(self, world: World, node: NodeId, message: Message) -> None:
         if text := words.reply(message):
-            self.found.append(f"n{node} {text}")
+            self.sentences.append(f"n{node} {text}")
 
 
 class SteppedWorld(World):
@@ -108,60 +108,63 @@ class SteppedWorld(World):
         queue = self._queue
         while self.steps < steps and queue[0][0] <= end_us:
             if self.events >= self._pause_at:
-                self._make(self._choose(self))
+                self._make_move(self._choose(self))
             else:
                 self.events += 1
-                at, _, act, argument = heappop(queue)
+                at, _, callback, argument = heappop(queue)
                 self.now_us = max(at, self.now_us)
-                act(argument)
+                callback(argument)
 
     # --- moves -------------------------------------------------------------------------
 
     def waiting(self) -> dict[str, Pending]:
         """The events that may happen next, keyed by the names of their moves, in the order of the queue."""
         by_name: dict[str, Pending] = {}
-        for pending in sorted(self._queue, key=lambda pending: pending[:2]):
-            name = self._name(pending)
+        for pending in sorted(self._queue, key=lambda pending: pending[:2]):  # by time and order
+            name = self._move_name(pending)
             if not name or (name in by_name and name.startswith("timer ")):
                 continue
+            # Later events with the same name get the suffixes 2, 3 and so on.
             number = 1
-            while (unique := name if number == 1 else f"{name} {number}") in by_name:
+            while (unique_name := name if number == 1 else f"{name} {number}") in by_name:
                 number += 1
-            by_name[unique] = pending
+            by_name[unique_name] = pending
         return by_name
 
-    def _name(self, pending: Pending) -> str:
+    def _move_name(self, pending: Pending) -> str:
         """The name of the move that triggers an event.
 
         It is empty for an obsolete event (such as a timer of a crashed process), unless that event is next in
         the queue.
         """
-        _, _, act, argument = pending
-        kind = act.__name__
-        if kind in _NODE_EVENTS:
+        _, _, callback, argument = pending
+        callback_name = callback.__name__
+        if callback_name in _NODE_EVENTS:
             node, life = argument[:2]
             is_stale = node.life != life or node.replica is None
-            if kind == "_wake":
-                is_stale = is_stale or argument[2] != node.wake_us  # another timer took its place
+            if callback_name == "_wake":
+                fires_at_us = argument[2]
+                is_stale = is_stale or fires_at_us != node.wake_us  # another timer took its place
             if is_stale and pending is not self._queue[0]:
                 return ""
-            return f"{_NODE_EVENTS[kind]} {node.id}"
-        if kind in ("_deliver", "_store_idle"):
+            return f"{_NODE_EVENTS[callback_name]} {node.id}"
+        if callback_name in ("_deliver", "_store_idle"):
             source, target, message, _ = argument
             return f"deliver {source}-{target} {type(decoded(message)[0]).__name__}"
-        if kind == "_request":
+        if callback_name == "_request":
             target, connection, messages = argument
             return f"request {self.client_of(connection)}-{target} {type(messages[0]).__name__}"
-        if kind == "_reply":
+        if callback_name == "_reply":
             client, source, message = argument
             return f"reply {source}-{client} {type(message).__name__}"
-        if kind in ("_tick", "_tick_once"):
+        if callback_name in ("_tick", "_tick_once"):
             return f"client {argument.number}"
-        if kind == "_inject":
+        if callback_name == "_inject":
             return f"fault {argument.kind.replace('_', '-')}"
-        return {"_audit": "audit", "_move": "migrate"}.get(kind, "heal")
+        # All remaining callbacks end a fault.
+        return {"_audit": "audit", "_move": "migrate"}.get(callback_name, "heal")
 
-    def _make(self, move: str) -> None:
+    def _make_move(self, move: str) -> None:
         """Make a move. An unknown one raises LookupError."""
         name, _, rest = move.partition(" ")
         if name == "restart" and rest.isdigit() and int(rest) in self.nodes:
@@ -171,11 +174,12 @@ class SteppedWorld(World):
         self._queue.remove(pending)
         heapify(self._queue)
         self.events += 1
-        at, _, act, argument = pending
+        at, _, callback, argument = pending
         self.now_us = max(self.now_us, at)
-        act(argument)
+        callback(argument)
         if move.endswith(CRASH) and name in ("deliver", "request"):
-            self._restart(self.nodes[argument[1] if name == "deliver" else argument[0]])
+            receiver = argument[1] if name == "deliver" else argument[0]
+            self._restart(self.nodes[receiver])
 
     def _restart(self, node: SimNode) -> None:
         if node.replica is not None:
@@ -196,7 +200,7 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
 
     def choose(stepped: SteppedWorld) -> str:
         nonlocal moves, world
-        if moves is None:
+        if moves is None:  # the first call: the run has reached the event before the violation
             world = stepped
             moves = ask()[:MOVES_MAX]
             if tracer is None:
@@ -205,7 +209,7 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
                 if node.replica is not None:
                     node.replica.trace_level = 1
         elif turns:
-            turns[-1].effects, effects.found = effects.found, []
+            turns[-1].effects, effects.sentences = effects.sentences, []
         if len(turns) == len(moves):
             raise PausedError
         turns.append(Turn(moves[len(turns)], [], []))
@@ -224,7 +228,7 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
                 if tracer is not None:
                     tracer.violated(final_world, violation.invariant, violation.detail)
             if turns:
-                turns[-1].effects = effects.found
+                turns[-1].effects = effects.sentences
         except PausedError:
             end, reason = "", ""
         except LookupError as error:
@@ -238,28 +242,29 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
 
 def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reason: str) -> View:
     waiting = {} if end else world.waiting()
-    acts: dict[NodeId, list[str]] = {node: [] for node in world.nodes}
+    moves_by_node: dict[NodeId, list[str]] = {node: [] for node in world.nodes}
     messages: list[MessageView] = []
-    others: list[str] = []
-    for move, (_, _, act, argument) in waiting.items():
+    other_moves: list[str] = []
+    for move, (_, _, callback, argument) in waiting.items():
         name, _, rest = move.partition(" ")
         if name == "deliver":
             source, target, message = argument[0], argument[1], decoded(argument[2])[0]
             text = words.message(message)
-            messages.append(MessageView(move, source, target, type(message).__name__, text, 0))
+            messages.append(MessageView(move, source, target, type(message).__name__, text, arrived=0))
         elif name == "request":
             target, connection, requests = argument
             text = " ".join(map(words.message, requests))
             client = world.client_of(connection)
-            messages.append(MessageView(move, -client, target, type(requests[0]).__name__, text, 0))
-        elif act.__name__ in _NODE_EVENTS:
-            acts[int(rest.split(" ")[0])].append(move)
+            messages.append(MessageView(move, -client, target, type(requests[0]).__name__, text, arrived=0))
+        elif callback.__name__ in _NODE_EVENTS:
+            node_id = int(rest.split(" ")[0])
+            moves_by_node[node_id].append(move)
         else:
-            others.append(move)
+            other_moves.append(move)
     nodes = [
         node_view(node, world.nodes[node].replica, [*moves, f"restart {node}"], SLOTS_SHOWN)
-        for node, moves in acts.items()
+        for node, moves in moves_by_node.items()
     ]
     next_move = next((name for name, pending in waiting.items() if pending is world._queue[0]), "")
-    run_view = RunView(run.seed, world.events, world.now_us / 1e3, next_move, others, run.invariant)
-    return identified(View(nodes, messages, turns, end, reason, run=run_view))
+    run_view = RunView(run.seed, world.events, world.now_us / 1e3, next_move, other_moves, run.invariant)
+    return with_hash(View(nodes, messages, turns, end, reason, run=run_view))

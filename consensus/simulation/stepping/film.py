@@ -31,14 +31,15 @@ class Film:
         self.now_us = 0
         self.nodes = nodes
         self.lines: list[bytes] = []
-        self._moves = 0
-        self._numbers: dict[tuple[NodeId, NodeId, int], int] = {}
+        self._move_count = 0
+        self._message_numbers: dict[tuple[NodeId, NodeId, int], int] = {}
+        """Each sent message's number in the trace, by (source, target, ``id()`` of the message)."""
         self._tracer = Tracer(topology, 0, self.lines.append)
 
-    def begin_move(self, words: str) -> None:
-        self._moves += 1
-        self.now_us = max(self.now_us + STEP_US, self._moves * MOVE_US)
-        self._tracer.mark(self, words)
+    def begin_move(self, caption: str) -> None:
+        self._move_count += 1
+        self.now_us = max(self.now_us + STEP_US, self._move_count * MOVE_US)
+        self._tracer.mark(self, caption)
 
     def stepped(self, node: NodeId, events: list[Event], leaving: list[Flight]) -> None:
         """Record a node's step, with its events and the messages that it sent."""
@@ -46,11 +47,13 @@ class Film:
         self._tracer.stepped(self, self.nodes[node], events)
         for source, target, message in leaving:
             number = self._tracer.sent(self, source, target, encode(message), message, lost=False)
-            self._numbers[source, target, id(message)] = number
+            self._message_numbers[source, target, id(message)] = number
 
     def received(self, source: NodeId, target: NodeId, message: Message) -> None:
         self.now_us += STEP_US
-        self._tracer.received(self, source, target, message, self._numbers[source, target, id(message)])
+        self._tracer.received(
+            self, source, target, message, self._message_numbers[source, target, id(message)]
+        )
 
     def replied(self, node: NodeId, message: Message) -> None:
         self._tracer.replied(self, node, message)

@@ -23,13 +23,15 @@ from consensus.simulation.stepping.cluster import ACCOUNTS, BALANCE, BrokenError
 from consensus.simulation.stepping.rules import RULES, switched_off
 from consensus.simulation.stepping.searched_cluster import SearchedCluster
 from consensus.simulation.stepping.two_clusters import TwoClusters
-from consensus.simulation.stepping.view import End, MessageView, Turn, View, identified, node_view
+from consensus.simulation.stepping.view import End, MessageView, Turn, View, node_view, with_hash
 from consensus.simulation.stepping.view import Entry as Entry
 from consensus.simulation.stepping.view import NodeView as NodeView
 
 MOVES_MAX: Final = 100
 AMOUNT_MAX: Final = 1_000
-_MESSAGE: Final = re.compile(r"\d-\d [A-Za-z]+( \d+)?")
+_NODE_MOVES: Final = ("stand", "announce", "restart", "retry", "wait")
+"""The moves whose only argument is a node."""
+_MESSAGE_NAME: Final = re.compile(r"\d-\d [A-Za-z]+( \d+)?")
 
 
 def play(
@@ -51,11 +53,12 @@ def play(
         end: End = ""
         reason = ""
         for move in moves[:MOVES_MAX]:
-            cluster.effects, before = [], len(cluster.sent)
+            cluster.effects = []
+            sent_before = len(cluster.sent)
             if cluster.film is not None:
                 cluster.film.begin_move(words.move_in_words(move))
             try:
-                _make(cluster, move)
+                _make_move(cluster, move)
                 cluster.end_move()
             except MoveError as error:
                 end, reason = "impossible", f"{error}."
@@ -63,8 +66,9 @@ def play(
                 end, reason = "broken", str(error)
             except AssertionError as error:
                 end = "broken"
-                reason = f"A node found that it contradicts itself{f': {error}' if str(error) else ''}."
-            turns.append(Turn(move, cluster.effects, [sent.name for sent in cluster.sent[before:]]))
+                detail = f": {error}" if str(error) else ""
+                reason = f"A node found that it contradicts itself{detail}."
+            turns.append(Turn(move, cluster.effects, [sent.name for sent in cluster.sent[sent_before:]]))
             if end:
                 break
         view = _view(cluster, turns, end, reason)
@@ -86,23 +90,24 @@ def play_kept(moves: list[str], rule: str) -> View:
     """Play ``moves`` with every rule on, and stop at the first move on which ``rule`` makes a difference."""
     commit = RULES[rule].commit
     rule_off, rule_on = play(moves, rule), play(moves, commit=commit)
-    for number, (one, other) in enumerate(zip(rule_off.turns, rule_on.turns, strict=False), start=1):
-        if one != other or (number == len(rule_off.turns) and rule_off.end != rule_on.end):
-            view = play(moves[:number], commit=commit)
+    turn_pairs = zip(rule_off.turns, rule_on.turns, strict=False)
+    for move_count, (without_rule, with_rule) in enumerate(turn_pairs, start=1):
+        if without_rule != with_rule or (move_count == len(rule_off.turns) and rule_off.end != rule_on.end):
+            view = play(moves[:move_count], commit=commit)
             view.end, view.reason = "kept", ""
             return view
     return rule_on
 
 
-def _make(cluster: SteppedCluster, move: str) -> None:
+def _make_move(cluster: SteppedCluster, move: str) -> None:
     """Make one move. Raises MoveError if the move is impossible or malformed."""
     name, _, rest = move.partition(" ")
     if name == "deliver":
-        text, crash = (rest[: -len(" crash")], True) if rest.endswith(" crash") else (rest, False)
-        if _MESSAGE.fullmatch(text):
-            cluster.deliver(text, crash)
+        message_name, crash = rest.removesuffix(" crash"), rest.endswith(" crash")
+        if _MESSAGE_NAME.fullmatch(message_name):
+            cluster.deliver(message_name, crash)
             return
-    elif name in ("stand", "announce", "restart", "retry", "wait") and move in _acts(cluster, rest):
+    elif name in _NODE_MOVES and move in _available_moves(cluster, rest):
         getattr(cluster, name)(int(rest))
         return
     elif name == "pay" and (matched := re.fullmatch(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})", rest)):
@@ -118,15 +123,15 @@ def _make(cluster: SteppedCluster, move: str) -> None:
     raise MoveError(f"“{move[:60]}” is not a move")
 
 
-def _acts(cluster: SteppedCluster, node: str) -> list[str]:
+def _available_moves(cluster: SteppedCluster, node: str) -> list[str]:
     return cluster.moves(int(node)) if node in map(str, cluster.nodes) else []
 
 
 def _view(cluster: SteppedCluster, turns: list[Turn], end: End, reason: str) -> View:
-    arrived: dict[str, int] = {}
+    delivery_counts: dict[str, int] = {}
     for turn in turns:
         name = turn.move.removeprefix("deliver ").removesuffix(" crash")
-        arrived[name] = arrived.get(name, 0) + 1
+        delivery_counts[name] = delivery_counts.get(name, 0) + 1
     messages = [
         MessageView(
             sent.name,
@@ -134,13 +139,19 @@ def _view(cluster: SteppedCluster, turns: list[Turn], end: End, reason: str) -> 
             sent.target,
             type(sent.message).__name__,
             words.message(sent.message),
-            arrived.get(sent.name, 0),
+            delivery_counts.get(sent.name, 0),
         )
         for sent in cluster.sent
     ]
-    searched = isinstance(cluster, SearchedCluster)
+    show_sessions = isinstance(cluster, SearchedCluster)
     nodes = [
-        node_view(node, cluster.replica(node), cluster.moves(node), balance=BALANCE, sessions=searched)
+        node_view(
+            node,
+            cluster.replica(node),
+            cluster.moves(node),
+            initial_balance=BALANCE,
+            show_sessions=show_sessions,
+        )
         for node in cluster.nodes
     ]
-    return identified(View(nodes, messages, turns, end, reason))
+    return with_hash(View(nodes, messages, turns, end, reason))

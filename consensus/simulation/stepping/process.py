@@ -61,13 +61,13 @@ def main() -> None:
 
 def _play(request: Request) -> View:
     if request.run is not None:
-        return _film(request.run, request.moves)
+        return _play_with_trace(request.run, request.moves)
     if request.kept:
         return play_kept(request.moves, request.rule)
     return play(request.moves, request.rule, request.filmed, request.commit, request.searched)
 
 
-def _film(run: FailedRun, moves: list[str]) -> View:
+def _play_with_trace(run: FailedRun, moves: list[str]) -> View:
     """Make the moves in ``run``, and attach a trace of the whole run to the view."""
     lines: list[bytes] = []
     config: Config = config_of(run.seed, run.schedule, run.scenario)
@@ -78,41 +78,43 @@ def _film(run: FailedRun, moves: list[str]) -> View:
 
 def _answer_from(run: FailedRun, request: Request | None) -> Request | None:
     """Answer consecutive requests about ``run``. Returns the first request that is not handled here."""
-    parent = os.getpid()
+    parent_pid = os.getpid()
 
-    def moves() -> list[str]:
+    def fork_for_moves() -> list[str]:
         """Fork for each request. Only the child returns, with that request's moves."""
         nonlocal request
         while request is not None and request.run == run and not request.filmed:
-            child = os.fork()
-            if not child:
+            child_pid = os.fork()
+            if child_pid == 0:
                 return request.moves
-            if os.waitpid(child, 0)[1]:
-                sys.exit(1)  # the site sees that there is no answer
+            _, wait_status = os.waitpid(child_pid, 0)
+            if wait_status != 0:
+                sys.exit(1)  # the child failed; exit too, so that the site does not wait for an answer
             request = _read()
         raise OtherRequestError
 
     try:
-        view = play_run(run, moves)
+        view = play_run(run, fork_for_moves)
     except OtherRequestError:
         return request
     _write(view)
-    if os.getpid() != parent:
+    if os.getpid() != parent_pid:
         os._exit(0)
     return _read()  # the run did not reach its violation
 
 
 def _read() -> Request | None:
     """The next request; None at the end of the input, or after the idle timeout."""
-    source = sys.stdin.buffer
-    line = source.readline() if select.select([source], [], [], IDLE_S)[0] else b""
+    stdin = sys.stdin.buffer
+    readable, _, _ = select.select([stdin], [], [], IDLE_S)
+    line = stdin.readline() if readable else b""
     return msgspec.json.decode(line, type=Request) if line else None
 
 
 def _write(view: View) -> None:
-    target = sys.stdout.buffer
-    target.write(msgspec.json.encode(view) + b"\n")
-    target.flush()
+    stdout = sys.stdout.buffer
+    stdout.write(msgspec.json.encode(view) + b"\n")
+    stdout.flush()
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ from consensus.simulation.stepping.cluster import BrokenError, MoveError, Steppe
 from consensus.simulation.stepping.unchecked import Unchecked
 
 
-class Seen(NamedTuple):
+class NodeState(NamedTuple):
     """A node's promise and the values that it considers chosen, after a move."""
 
     node: NodeId
@@ -36,29 +36,29 @@ class SearchChecker(Unchecked):
         super().__init__(*arguments)
         self._votes: list[Vote] = []
         """Votes before the current move."""
-        self._new: list[Vote] = []
-        self._seen: dict[NodeId, Seen] = {}
+        self._new_votes: list[Vote] = []
+        self._node_states: dict[NodeId, NodeState] = {}
 
     def begin(self, replicas: Mapping[NodeId, Any]) -> None:
         """Record the initial votes and node states, before the first move."""
-        self._votes, self._new = self._new, []
+        self._votes, self._new_votes = self._new_votes, []
         for node, replica in replicas.items():
-            self.see(node, replica)
+            self.record_state(node, replica)
 
     def synced(self, node: NodeId, records: list[Record]) -> None:
-        self._new += [
+        self._new_votes += [
             Vote(node, record.slot, record.ballot, record.value)
             for record in records
             if isinstance(record, AcceptedValue)
         ]
 
-    def see(self, node: NodeId, replica: Any) -> Seen:
+    def record_state(self, node: NodeId, replica: Any) -> NodeState:
         """Remember the state of ``node``."""
         log = replica.acceptor.log
         entries = {slot: log.get(slot) for slot in range(log.floor + 1, log.last + 1)}
         chosen = {slot: entry.value for slot, entry in entries.items() if entry is not None and entry.chosen}
-        seen = self._seen[node] = Seen(node, replica.acceptor.promised, chosen)
-        return seen
+        state = self._node_states[node] = NodeState(node, replica.acceptor.promised, chosen)
+        return state
 
     def moved(self, node: NodeId, replica: Any, restarted: bool) -> None:
         """Check the invariants after a move by ``node``.
@@ -66,18 +66,19 @@ class SearchChecker(Unchecked):
         Raises:
             ViolationError: it breaks an invariant.
         """
-        before, after = self._seen[node], self.see(node, replica)
-        new, self._new = self._new, []
-        self._votes += new
-        check_node(before, after, new, restarted)
-        check_chosen(after, decide(self._votes, self.majority)[0])
+        before, after = self._node_states[node], self.record_state(node, replica)
+        new_votes, self._new_votes = self._new_votes, []
+        self._votes += new_votes
+        check_node(before, after, new_votes, restarted)
+        chosen, _ = decide(self._votes, self.majority)
+        check_chosen(after, chosen)
 
 
 class SearchedCluster(SteppedCluster):
     """Begins as the search does: n1 leads, has sent a heartbeat, and has proposed ``asks`` slots."""
 
     def __init__(self, asks: int, filmed: bool = False) -> None:
-        self._asks = asks
+        self._slot_count = asks
         self._heartbeats: dict[NodeId, Flight] = {}
         """The last heartbeats before the first move, by target."""
         super().__init__(checked=False, filmed=filmed)
@@ -90,9 +91,10 @@ class SearchedCluster(SteppedCluster):
         """Do nothing: the search makes no payments, so it needs no session for them."""
 
     def _begin_payment(self) -> None:
+        """Make no payment. Like the search, send the heartbeats and fill each slot by opening a session."""
         for flight in self._heartbeats.values():
             self._send(flight)
-        for number in range(self._asks):
+        for number in range(self._slot_count):
             leader = self.replica(1).leader
             slot = leader.next_slot
             self.request(1, Open(bytes([number]) * 16))
@@ -100,7 +102,8 @@ class SearchedCluster(SteppedCluster):
         self._invariants.begin({node: self.replica(node) for node in self.nodes})
 
     def _send(self, flight: Flight) -> None:
-        if not self._clocks and isinstance(flight.message, Heartbeat):
+        in_setup = not self._clocks
+        if in_setup and isinstance(flight.message, Heartbeat):
             self._heartbeats[flight.target] = flight
         super()._send(flight)
 

@@ -30,14 +30,14 @@ class TwoClusters(SteppedCluster):
     TOPOLOGY = topology_of(1, ACCOUNTS, BALANCE, clusters=2)
 
     def _begin_payment(self) -> None:
-        self.pay(1, PAYER, PAYEE, AMOUNT)
+        self.pay(node=1, payer=PAYER, payee=PAYEE, amount=AMOUNT)
 
     def wait(self, node: NodeId) -> None:
         """Let ten seconds pass at ``node``, and run its timers that expire in that time."""
         end = self._clocks[node] + WAIT_US
         while (due := self.replica(node).wake_at_us) <= end:
             self._clocks[node] = max(self._clocks[node], due)
-            self._rest(node)
+            self._run_due_events(node)
         self._clocks[node] = end
 
     def restart(self, node: NodeId) -> None:
@@ -53,7 +53,7 @@ class TwoClusters(SteppedCluster):
         Raises:
             BrokenError: one cluster has committed it, and the other has neither committed nor prepared it.
         """
-        if any(replica.replica is None or not replica.replica.leads for replica in self.nodes.values()):
+        if any(sim_node.replica is None or not sim_node.replica.leads for sim_node in self.nodes.values()):
             return
         check_payment(self.payment_state(1), self.payment_state(2))
 
@@ -66,17 +66,17 @@ class TwoClusters(SteppedCluster):
         return "committed" if state.accounts[account].balance == BALANCE + change else "open"
 
 
-def check_payment(paid: str, got: str) -> None:
-    """Compare the payment's state in the payer's cluster (``paid``) and in the payee's cluster (``got``).
+def check_payment(at_payer: str, at_payee: str) -> None:
+    """Compare the payment's state in the payer's cluster with its state in the payee's cluster.
 
     Raises:
         BrokenError: one cluster has committed it, and the other has neither committed nor prepared it.
     """
-    if paid == "committed" and got == "open":
+    if at_payer == "committed" and at_payee == "open":
         raise BrokenError(
             f"Account {PAYER} has paid {AMOUNT}, and account {PAYEE} does not get it: the money is lost."
         )
-    if got == "committed" and paid == "open":
+    if at_payee == "committed" and at_payer == "open":
         raise BrokenError(
             f"Account {PAYEE} has received {AMOUNT} that account {PAYER} has not paid: money was created."
         )

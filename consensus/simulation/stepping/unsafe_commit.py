@@ -19,9 +19,9 @@ def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
     propose = Coordinator._propose
 
     def hasty(self: Coordinator, tx: TxId, row: DecideRow) -> None:
-        open_ = self._open[tx]
-        for cluster in open_.rows:
-            decision_row = DecisionRow(tx.session, tx.number, open_.attempt_slot, not row.status)
+        open_tx = self._open[tx]
+        for cluster in open_tx.rows:
+            decision_row = DecisionRow(tx.session, tx.number, open_tx.attempt_slot, commit=not row.status)
             self._decisions.setdefault((cluster, False), []).append(decision_row)
         propose(self, tx, row)
 
@@ -33,7 +33,14 @@ def yes_without_an_entry(patch: Patch) -> None:
 
     def trusting(self: Participant, coordinator: int, tx: TxId, row: PrepareRow) -> None:
         vote = VoteRow(
-            row.session, row.number, row.attempt_slot, Status.COMMITTED, 0, 0, BALLOT_NONE, row.legs
+            row.session,
+            row.number,
+            row.attempt_slot,
+            status=Status.COMMITTED,
+            slot=0,
+            index=0,
+            ballot=BALLOT_NONE,
+            legs=row.legs,
         )
         self._votes.setdefault(coordinator, []).append(vote)
 
@@ -45,10 +52,10 @@ def participant_ends_it_by_the_clock(patch: Patch) -> None:
     on_timer = Participant.on_timer
 
     def impatient(self: Participant) -> None:
-        for tx, ask_us in self._doubts.items():
+        for tx, query_due_us in self._doubts.items():
             prepared = self._state().cross.prepared.get(tx)
-            if prepared is not None and ask_us <= self._ctx.now_us and tx not in self._deciding:
-                row = DecisionRow(tx.session, tx.number, prepared.attempt_slot, False)
+            if prepared is not None and query_due_us <= self._ctx.now_us and tx not in self._deciding:
+                row = DecisionRow(tx.session, tx.number, prepared.attempt_slot, commit=False)
                 self._deciding.add(tx)
                 self._queue.add_part_decide(prepared.coordinator, row, self._ctx.now_us)
         on_timer(self)

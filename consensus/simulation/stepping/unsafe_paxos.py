@@ -23,10 +23,11 @@ class Patch(Protocol):
     def setattr(self, target: Any, name: str, value: Any) -> None: ...
 
 
-def _unsynced(patch: Patch, kind: type) -> None:
+def _send_without_sync(patch: Patch, kind: type) -> None:
     send = Context.send
 
     def send_early(self: Context, to: Any, message: Any, after: int = 0, is_idle: bool = False) -> None:
+        # ``after`` is the journal position that must be synced before the message leaves.
         send(self, to, message, 0 if type(message) is kind else after, is_idle)
 
     patch.setattr(Context, "send", send_early)
@@ -34,12 +35,12 @@ def _unsynced(patch: Patch, kind: type) -> None:
 
 def promise_only_in_memory(patch: Patch) -> None:
     """Defect 1: the promise is sent before it is on disk."""
-    _unsynced(patch, Promise)
+    _send_without_sync(patch, Promise)
 
 
 def accepted_only_in_memory(patch: Patch) -> None:
     """Defect 1: the acceptance is sent before it is on disk."""
-    _unsynced(patch, Accepted)
+    _send_without_sync(patch, Accepted)
 
 
 def minority_decides(patch: Patch) -> None:
@@ -51,11 +52,11 @@ def values_of_the_quorum_ignored(patch: Patch) -> None:
     """A new leader ignores the accepted values that the promises report."""
     progress = Election.on_progress
 
-    def empty(self: Election) -> Elected | None:
+    def without_values(self: Election) -> Elected | None:
         result = progress(self)
         return None if result is None else result._replace(values={})
 
-    patch.setattr(Election, "on_progress", empty)
+    patch.setattr(Election, "on_progress", without_values)
 
 
 def lowest_ballot_wins(patch: Patch) -> None:
@@ -63,15 +64,15 @@ def lowest_ballot_wins(patch: Patch) -> None:
     progress = Election.on_progress
 
     def inverted(self: Election) -> Elected | None:
-        best: dict[int, SlotValue] = {}
-        for parts in self._promises.values():
-            for value in [value for part in parts for value in part.entries]:
-                if value.slot not in best or value.ballot < best[value.slot].ballot:
-                    best[value.slot] = value
+        lowest: dict[int, SlotValue] = {}
+        for promise_parts in self._promises.values():
+            for value in [value for part in promise_parts for value in part.entries]:
+                if value.slot not in lowest or value.ballot < lowest[value.slot].ballot:
+                    lowest[value.slot] = value
         result = progress(self)
         if result is None:
             return None
-        return result._replace(values={slot: best[slot] for slot in result.values})
+        return result._replace(values={slot: lowest[slot] for slot in result.values})
 
     patch.setattr(Election, "on_progress", inverted)
 

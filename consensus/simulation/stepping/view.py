@@ -42,8 +42,9 @@ class NodeView(msgspec.Struct):
     moves: list[str]
     up: bool = True
     watermark: int = 0
-    """The node knows that every slot up to this one is chosen. ``last`` is its highest slot with a value."""
+    """The node knows that every slot up to this one is chosen."""
     last: int = 0
+    """The node's highest slot with a value."""
 
 
 class MessageView(msgspec.Struct):
@@ -102,7 +103,7 @@ class View(msgspec.Struct):
     """Set if the cluster belongs to a simulated run."""
 
 
-def identified(view: View) -> View:
+def with_hash(view: View) -> View:
     """Set the hash of a view, which must be complete except for its trace."""
     view.hash = sha256(msgspec.json.encode(view)).hexdigest()[:16]
     return view
@@ -112,38 +113,41 @@ def node_view(
     node: NodeId,
     replica: Replica | None,
     moves: list[str],
-    shown: int = 0,
-    balance: int = 0,
-    sessions: bool = True,
+    slots_shown: int = 0,
+    initial_balance: int = 0,
+    show_sessions: bool = True,
 ) -> NodeView:
     """Describe a node.
 
-    If ``shown`` is nonzero, the log is limited to that many slots around the last chosen slot. If ``balance``
-    is nonzero, the accounts whose balance differs from it are listed. Slots that only open a session are
-    omitted unless ``sessions`` is set.
+    If ``slots_shown`` is nonzero, the log is limited to that many slots around the last chosen slot. If
+    ``initial_balance`` is nonzero, the accounts whose balance differs from it are listed. Slots that only
+    open a session are omitted unless ``show_sessions`` is set.
     """
     if replica is None:
-        return NodeView(node, False, False, "", [], {}, moves, up=False)
+        return NodeView(
+            node, leads=False, stands=False, promised="", log=[], balances={}, moves=moves, up=False
+        )
     log, leader = replica.acceptor.log, replica.leader
     first, last = log.floor + 1, log.last
-    if shown:
-        first = max(first, min(last - shown + 1, log.watermark - 1))
-        last = min(last, first + shown - 1)
+    if slots_shown:
+        first = max(first, min(last - slots_shown + 1, log.watermark - 1))
+        last = min(last, first + slots_shown - 1)
     entries = [
         Entry(slot, str(entry.ballot), words.value(entry.value), entry.chosen)
         for slot in range(first, last + 1)
-        if (entry := log.get(slot)) is not None and (sessions or words.value(entry.value) != words.SESSION)
+        if (entry := log.get(slot)) is not None
+        and (show_sessions or words.value(entry.value) != words.SESSION)
     ]
-    accounts = replica.machine.state.accounts.values() if balance else ()
-    balances = {account.id: account.balance for account in accounts if account.balance != balance}
+    accounts = replica.machine.state.accounts.values() if initial_balance else ()
+    balances = {account.id: account.balance for account in accounts if account.balance != initial_balance}
     return NodeView(
         node,
-        leader is not None,
-        leader is None and replica.election._ballot == replica.acceptor.promised,
-        str(replica.acceptor.promised),
-        entries,
-        dict(sorted(balances.items())),
-        moves,
+        leads=leader is not None,
+        stands=leader is None and replica.election._ballot == replica.acceptor.promised,
+        promised=str(replica.acceptor.promised),
+        log=entries,
+        balances=dict(sorted(balances.items())),
+        moves=moves,
         watermark=log.watermark,
         last=log.last,
     )

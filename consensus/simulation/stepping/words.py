@@ -66,7 +66,8 @@ def _payment(item: Item) -> str:
 
 
 def _accounts(accounts: tuple[int, ...]) -> str:
-    return f"account{'s' * (len(accounts) > 1)} {', '.join(map(str, accounts))}"
+    noun = "accounts" if len(accounts) > 1 else "account"
+    return f"{noun} {', '.join(map(str, accounts))}"
 
 
 def _legs(legs: tuple[int, ...]) -> str:
@@ -83,47 +84,47 @@ def _values(entries: list[SlotValue]) -> str:
     return "; ".join(parts) or NOTHING
 
 
-def message(found: Message) -> str:
+def message(sent: Message) -> str:
     """Describe a message as a sentence that its sender says to its receiver."""
-    match found:
+    match sent:
         case Prepare():
-            return f"Promise me ballot {found.ballot}."
+            return f"Promise me ballot {sent.ballot}."
         case Promise():
-            return f"I promise {found.ballot}. I have accepted {_values(found.entries)}."
+            return f"I promise {sent.ballot}. I have accepted {_values(sent.entries)}."
         case Accept():
-            return f"Accept in {found.ballot}, slot {found.slot}: {value(found.value)}."
+            return f"Accept in {sent.ballot}, slot {sent.slot}: {value(sent.value)}."
         case Accepted():
-            return f"I have accepted slot {found.slot} in {found.ballot}."
+            return f"I have accepted slot {sent.slot} in {sent.ballot}."
         case Commit() | Heartbeat() | NewViewNotice():
-            return f"I lead in {found.ballot}. Everything up to slot {found.watermark} is chosen."
+            return f"I lead in {sent.ballot}. Everything up to slot {sent.watermark} is chosen."
         case Fetch():
-            return f"Send me what is chosen in slots {found.first} to {found.last}."
+            return f"Send me what is chosen in slots {sent.first} to {sent.last}."
         case Chosen():
-            return f"Chosen: {_values(found.entries)}."
+            return f"Chosen: {_values(sent.entries)}."
         case TxPrepare():
-            return f"Can you commit {'; '.join(_legs(row.legs) for row in found.rows)}?"
+            return f"Can you commit {'; '.join(_legs(row.legs) for row in sent.rows)}?"
         case TxVote():
-            return " ".join("No, I cannot." if row.status else "Yes, I can." for row in found.rows)
+            return " ".join("No, I cannot." if row.status else "Yes, I can." for row in sent.rows)
         case TxDecision():
             return " ".join(
-                "Commit the payment." if row.commit else "Abort the payment." for row in found.rows
+                "Commit the payment." if row.commit else "Abort the payment." for row in sent.rows
             )
         case TxAck():
             return "I have applied the decision."
         case TxResolve():
             return "What was decided about the payment?"
         case Submit():
-            return f"Change {'; '.join(_legs(item.legs) for item in found.items)}."
+            return f"Change {'; '.join(_legs(item.legs) for item in sent.items)}."
         case Read():
-            return f"Read {'; '.join(_accounts(item.accounts) for item in found.items)}."
+            return f"Read {'; '.join(_accounts(item.accounts) for item in sent.items)}."
         case ResolveRequest():
-            return f"What became of {', '.join(map(str, found.numbers))}?"
+            return f"What became of {', '.join(map(str, sent.numbers))}?"
         case Open():
             return "Begin a session."
         case TxPending():
             return "The payment is not decided yet."
         case _:
-            return type(found).__name__
+            return type(sent).__name__
 
 
 def move_in_words(move: str) -> str:
@@ -135,17 +136,17 @@ def move_in_words(move: str) -> str:
         crash = f", then n{target} crashes before syncing its disk" if rest.endswith(" crash") else ""
         return f"{kind} from n{source} arrives at n{target}{crash}"
     if name == "pay":
-        node, accounts, amount = [*rest.split(" "), "", ""][:3]
+        node, accounts, amount = [*rest.split(" "), "", ""][:3]  # padded, since the move may be malformed
         return f"A client asks n{node} to move {amount} from account {accounts.replace('-', ' to ')}"
-    acts = {
+    node_actions = {
         "stand": "stands for election",
         "announce": "announces what is chosen",
         "restart": "crashes and restarts",
         "wait": "waits for ten seconds",
         "retry": "is asked for the last payment again",
     }
-    if name in acts:
-        return f"n{rest} {acts[name]}"
+    if name in node_actions:
+        return f"n{rest} {node_actions[name]}"
     return _event_in_words(name, rest) or move
 
 
@@ -170,28 +171,28 @@ def _event_in_words(name: str, rest: str) -> str:
     return sentences.get(name, "")
 
 
-def record(found: Record) -> str:
+def record(written: Record) -> str:
     """Describe the effect of a journal record; empty for bookkeeping records."""
-    if isinstance(found, Promised):
-        return f"promises {found.ballot}"
-    if isinstance(found, AcceptedValue):
-        return f"accepts in {found.ballot}, slot {found.slot}: {value(found.value)}"
+    if isinstance(written, Promised):
+        return f"promises {written.ballot}"
+    if isinstance(written, AcceptedValue):
+        return f"accepts in {written.ballot}, slot {written.slot}: {value(written.value)}"
     return ""
 
 
-def event(node: int, found: Event) -> str:
+def event(node: int, traced: Event) -> str:
     """Describe a trace event; empty for events that only repeat a record or a message."""
-    fields = dict(found.fields)
-    if found.kind == "paxos.chosen":
+    fields = dict(traced.fields)
+    if traced.kind == "paxos.chosen":
         return f"considers everything up to slot {fields['s']} chosen"
-    if found.kind == "paxos.leader" and fields["leader"] == node:
+    if traced.kind == "paxos.leader" and fields["leader"] == node:
         return "leads"
     return ""
 
 
-def reply(found: Message) -> str:
+def reply(sent: Message) -> str:
     """Describe a reply that carries outcomes of payments; empty for any other message."""
-    if not isinstance(found, Replies):
+    if not isinstance(sent, Replies):
         return ""
-    words = [Status(outcome.status).name.lower().replace("_", " ") for outcome in found.outcomes]
-    return f"answers the client: {', '.join(words)}" if words else ""
+    statuses = [Status(outcome.status).name.lower().replace("_", " ") for outcome in sent.outcomes]
+    return f"answers the client: {', '.join(statuses)}" if statuses else ""
