@@ -11,15 +11,16 @@ from typing import Final
 
 SEPARATORS: Final = (",", ";", "\t")
 """Spreadsheets use semicolons in countries with decimal commas, and tabs for "Unicode text"."""
-HINT: Final = "sep="
+SEPARATOR_PREFIX: Final = "sep="
 """A first line with this prefix declares the separator; it is not a row of the table."""
 
-_PLAIN: Final = re.compile(r"([+-]?\d{1,18})(?:[.,]0{1,2})?")
-_SCIENTIFIC: Final = re.compile(r"([+-]?\d)(?:[.,](\d{1,17}))?E\+?(\d{1,2})", re.IGNORECASE)
+_PLAIN_NUMBER: Final = re.compile(r"([+-]?\d{1,18})(?:[.,]0{1,2})?")
+_SCIENTIFIC_NUMBER: Final = re.compile(r"([+-]?\d)(?:[.,](\d{1,17}))?E\+?(\d{1,2})", re.IGNORECASE)
 PACKED: Final = (b"\x1f\x8b", b"BZh", b"\xfd7zX")
 """The first bytes of files compressed with gzip, bzip2 and xz."""
 ZIP: Final = b"PK\x03\x04"
-NO_TEXT: Final = {
+"""The first bytes of a ZIP archive. An Excel workbook is one, too."""
+BINARY_FORMATS: Final = {
     ZIP: "a workbook, or an archive of several files; save the sheet as CSV",
     b"\xd0\xcf\x11\xe0": "an old Excel workbook; save the sheet as CSV",
     b"%PDF": "a PDF; save the table in it as CSV",
@@ -60,10 +61,11 @@ def check_text(start: bytes) -> None:
     Raises:
         NoTextError: it is not text.
     """
-    for magic, kind in NO_TEXT.items():
+    for magic, description in BINARY_FORMATS.items():
         if start.startswith(magic):
-            raise NoTextError(f"is {kind}")
-    if 0 in start[:4] and encoding_of(start) == "utf-8-sig":
+            raise NoTextError(f"is {description}")
+    # Only UTF-16 and UTF-32 text has zero bytes.
+    if b"\0" in start[:4] and encoding_of(start) == "utf-8-sig":
         raise NoTextError("is not text")
 
 
@@ -86,10 +88,10 @@ def encoding_of(data: bytes) -> str:
         return "utf-32"
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return "utf-16"
-    odd, even = data[1:4:2], data[0:4:2]
-    if odd and not any(odd) and all(even):
+    odd_bytes, even_bytes = data[1:4:2], data[0:4:2]
+    if odd_bytes and not any(odd_bytes) and all(even_bytes):
         return "utf-16-le"
-    if even and not any(even) and all(odd):
+    if even_bytes and not any(even_bytes) and all(odd_bytes):
         return "utf-16-be"
     return "utf-8-sig"
 
@@ -100,8 +102,8 @@ def separator_of(first: str) -> tuple[str, bool]:
     If the line names none, use the character in :data:`SEPARATORS` that the line contains most often.
     """
     line = first.rstrip("\r\n")
-    if line.lower().startswith(HINT) and line[len(HINT) :] in SEPARATORS:
-        return line[len(HINT) :], True
+    if line.lower().startswith(SEPARATOR_PREFIX) and line[len(SEPARATOR_PREFIX) :] in SEPARATORS:
+        return line[len(SEPARATOR_PREFIX) :], True
     return max(SEPARATORS, key=line.count), False
 
 
@@ -111,12 +113,14 @@ def whole_number(text: str) -> int | None:
     Returns None for other text, for 1.000 (a thousand in some countries), and for a number that may have been
     rounded: a spreadsheet writes 3001 as 3E+03, too.
     """
-    if plain := _PLAIN.fullmatch(text):
+    if plain := _PLAIN_NUMBER.fullmatch(text):
         return int(plain[1])
-    scientific = _SCIENTIFIC.fullmatch(text)
+    scientific = _SCIENTIFIC_NUMBER.fullmatch(text)
     if scientific is None:
         return None
     fraction, power = scientific[2] or "", int(scientific[3])
-    if len(fraction) < power or fraction[power:].strip("0"):
+    may_be_rounded = len(fraction) < power
+    has_decimals = bool(fraction[power:].strip("0"))
+    if may_be_rounded or has_decimals:
         return None
     return int(scientific[1] + fraction[:power])

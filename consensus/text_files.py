@@ -43,18 +43,18 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
         OSError: it cannot be read. Reading may raise any of ``BROKEN``, too.
     """
     binary: Any = file if hasattr(file, "peek") else io.BufferedReader(cast("io.RawIOBase", file))
-    start = binary.peek(4)[:4]
-    if start == ZIP:
+    first_bytes = binary.peek(4)[:4]
+    if first_bytes == ZIP:
         binary = _only_member(binary) or binary
-        start = binary.peek(4)[:4]
+        first_bytes = binary.peek(4)[:4]
     openers: tuple[Any, ...] = (gzip.open, bz2.open, lzma.open)
     for magic, open_compressed in zip(PACKED, openers, strict=True):
-        if start.startswith(magic):
+        if first_bytes.startswith(magic):
             binary = open_compressed(binary)
-            start = binary.peek(4)[:4]
+            first_bytes = binary.peek(4)[:4]
             break
-    check_text(start)
-    encoding = encoding_of(start)
+    check_text(first_bytes)
+    encoding = encoding_of(first_bytes)
     errors = "surrogateescape" if encoding == "utf-8-sig" else "replace"
     return io.TextIOWrapper(binary, encoding=encoding, errors=errors)
 

@@ -24,6 +24,7 @@ from consensus.simulation.seeded_random import SeededRandom
 LOOK_US: Final = 20_000
 """Interval, in virtual time, at which :meth:`World.run_until` polls its condition."""
 STEPS_MAX: Final = 1 << 60
+"""A step limit that no run reaches."""
 PLAN: Final = b"moves of the run"
 """The id of the redistribution plan that all migrations of a run belong to."""
 
@@ -52,13 +53,13 @@ class World(Hosts):
         Raises:
             Violation: an invariant is broken.
         """
-        queue = self._queue
+        queue = self._queue  # a heap, ordered by the time at which an event is due
         while self.steps < steps and queue[0][0] <= end_us:
             self.events += 1
-            at, _, act, argument = heappop(queue)
-            if at > self.now_us:
-                self.now_us = at
-            act(argument)
+            due_us, _, action, argument = heappop(queue)
+            if due_us > self.now_us:
+                self.now_us = due_us
+            action(argument)
 
     def run_until(self, condition: Callable[[], bool], within_us: int, look_us: int = LOOK_US) -> bool:
         """Process events until ``condition`` holds, polling it every ``look_us``.
@@ -104,7 +105,7 @@ class World(Hosts):
         self.push(self.now_us + self.config.audit_every_us, self._audit, number + 1)
 
     def _move(self, part: int) -> None:
-        """Migrate a few accounts from one cluster to another.
+        """Migrate a few accounts from one cluster to another, as part number ``part`` of :data:`PLAN`.
 
         Migrations normally stop when the faults end. If none has completed by then, they continue until one
         completes or the clients stop starting transactions.
@@ -115,7 +116,8 @@ class World(Hosts):
             return
         rng, clusters = self._migration_rng, self.config.topology.clusters
         source, destination = rng.pick(clusters), rng.pick(clusters)
-        for member in source.members if source is not destination else ():
+        source_members = source.members if source is not destination else ()
+        for member in source_members:
             replica = self.nodes[member].replica
             if replica is None or not replica.leads or replica.frozen:
                 continue

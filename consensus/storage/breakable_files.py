@@ -35,11 +35,11 @@ class BreakableFiles(Files):
 
     def _apply_fault(self) -> None:
         with self._lock:
-            kind, left_s = self._kind, self._until_s - time.monotonic()
-        if not kind or left_s <= 0:
+            kind, remaining_s = self._kind, self._until_s - time.monotonic()
+        if not kind or remaining_s <= 0:
             return
         if kind == STALL:
-            time.sleep(left_s)
+            time.sleep(remaining_s)
         else:
             raise OSError(_ERRORS[kind], "simulated fault")
 

@@ -49,6 +49,7 @@ _ACCESS_ERRORS: Final = frozenset(
 )
 """Result codes for access and I/O problems, as opposed to damaged content."""
 _COLUMNS: Final = {table: tuple(column.split()[0] for column in columns) for table, columns in TABLES.items()}
+"""The column names of each table, without their SQL types. The first column is the key."""
 
 
 class CheckpointDamaged(Exception):
@@ -78,6 +79,7 @@ class CheckpointWriter:
         self._on_failure = on_failure
         self._capture: Capture | None = None
         self._pieces: SimpleQueue[list[Row] | None] = SimpleQueue()
+        """Rows for the thread. An empty list ends the capture, and None abandons it."""
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -134,7 +136,7 @@ class CheckpointWriter:
     def _run(self, slot: Slot, replace: bool, pieces: SimpleQueue[list[Row] | None]) -> None:
         failure: StorageError | None = None
         try:
-            database = self._begin()
+            database = self._open_transaction()
             if database is None:
                 return
             with closing(database):
@@ -145,7 +147,7 @@ class CheckpointWriter:
             failure = _storage_error("writing", self._path, error)
         self._post(lambda: self._finish(slot, failure))
 
-    def _begin(self) -> sqlite3.Connection | None:
+    def _open_transaction(self) -> sqlite3.Connection | None:
         """Open the file and begin the transaction, waiting while another program has it locked.
 
         Returns None if :meth:`stop` was called during the wait.
@@ -228,7 +230,7 @@ def load(path: Path) -> list[Row]:
                 return []  # the first checkpoint was not completed
             if version != FORMAT:
                 raise CheckpointDamaged(f"{path}: format {version} is not supported, only {FORMAT}")
-            return list(_rows(database))
+            return list(_read_rows(database))
     except sqlite3.Error as error:
         if database_file.primary_code(error) in _ACCESS_ERRORS:
             raise _storage_error("reading", path, error) from error
@@ -246,9 +248,9 @@ def slot_in(rows: list[Row]) -> Slot:
 def set_aside(path: Path) -> None:
     """Rename a damaged file, so that it can be examined. This replaces an earlier damaged file."""
     for file in (path, database_file.standby(path)):
-        for suffix in ("", "-wal", "-shm"):
-            old = file.with_name(file.name + suffix)
-            new = file.with_name(f"{file.stem}.damaged{file.suffix}{suffix}")
+        for sqlite_suffix in ("", "-wal", "-shm"):
+            old = file.with_name(file.name + sqlite_suffix)
+            new = file.with_name(f"{file.stem}.damaged{file.suffix}{sqlite_suffix}")
             new.unlink(missing_ok=True)
             if old.exists():
                 old.rename(new)
@@ -256,13 +258,13 @@ def set_aside(path: Path) -> None:
 
 def write_rows(database: sqlite3.Connection, rows: list[Row]) -> None:
     """Upsert and delete rows, in order, in the current transaction."""
-    for (table, deletes), group in groupby(rows, key=lambda row: (row.table, row.values is None)):
+    for (table, is_deletion), group in groupby(rows, key=lambda row: (row.table, row.values is None)):
         columns = _COLUMNS[table]
-        pending = list(group)
-        for start in range(0, len(pending), _STATEMENT_ROWS):
-            chunk = pending[start : start + _STATEMENT_ROWS]
+        group_rows = list(group)
+        for start in range(0, len(group_rows), _STATEMENT_ROWS):
+            chunk = group_rows[start : start + _STATEMENT_ROWS]
             values: list[Any] = []
-            if deletes:
+            if is_deletion:
                 placeholders = ",".join(["?"] * len(chunk))
                 values = [row.key for row in chunk]
                 database.execute(f"DELETE FROM {table} WHERE {columns[0]} IN ({placeholders})", values)
@@ -270,11 +272,12 @@ def write_rows(database: sqlite3.Connection, rows: list[Row]) -> None:
             for row in chunk:
                 values.append(row.key)
                 values.extend(row.values or ())
-            placeholders = ",".join([f"({','.join('?' * len(columns))})"] * len(chunk))
+            row_placeholders = "(" + ",".join("?" * len(columns)) + ")"
+            placeholders = ",".join([row_placeholders] * len(chunk))
             database.execute(f"INSERT OR REPLACE INTO {table} VALUES {placeholders}", values)
 
 
-def _rows(database: sqlite3.Connection) -> Iterator[Row]:
+def _read_rows(database: sqlite3.Connection) -> Iterator[Row]:
     for table, columns in _COLUMNS.items():
         for key, *values in database.execute(f"SELECT {','.join(columns)} FROM {table} ORDER BY 1"):
             yield Row(table, key, tuple(values))

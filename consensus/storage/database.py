@@ -19,10 +19,12 @@ from typing import Final
 from consensus.storage.files import Files
 
 LOCK_WAIT_S: Final = 1.0
+_PRIMARY_CODE_MASK: Final = 0xFF
+"""The low byte of an extended SQLite result code is its primary result code."""
 _COPY_PAGES: Final = 2_000
 """The number of pages that are copied between two checks of whether the node is stopping."""
-_BUSY: Final = frozenset((sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_PROTOCOL))
-_NO_SHARED_MEMORY: Final = frozenset(
+_BUSY_CODES: Final = frozenset((sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_PROTOCOL))
+_NO_SHARED_MEMORY_CODES: Final = frozenset(
     {
         sqlite3.SQLITE_IOERR_SHMLOCK,
         sqlite3.SQLITE_IOERR_SHMMAP,
@@ -43,7 +45,7 @@ def connect(path: Path, wait_s: float = LOCK_WAIT_S) -> sqlite3.Connection:
     try:
         return _open(path, wait_s, "NORMAL")
     except sqlite3.Error as error:
-        if getattr(error, "sqlite_errorcode", 0) not in _NO_SHARED_MEMORY:
+        if getattr(error, "sqlite_errorcode", 0) not in _NO_SHARED_MEMORY_CODES:
             raise
     # Shared folders of virtual machines and some network file systems do not support memory-mapped files.
     # An exclusive connection does not need them; other programs wait until it is closed.
@@ -66,12 +68,12 @@ def _open(path: Path, wait_s: float, locking: str) -> sqlite3.Connection:
 
 def is_busy(error: sqlite3.Error) -> bool:
     """Whether another program has the file locked."""
-    return primary_code(error) in _BUSY
+    return primary_code(error) in _BUSY_CODES
 
 
 def primary_code(error: sqlite3.Error) -> int:
     """SQLite's primary result code; 0 for an error of the Python module itself."""
-    return getattr(error, "sqlite_errorcode", 0) & 0xFF
+    return getattr(error, "sqlite_errorcode", 0) & _PRIMARY_CODE_MASK
 
 
 def standby(path: Path) -> Path:
@@ -99,26 +101,26 @@ def make_room(database: sqlite3.Connection, path: Path, stopping: Callable[[], b
     try:
         if standby_path.exists():
             with closing(connect(path, wait_s=0)) as primary:
-                if _empty_wal(primary):
+                if _truncate_wal(primary):
                     _copy(database, primary, stopping)
-                    _empty_wal(primary)
+                    _truncate_wal(primary)
                     _remove(standby_path)
-        elif not _empty_wal(database) and _size(path, "-wal") > _size(path):
+        elif not _truncate_wal(database) and _size(path, "-wal") > _size(path):
             _log.warning("a program keeps reading %s: newer checkpoints go to %s", path, standby_path.name)
-            _move(database, standby_path, stopping)
+            _move_to_standby(database, standby_path, stopping)
     except (sqlite3.Error, OSError) as error:
         if not (isinstance(error, sqlite3.Error) and is_busy(error)):
             _log.warning("the WAL of %s stays as it is: %s", path, error)
 
 
-def _empty_wal(database: sqlite3.Connection) -> bool:
+def _truncate_wal(database: sqlite3.Connection) -> bool:
     """Merge the WAL into the file. Returns False if a reader prevents it."""
     database.execute("PRAGMA busy_timeout=0")
     busy: int = database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
     return not busy
 
 
-def _move(database: sqlite3.Connection, standby_path: Path, stopping: Callable[[], bool]) -> None:
+def _move_to_standby(database: sqlite3.Connection, standby_path: Path, stopping: Callable[[], bool]) -> None:
     """Copy the newest checkpoint to ``standby_path``, through a temporary file and a rename."""
     temporary = standby_path.with_name(standby_path.name + ".new")
     for leftover in (temporary, standby_path):
@@ -132,13 +134,13 @@ def _move(database: sqlite3.Connection, standby_path: Path, stopping: Callable[[
 def _copy(source: sqlite3.Connection, target: sqlite3.Connection, stopping: Callable[[], bool]) -> None:
     """Replace the content of ``target`` in one durable transaction."""
 
-    def check(status: int, remaining: int, total: int) -> None:
-        if status & 0xFF in _BUSY:
+    def abort_if_needed(status: int, remaining: int, total: int) -> None:
+        if status & _PRIMARY_CODE_MASK in _BUSY_CODES:
             raise sqlite3.OperationalError("another program has locked it")
         if stopping():
             raise sqlite3.OperationalError("the node stops")
 
-    source.backup(target, pages=_COPY_PAGES, progress=check)
+    source.backup(target, pages=_COPY_PAGES, progress=abort_if_needed)
 
 
 def _size(path: Path, suffix: str = "") -> int:

@@ -59,6 +59,7 @@ class Files:
     _full_sync = bool(_FULL_SYNC)
     """Whether a sync can flush the disk's own cache (macOS)."""
     _folders_sync = True
+    """Whether a single folder can be synced."""
 
     def open(self, path: Path) -> int:
         """Create or truncate a file, and open it for reading and writing."""
@@ -99,15 +100,16 @@ class Files:
 
     def sync_data(self, fd: int) -> None:
         """Make a file's content and size durable."""
-        if not self._synced_fully(fd):
+        if not self._try_full_sync(fd):
             _fdatasync(fd)
 
     def sync(self, fd: int) -> None:
         """Make a file and its metadata durable."""
-        if not self._synced_fully(fd):
+        if not self._try_full_sync(fd):
             os.fsync(fd)
 
-    def _synced_fully(self, fd: int) -> bool:
+    def _try_full_sync(self, fd: int) -> bool:
+        """Sync with ``F_FULLFSYNC``. Returns False if the system does not support that."""
         if self._full_sync:
             try:
                 fcntl.fcntl(fd, _FULL_SYNC)

@@ -36,8 +36,8 @@ from consensus.storage.segments import Found, Tracked
 
 _log = logging.getLogger(__name__)
 
-_MAY_BEGIN: Final = "may-begin"
-_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
+_MAY_BEGIN_FILE: Final = "may-begin"
+_INCARNATION_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
 UNKNOWN: Final = 0
 """Placeholder incarnation of a node with an empty folder, until it learns the real number."""
 
@@ -78,26 +78,26 @@ class NodeFolder:
         self.files = files or Files()
         self._node = node
         self._first_ballot = first
-        self._size = max(segment_bytes, segments.SEGMENT_BYTES_MIN)
+        self._segment_bytes = max(segment_bytes, segments.SEGMENT_BYTES_MIN)
         try:
             self.path.mkdir(parents=True, exist_ok=True)
-            self._lock = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+            self._lock_fd = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
             raise storage_error("opening", self.path, error) from error
         try:
             self._acquire_lock()
         except BaseException:
-            os.close(self._lock)
+            os.close(self._lock_fd)
             raise
 
     def _acquire_lock(self) -> None:
         """Lock the folder, and write this process's id into the lock file for error messages."""
         try:
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            os.ftruncate(self._lock, 0)
-            os.pwrite(self._lock, f"{os.getpid()}\n".encode(), 0)
+            fcntl.flock(self._lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            os.ftruncate(self._lock_fd, 0)
+            os.pwrite(self._lock_fd, f"{os.getpid()}\n".encode(), 0)
         except BlockingIOError as error:
-            pid = os.pread(self._lock, 32, 0).decode(errors="replace").strip() or "unknown"
+            pid = os.pread(self._lock_fd, 32, 0).decode(errors="replace").strip() or "unknown"
             raise FolderInUse(
                 f"{self.path} is in use by another worker (process {pid}); stop it first"
             ) from error
@@ -106,7 +106,7 @@ class NodeFolder:
 
     def close(self) -> None:
         """Unlock the folder."""
-        os.close(self._lock)
+        os.close(self._lock_fd)
 
     def start(self, bootstrap: bool, life: int = 0) -> Opened:
         """Open the active incarnation.
@@ -114,17 +114,17 @@ class NodeFolder:
         Args:
             bootstrap: whether an empty folder may start incarnation 1. Without it, an empty folder means that
                 everything was lost.
-            life: how often this node was replaced, according to the topology. A replacement begins with an
-                empty folder, as a learner.
+            life: the node's generation number: how often it was replaced, according to the topology. A
+                replacement begins with an empty folder, as a learner.
 
         Raises:
             StorageError: the disk fails.
             FolderOutdated: the folder belongs to the replaced node.
         """
         try:
-            numbers = self._incarnations()
-            if numbers:
-                opened = self._open(max(numbers))
+            incarnations = self._incarnations()
+            if incarnations:
+                opened = self._open(max(incarnations))
                 if opened.life_of(self._node) < life:
                     self.files.close(opened.journal.current.fd)
                     raise FolderOutdated(
@@ -148,7 +148,7 @@ class NodeFolder:
         Raises:
             StorageError: the disk fails.
         """
-        path = self._folder(UNKNOWN) / _MAY_BEGIN
+        path = self._incarnation_folder(UNKNOWN) / _MAY_BEGIN_FILE
         try:
             self.files.replace_file(path, b"")
         except OSError as error:
@@ -156,7 +156,8 @@ class NodeFolder:
 
     def may_begin(self) -> bool:
         """Whether :meth:`allow_begin` was called and no incarnation has begun since."""
-        return (self._folder(UNKNOWN) / _MAY_BEGIN).exists() and max(self._incarnations()) == UNKNOWN
+        path = self._incarnation_folder(UNKNOWN) / _MAY_BEGIN_FILE
+        return path.exists() and max(self._incarnations()) == UNKNOWN
 
     def begin(self, incarnation: int, learner: bool, lives: Mapping[NodeId, int] | None = None) -> Opened:
         """Start a new incarnation durably, and remove the earlier ones.
@@ -170,15 +171,17 @@ class NodeFolder:
         Raises:
             StorageError: the disk fails.
         """
-        files, restored = self.files, self._restored(incarnation)
+        files, restored = self.files, self._restored_folder(incarnation)
+        # If a backup was restored for this incarnation, its folder already has the first checkpoint.
         staging = restored if restored.exists() and not learner else self.path / "incarnation.new"
         try:
             if staging != restored and staging.exists():
                 shutil.rmtree(staging)  # the process crashed while it wrote this
-            head = Tracked(BALLOT_NONE if learner else self._first_ballot, 0, learner, lives or {})
-            segments.create(files, staging / "journal", self._node, incarnation, head, self._size)
+            promised = BALLOT_NONE if learner else self._first_ballot
+            head = Tracked(promised, watermark=0, learner=learner, lives=lives or {})
+            segments.create(files, staging / "journal", self._node, incarnation, head, self._segment_bytes)
             files.sync_folder(staging)
-            files.rename(staging, self._folder(incarnation))
+            files.rename(staging, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)
             opened = self._open(incarnation)
             self._drop_restored()
@@ -199,12 +202,12 @@ class NodeFolder:
             staging.mkdir()
             checkpoint.create(staging / "checkpoint.sqlite3", rows)
             self.files.sync_folder(staging)
-            self.files.rename(staging, self._restored(incarnation))
+            self.files.rename(staging, self._restored_folder(incarnation))
             self.files.sync_folder(self.path)
         except OSError as error:
             raise storage_error("restoring into", self.path, error) from error
 
-    def _restored(self, incarnation: int) -> Path:
+    def _restored_folder(self, incarnation: int) -> Path:
         return self.path / f"restored-{incarnation}"
 
     def _drop_restored(self) -> None:
@@ -215,19 +218,19 @@ class NodeFolder:
         for number in self._incarnations():
             if number < incarnation:
                 self._discard(number)
-        folder = self._folder(incarnation)
+        folder = self._incarnation_folder(incarnation)
         journal_folder, checkpoint_path = folder / "journal", folder / "checkpoint.sqlite3"
         journal_folder.mkdir(exist_ok=True)
-        lost = ""
+        checkpoint_loss = ""
         rows: list[Row] = []
         try:
             rows = checkpoint.load(checkpoint_path)
         except checkpoint.CheckpointDamaged as error:
-            lost = f"the checkpoint is damaged: {error}"
+            checkpoint_loss = f"the checkpoint is damaged: {error}"
             checkpoint.set_aside(checkpoint_path)
         slot = checkpoint.slot_in(rows)
         journal = segments.recover(
-            self.files, journal_folder, self._node, incarnation, self._size, slot, lost
+            self.files, journal_folder, self._node, incarnation, self._segment_bytes, slot, checkpoint_loss
         )
         recovered = Recovered(incarnation, False, journal.tracked.learner, rows, journal.records)
         return Opened(recovered, journal_folder, journal, checkpoint_path, journal.loss)
@@ -238,13 +241,14 @@ class NodeFolder:
         On NFS, a file cannot be removed while another program has it open.
         """
         try:
-            shutil.rmtree(self._folder(incarnation))
+            shutil.rmtree(self._incarnation_folder(incarnation))
         except OSError as error:
-            _log.warning("%s cannot be removed yet: %s", self._folder(incarnation), error)
+            _log.warning("%s cannot be removed yet: %s", self._incarnation_folder(incarnation), error)
 
-    def _folder(self, incarnation: int) -> Path:
+    def _incarnation_folder(self, incarnation: int) -> Path:
         return self.path / f"incarnation-{incarnation}"
 
     def _incarnations(self) -> list[int]:
         """The numbers of the incarnations in the folder."""
-        return [int(match[1]) for match in map(_NAME.fullmatch, self.files.names(self.path)) if match]
+        matches = map(_INCARNATION_NAME.fullmatch, self.files.names(self.path))
+        return [int(match[1]) for match in matches if match]

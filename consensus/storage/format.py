@@ -50,8 +50,9 @@ COMMIT_BYTES_MAX: Final = 4 << 20
 """Maximum size of a write between syncs, which bounds the data that can follow a torn record."""
 
 _HEADER: Final = Packing("<8sIIQQQ")
-_WORD: Final = Packing("<I")
-_WORDS: Final = Packing("<II")
+_U32: Final = Packing("<I")
+_RECORD_PREFIX: Final = Packing("<II")
+"""The first eight bytes of a record: its length with the length's check, and its CRC."""
 _ALIGN: Final = 8
 _LENGTH_BITS: Final = 20
 _CHECK_MASK: Final = 0xFFF
@@ -65,6 +66,8 @@ _TYPES: Final[dict[type[Record], bytes]] = {
     MemberLife: b"\x07",
 }
 _PADDING: Final = tuple(bytes(size) for size in range(_ALIGN))
+_NOT_TORN: Final = -1
+"""The ``span`` of a :class:`_Stop` whose error cannot come from a torn write."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Record).decode
@@ -104,7 +107,7 @@ def encode_header(identity: SegmentId) -> bytes:
     fields = _HEADER.pack(
         MAGIC, VERSION, identity.node, identity.incarnation, identity.number, identity.nonce
     )
-    return (fields + _WORD.pack(crc32c(fields))).ljust(HEADER_BYTES, b"\0")
+    return (fields + _U32.pack(crc32c(fields))).ljust(HEADER_BYTES, b"\0")
 
 
 def seed_of(header: bytes) -> int:
@@ -120,9 +123,10 @@ def encode_record(record: Record, seed: int) -> bytes:
     body = _TYPES[type(record)] + _encode(record)
     length = len(body)
     assert length <= RECORD_BYTES_MAX, f"a record of {length} bytes is over the limit of {RECORD_BYTES_MAX}"
-    length_crc = crc32c(_WORD.pack(length), seed)
+    length_crc = crc32c(_U32.pack(length), seed)
     body += _PADDING[-length % _ALIGN]
-    return _WORDS.pack(length | (length_crc & _CHECK_MASK) << _LENGTH_BITS, crc32c(body, length_crc)) + body
+    length_word = length | (length_crc & _CHECK_MASK) << _LENGTH_BITS
+    return _RECORD_PREFIX.pack(length_word, crc32c(body, length_crc)) + body
 
 
 def slot_of(record: Record) -> Slot:
@@ -135,14 +139,14 @@ def scan_segment(data: bytes) -> Scan:
 
     The caller may cut off a torn tail only in the last segment; elsewhere it is damage.
     """
-    identity = _identity(data)
+    identity = _read_header(data)
     if isinstance(identity, str):
         return Scan(Verdict.DAMAGED, [], 0, identity)
     seed = seed_of(data[:HEADER_BYTES])
     records: list[Record] = []
     offset = HEADER_BYTES
     while True:
-        result = _read(data, offset, seed)
+        result = _read_record(data, offset, seed)
         if isinstance(result, _Stop):
             verdict, reason = _classify_stop(data, offset, result)
             return Scan(verdict, records, offset, reason and f"{reason} at byte {offset}", identity)
@@ -150,7 +154,7 @@ def scan_segment(data: bytes) -> Scan:
         records.append(record)
 
 
-def _identity(data: bytes) -> SegmentId | str:
+def _read_header(data: bytes) -> SegmentId | str:
     """The header's content, or the reason why it is invalid."""
     if len(data) < HEADER_BYTES:
         return "the file ends inside its header"
@@ -159,9 +163,9 @@ def _identity(data: bytes) -> SegmentId | str:
         return "not a journal segment"
     if version != VERSION:
         return f"segment format {version} is not supported, only {VERSION}"
-    if _WORD.unpack_from(data, _HEADER.size)[0] != crc32c(data[: _HEADER.size]) or any(
-        data[_HEADER.size + _WORD.size : HEADER_BYTES]
-    ):
+    stored_crc = _U32.unpack_from(data, _HEADER.size)[0]
+    padding = data[_HEADER.size + _U32.size : HEADER_BYTES]
+    if stored_crc != crc32c(data[: _HEADER.size]) or any(padding):
         return "the header's checksum is wrong"
     return SegmentId(*fields)
 
@@ -170,50 +174,52 @@ class _Stop(NamedTuple):
     """The reason why no record was read. ``reason`` is empty if the bytes at that offset are zero."""
 
     span: int
-    """The record's size according to its length field. It is 0 if there is no length field, and -1 if the
-    error cannot come from a torn write.
+    """The record's size according to its length field. It is 0 if there is no length field, and
+    ``_NOT_TORN`` if the error cannot come from a torn write.
     """
     reason: str
 
 
-def _read(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _Stop:
+def _read_record(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _Stop:
     """The record at ``offset`` and the offset of the next one, or the reason why there is none."""
-    if len(data) - offset < _WORDS.size:
+    if len(data) - offset < _RECORD_PREFIX.size:
         return _Stop(0, "the file ends inside a record" if any(data[offset:]) else "")
-    word, crc = _WORDS.unpack_from(data, offset)
-    if word == 0:
+    length_word, crc = _RECORD_PREFIX.unpack_from(data, offset)
+    if length_word == 0:
         return _Stop(0, "")
-    length = word & RECORD_BYTES_MAX
-    length_crc = crc32c(_WORD.pack(length), seed)
-    if not length or word >> _LENGTH_BITS != length_crc & _CHECK_MASK:
-        return _Stop(-1, "a record's length is wrong")
-    span = _WORDS.size + length + -length % _ALIGN
-    body = data[offset + _WORDS.size : offset + span]
-    if len(body) + _WORDS.size < span:
+    length = length_word & RECORD_BYTES_MAX
+    length_crc = crc32c(_U32.pack(length), seed)
+    if not length or (length_word >> _LENGTH_BITS) != (length_crc & _CHECK_MASK):
+        return _Stop(_NOT_TORN, "a record's length is wrong")
+    span = _RECORD_PREFIX.size + length + (-length % _ALIGN)  # the last term is the padding
+    body = data[offset + _RECORD_PREFIX.size : offset + span]
+    if len(body) + _RECORD_PREFIX.size < span:
         return _Stop(span, "the file ends inside a record")
     if crc32c(body, length_crc) != crc:
         return _Stop(span, "a record's checksum is wrong")
     try:
         record = _decode(body[1:length])
     except (msgspec.DecodeError, RecursionError, OverflowError) as error:
-        return _Stop(-1, f"a record cannot be decoded ({error})")
+        return _Stop(_NOT_TORN, f"a record cannot be decoded ({error})")
     if _TYPES[type(record)] != body[:1]:
-        return _Stop(-1, "a record's type is wrong")
+        return _Stop(_NOT_TORN, "a record's type is wrong")
     return record, offset + span
 
 
 def _classify_stop(data: bytes, offset: int, stop: _Stop) -> tuple[Verdict, str]:
     """Decide whether a scan has stopped at ``offset`` because of the end, a torn write or damage."""
-    if stop.span < 0:
+    if stop.span == _NOT_TORN:
         return Verdict.DAMAGED, stop.reason
     if data[offset:] == bytes(len(data) - offset):
         return Verdict.CLEAN, ""
     end = _content_end(data)
     if end > offset + COMMIT_BYTES_MAX:
         return Verdict.DAMAGED, stop.reason or "records are missing"
-    if offset + max(stop.span, _WORDS.size) > len(data):
+    if offset + max(stop.span, _RECORD_PREFIX.size) > len(data):
         return Verdict.TORN, stop.reason
-    for sector in range(offset - offset % SECTOR_BYTES, offset + max(stop.span, 1), SECTOR_BYTES):
+    # The write was torn if one of the record's sectors was never written, and so is still zero.
+    first_sector = offset - offset % SECTOR_BYTES
+    for sector in range(first_sector, offset + max(stop.span, 1), SECTOR_BYTES):
         if not any(data[max(offset, sector) : sector + SECTOR_BYTES]):
             return Verdict.TORN, stop.reason or "records are missing"
     return Verdict.DAMAGED, stop.reason or "records are missing"

@@ -64,23 +64,25 @@ class Journal:
         self.synced: Position = 0
         self._files = files
         self._folder = folder
-        self._size = max(segment_bytes, SEGMENT_BYTES_MIN)
+        self._segment_bytes = max(segment_bytes, SEGMENT_BYTES_MIN)
         self._post = post
         self._soon = soon or post
         self._on_synced = on_synced
         self._on_failure = on_failure
-        self._failed = False
-        self._callback_due = False
+        self._callbacks_ended = False
+        self._callback_scheduled = False
         self._tracked: Tracked = found.tracked
-        self._accepted: AcceptedValue | None = None
-        self._closed = dict(found.closed)
+        """The state that the next segment repeats at its start, once ``_last_accepted`` is applied to it."""
+        self._last_accepted: AcceptedValue | None = None
+        self._closed_segments = dict(found.closed)
+        """The highest slot of each closed segment, by segment number, oldest first."""
         self._identity: SegmentId = found.current.identity
         self._seed = found.current.seed
         self._offset = found.current.offset
-        self._slot: Slot = found.current.slot
+        self._highest_slot: Slot = found.current.slot
         self._segment_start: Position = 0
         """The position before the current segment's first record."""
-        self._parts: list[bytes] = []
+        self._buffer: list[bytes] = []
         self._buffered_bytes = 0
         self._flushed_us = 0
         self._next_segment = self._next_identity()
@@ -88,31 +90,35 @@ class Journal:
         """Set when a new segment starts, so that the writer's next job switches files; see
         :attr:`Job.enter`.
         """
-        self._dropper: threading.Thread | None = None
+        self._drop_thread: threading.Thread | None = None
         self._unsynced: deque[tuple[Position, int]] = deque()
-        self._writer = Writer(files, folder, found.current, self._next_segment, self._size, self._notify)
+        """For each flush that is not durable yet: the position of its last record, and its time."""
+        self._writer = Writer(
+            files, folder, found.current, self._next_segment, self._segment_bytes, self._notify
+        )
         self._writer.start()
 
     @property
     def bytes_used(self) -> int:
-        return len(self._closed) * self._size + self._offset
+        return len(self._closed_segments) * self._segment_bytes + self._offset
 
     def append(self, record: Record, slot: Slot = 0) -> None:
         """Append a record; :attr:`position` is then its position. ``slot`` is its value's slot, or 0."""
         data = encode_record(record, self._seed)
-        if self._offset + len(data) > self._size and self._offset > HEADER_BYTES:
+        if self._offset + len(data) > self._segment_bytes and self._offset > HEADER_BYTES:
             self._roll()
-            data = encode_record(record, self._seed)
+            data = encode_record(record, self._seed)  # the new segment has another seed
         if type(record) is AcceptedValue:
-            self._accepted = record  # its ballot and watermark are at least the previous record's
+            # Only the last one counts: its ballot and watermark are at least those of the earlier ones.
+            self._last_accepted = record
         else:
             self._tracked = self._tracked.after(record)
         self.position += 1
-        self._parts.append(data)
+        self._buffer.append(data)
         self._offset += len(data)
         self._buffered_bytes += len(data)
-        if slot > self._slot:
-            self._slot = slot
+        if slot > self._highest_slot:
+            self._highest_slot = slot
         if self._buffered_bytes > HANDOVER_BYTES_MAX:
             self.flush(self._flushed_us)
 
@@ -122,17 +128,17 @@ class Journal:
         With ``at_once``, the write may run on the caller's thread and block it (:meth:`Writer.put`).
         ``on_synced`` is called later in any case.
         """
-        if not self._parts:
+        if not self._buffer:
             return
-        parts = self._parts
+        parts = self._buffer
         job = Job(parts[0] if len(parts) == 1 else b"".join(parts), self.position, self._entering)
         self._entering = None
         self._flushed_us = now_us
         self._unsynced.append((self.position, now_us))
-        self._parts = []
+        self._buffer = []
         self._buffered_bytes = 0
-        if self._writer.put(job, at_once) and not self._callback_due:
-            self._callback_due = True
+        if self._writer.put(job, at_once) and not self._callback_scheduled:
+            self._callback_scheduled = True
             self._soon(self._on_progress)
 
     def oldest_unsynced_us(self, now_us: int) -> int:
@@ -145,16 +151,16 @@ class Journal:
         Call this only when a checkpoint at or above ``slot`` is durable. It runs on a thread; a second call
         has no effect while that thread is running.
         """
-        if self._dropper is not None and self._dropper.is_alive():
+        if self._drop_thread is not None and self._drop_thread.is_alive():
             return
         if self._segment_start and self.synced <= self._segment_start:
             return  # the current segment's head, which repeats the promise, is not durable yet
-        numbers = list(takewhile(lambda number: self._closed[number] <= slot, self._closed))
+        numbers = list(takewhile(lambda number: self._closed_segments[number] <= slot, self._closed_segments))
         if not numbers:
             return
         for number in numbers:
-            del self._closed[number]
-        self._dropper = run_in_thread(partial(self._drop, numbers, slot), "drop")
+            del self._closed_segments[number]
+        self._drop_thread = run_in_thread(partial(self._drop, numbers, slot), "drop")
 
     def _drop(self, numbers: list[int], slot: Slot) -> None:
         try:
@@ -168,24 +174,24 @@ class Journal:
         No callback is called afterwards.
         """
         self.flush(self._flushed_us)
-        self._failed = True
-        if self._dropper is not None:
-            self._dropper.join(timeout_s)
+        self._callbacks_ended = True
+        if self._drop_thread is not None:
+            self._drop_thread.join(timeout_s)
         return self._writer.stop(timeout_s)
 
     def _roll(self) -> None:
         """Close the current segment and start the next one with the state that it must repeat."""
         self.flush(self._flushed_us)
-        self._closed[self._identity.number] = self._slot
+        self._closed_segments[self._identity.number] = self._highest_slot
         self._identity = self._next_segment
         self._next_segment = self._entering = self._next_identity()
         self._seed = seed_of(encode_header(self._identity))
-        if self._accepted is not None:
-            self._tracked = self._tracked.after(self._accepted)
+        if self._last_accepted is not None:
+            self._tracked = self._tracked.after(self._last_accepted)
         head = encode_record(self._tracked.head(self._identity.incarnation), self._seed)
-        self._parts = [head]
+        self._buffer = [head]
         self._offset = HEADER_BYTES + len(head)
-        self._slot = 0
+        self._highest_slot = 0
         self._segment_start = self.position
 
     def _next_identity(self) -> SegmentId:
@@ -196,17 +202,17 @@ class Journal:
 
     def _notify(self) -> None:
         """Schedule :meth:`_on_progress`, unless it is scheduled already. Runs on the writer's thread."""
-        if not self._callback_due:
-            self._callback_due = True
+        if not self._callback_scheduled:
+            self._callback_scheduled = True
             self._post(self._on_progress)
 
     def _on_progress(self) -> None:
-        self._callback_due = False
-        if self._failed:
+        self._callback_scheduled = False
+        if self._callbacks_ended:
             return
         failure, synced = self._writer.failure, self._writer.synced
         if failure is not None:
-            self._failed = True
+            self._callbacks_ended = True
             self._on_failure(failure)
         elif synced > self.synced:
             self.synced = synced

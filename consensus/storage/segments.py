@@ -46,8 +46,8 @@ from consensus.storage.format import (
 )
 
 SEGMENT_BYTES_MIN: Final = 1 << 16
-_NAME: Final = re.compile(r"(\d{8})\.segment")
-_first_file: Final = msgspec.json.Decoder(dict[str, int])
+_SEGMENT_NAME: Final = re.compile(r"(\d{8})\.segment")
+_first_file_decoder: Final = msgspec.json.Decoder(dict[str, int])
 
 
 class Tracked(NamedTuple):
@@ -177,26 +177,26 @@ def recover(
     Raises:
         OSError: the disk cannot be read or written.
     """
-    first, dropped_to, loss = _read_first(files, folder)
-    numbers = _remove_leftovers(files, folder, first)
+    first_number, dropped_to, loss = _read_first(files, folder)
+    numbers = _remove_leftovers(files, folder, first_number)
     records: list[Record] = []
     closed: dict[int, Slot] = {}
     tracked = Tracked()
     segment_records: list[Record] = []
-    number = first
+    number = first_number
     present = set(numbers)
     while not loss:
         if number not in present:
             segment_records, loss = [], f"segment {number} of the journal is missing"
             break
-        last = number == numbers[-1]
-        segment_records, loss = _load(
-            files, folder, SegmentId(node, incarnation, number, 0), last and number > first, last
-        )
+        is_last = number == numbers[-1]
+        expected = SegmentId(node, incarnation, number, nonce=0)
+        may_be_empty = is_last and number > first_number
+        segment_records, loss = _load(files, folder, expected, may_be_empty, is_last)
         for record in segment_records:
             tracked = tracked.after(record)
         records += segment_records
-        if loss or last:
+        if loss or is_last:
             break
         closed[number] = highest(segment_records)
         number += 1
@@ -204,7 +204,7 @@ def recover(
         _set_aside(files, folder, number, numbers)
     elif checkpoint < dropped_to:
         loss = f"the checkpoint is at slot {checkpoint}, but the journal begins after {dropped_to}"
-    loss = lost or loss
+    loss = lost or loss  # a loss outside the journal is reported first
     tracked = tracked._replace(learner=tracked.learner or bool(loss))
     if not segment_records or not isinstance(segment_records[0], SegmentHead):
         segment_records = [tracked.head(incarnation), *segment_records]
@@ -212,7 +212,7 @@ def recover(
         segment_records = [*segment_records, LearnerMark(True)]
     current = _rewrite(files, folder, identity_for(node, incarnation, number), segment_records, size)
     if loss:
-        _write_first(files, folder, first, dropped_to)
+        _write_first(files, folder, first_number, dropped_to)
     return Found(records, tracked, closed, current, loss)
 
 
@@ -236,7 +236,7 @@ def highest(records: list[Record]) -> Slot:
 def _read_first(files: Files, folder: Path) -> tuple[int, Slot, str]:
     """The oldest segment that must exist, the minimum checkpoint slot, and the reason for a loss or ""."""
     try:
-        content = _first_file.decode(files.read(folder / "first"))
+        content = _first_file_decoder.decode(files.read(folder / "first"))
         return content["number"], content["slot"], ""
     except FileNotFoundError:
         return 1, 0, ""
@@ -252,7 +252,7 @@ def _remove_leftovers(files: Files, folder: Path, first: int) -> list[int]:
     """Remove unfinished files and segments before ``first``; returns the other numbers, ascending."""
     numbers = []
     for name in files.names(folder):
-        match = _NAME.fullmatch(name)
+        match = _SEGMENT_NAME.fullmatch(name)
         if match is not None and int(match[1]) >= first:
             numbers.append(int(match[1]))
         elif match is not None or name.endswith(".new"):
@@ -261,7 +261,7 @@ def _remove_leftovers(files: Files, folder: Path, first: int) -> list[int]:
 
 
 def _load(
-    files: Files, folder: Path, expected: SegmentId, may_be_empty: bool, last: bool
+    files: Files, folder: Path, expected: SegmentId, may_be_empty: bool, is_last: bool
 ) -> tuple[list[Record], str]:
     """The valid records of one segment, and the reason for a loss or ""."""
     name = f"segment {expected.number} of the journal"
@@ -269,9 +269,9 @@ def _load(
         scan = scan_segment(files.read(segment_path(folder, expected.number)))
     except OSError as error:
         return [], f"{name} cannot be read ({error.strerror})"
-    if scan.identity is not None and scan.identity[:3] != expected[:3]:
+    if scan.identity is not None and scan.identity[:3] != expected[:3]:  # all fields but the nonce
         return [], f"{name} was written by node {scan.identity.node} as {scan.identity.number}"
-    if scan.verdict is Verdict.DAMAGED or (scan.verdict is Verdict.TORN and not last):
+    if scan.verdict is Verdict.DAMAGED or (scan.verdict is Verdict.TORN and not is_last):
         return scan.records, f"{name} is damaged: {scan.reason}"
     head = scan.records[0] if scan.records else None
     if head is None and may_be_empty:

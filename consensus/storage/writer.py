@@ -69,11 +69,11 @@ class Writer:
         self._folder = folder
         self._fd = segment.fd
         self._number = segment.identity.number
-        self._following = following
+        self._next_segment = following
         self._offset = segment.offset
-        self._size = size
+        self._segment_bytes = size
         self._notify = notify
-        self._last_put: Position = 0
+        self._last_job_position: Position = 0
         """The position of the last job. Once it is synced, the thread is idle until the next job."""
         self._slow_until_ns = 0
         self._jobs: SimpleQueue[Job] = SimpleQueue()
@@ -94,7 +94,8 @@ class Writer:
         """
         if self.failure is not None:
             return False
-        idle, self._last_put = self.synced == self._last_put, job.position
+        idle = self.synced == self._last_job_position
+        self._last_job_position = job.position
         disk_is_fast = time.monotonic_ns() >= self._slow_until_ns
         if not at_once or not idle or not disk_is_fast or job.enter is not None:
             self._jobs.put(job)
@@ -135,20 +136,22 @@ class Writer:
         if ended - started > SLOW_NS:
             self._slow_until_ns = ended + SLOW_FOR_NS
         self._offset += len(data)
-        if self._preparer is None and self._offset > self._size // 2:
-            self._preparer = _Preparer(self._files, self._folder, self._following, self._size, self.fail)
+        if self._preparer is None and self._offset > self._segment_bytes // 2:
+            self._preparer = _Preparer(
+                self._files, self._folder, self._next_segment, self._segment_bytes, self.fail
+            )
         self.synced = position
 
     def _write_all(self) -> None:
         jobs = self._jobs
-        deferred: Job | None = None
+        deferred: Job | None = None  # taken from the queue, but could not join the previous write
         while True:
             job = deferred or jobs.get()
             deferred = None
             if job is _STOP:
                 return
             if job.enter is not None:
-                self._enter(job.enter)
+                self._switch_segment(job.enter)
             data, position = job.data, job.position
             if not jobs.empty():
                 parts, size = [data], len(data)
@@ -164,10 +167,12 @@ class Writer:
             self._write(data, position)
             self._notify()
 
-    def _enter(self, next_identity: SegmentId) -> None:
+    def _switch_segment(self, segment_after_next: SegmentId) -> None:
         """Switch to the next segment. All earlier writes are synced."""
-        identity, self._following = self._following, next_identity
-        preparer = self._preparer or _Preparer(self._files, self._folder, identity, self._size, self.fail)
+        identity, self._next_segment = self._next_segment, segment_after_next
+        preparer = self._preparer or _Preparer(
+            self._files, self._folder, identity, self._segment_bytes, self.fail
+        )
         self._preparer = None
         fd = preparer.take()
         self._files.close(self._fd)

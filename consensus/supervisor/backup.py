@@ -48,8 +48,10 @@ class Backup(NamedTuple):
 
     made_at: str
     total: int
+    """All money in the bank."""
     accounts: int
     balance: int
+    """The initial balance of each account."""
     clusters: dict[str, list[int]]
     """First and last account of each cluster, by its id."""
 
@@ -65,11 +67,11 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
     topology = fleet.topology
     sources: dict[int, NodeId] = {}
 
-    async def request_snapshots(number: int) -> None:
+    async def request_snapshots(cut_number: int) -> None:
         statuses = await fleet.statuses()
         for cluster in topology.clusters:
-            sources[cluster.id] = _source(cluster, statuses)
-        await asyncio.gather(*(fleet.call(node, "snapshot", number=number) for node in sources.values()))
+            sources[cluster.id] = _choose_source(cluster, statuses)
+        await asyncio.gather(*(fleet.call(node, "snapshot", number=cut_number) for node in sources.values()))
 
     report("The clusters agree on a moment.")
     cut = await take_cut(
@@ -98,14 +100,14 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
 
 def _metadata(topology: Topology, cut: BankCut) -> Backup:
     made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    return Backup(made_at, cut.total, topology.accounts, topology.initial_balance, _ranges(topology))
+    return Backup(made_at, cut.total, topology.accounts, topology.initial_balance, _account_ranges(topology))
 
 
-def _ranges(topology: Topology) -> dict[str, list[int]]:
+def _account_ranges(topology: Topology) -> dict[str, list[int]]:
     return {str(cluster.id): [cluster.first_account, cluster.last_account] for cluster in topology.clusters}
 
 
-def _source(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> NodeId:
+def _choose_source(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> NodeId:
     """A node to read the state from; a follower if there is one, since leaders have more to do."""
     candidates = [
         node
@@ -131,7 +133,7 @@ async def _download(admin: AdminClient, node: NodeId, file: IO[bytes]) -> None:
             if body["last"]:
                 return
             index += 1
-        elif index or time.monotonic() > deadline:
+        elif index > 0 or time.monotonic() > deadline:
             raise BackupError(f"node {node} no longer has the state of that moment; repeat the command")
         else:
             await asyncio.sleep(POLL_S)  # this node has not applied the cut yet
@@ -146,10 +148,10 @@ def read_about(path: Path) -> Backup:
     """
     try:
         with ZipFile(path) as archive:
-            damaged = archive.testzip()
+            damaged_member = archive.testzip()
             metadata = json.loads(archive.read(METADATA_FILE))
             names = set(archive.namelist())
-        if damaged is None and metadata.pop("format") == FORMAT:
+        if damaged_member is None and metadata.pop("format") == FORMAT:
             backup = Backup(**metadata)
             if names >= {f"cluster-{cluster}" for cluster in backup.clusters}:
                 return backup
@@ -168,12 +170,13 @@ async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
             had already begun.
     """
     metadata = await asyncio.to_thread(read_about, path)
-    _require_same(metadata, fleet.topology)
+    _require_same_accounts(metadata, fleet.topology)
     statuses = await fleet.statuses(timeout_s=CALL_TIMEOUT_S)
     unreachable = sorted(set(fleet.topology.nodes) - statuses.keys())
     if unreachable:
         raise BackupError(f"nodes {unreachable} do not reply; start them, since a restore needs every node")
-    incarnation = max(1 + max(status["incarnation"] for status in statuses.values()), int(time.time()))
+    current_incarnation = max(status["incarnation"] for status in statuses.values())
+    incarnation = max(current_incarnation + 1, int(time.time()))
     with ZipFile(path) as archive:
         clusters = [cluster for cluster in fleet.topology.clusters if str(cluster.id) in metadata.clusters]
         for number, cluster in enumerate(clusters, 1):
@@ -204,10 +207,11 @@ async def _upload(
     )
 
 
-def _require_same(backup: Backup, topology: Topology) -> None:
+def _require_same_accounts(backup: Backup, topology: Topology) -> None:
     """Require the same initial account ranges. Clusters added since the backup start empty."""
-    has_all = backup.clusters.items() <= _ranges(topology).items()
-    if not has_all or (backup.accounts, backup.balance) != (topology.accounts, topology.initial_balance):
+    has_all_clusters = backup.clusters.items() <= _account_ranges(topology).items()
+    same_accounts = backup.accounts == topology.accounts and backup.balance == topology.initial_balance
+    if not has_all_clusters or not same_accounts:
         raise BackupError(
             f"the backup is of a bank with {backup.accounts} accounts in {len(backup.clusters)} clusters, "
             f"{backup.balance} initially on each, and this bank has {topology.accounts} in "

@@ -35,26 +35,27 @@ def this_machine() -> Machine:
 
 def warnings(nodes: int, machine: Machine) -> list[str]:
     """Warnings for a bank of ``nodes`` nodes on ``machine``; none if they fit."""
-    needed, memory = nodes * NODE_CORES, nodes * NODE_BYTES
+    needed_cores, needed_bytes = nodes * NODE_CORES, nodes * NODE_BYTES
     prefix = f"{nodes} nodes on this machine"
     messages = []
-    if needed > COMFORTABLE_SHARE * machine.cores:
+    if needed_cores > COMFORTABLE_SHARE * machine.cores:
         effect = (
             "clusters will keep losing their leaders, and transfers will time out"
-            if needed > machine.cores
+            if needed_cores > machine.cores
             else "the start will take long, and transfers will be slow"
         )
         messages.append(
-            f"{prefix}: they need {needed:.1f} processors while idle, and it has {machine.cores}: {effect}"
+            f"{prefix}: they need {needed_cores:.1f} processors while idle, "
+            f"and it has {machine.cores}: {effect}"
         )
-    if memory > COMFORTABLE_SHARE * machine.memory:
+    if needed_bytes > COMFORTABLE_SHARE * machine.memory:
         effect = (
             "the system will kill some of them, or swap until nothing responds"
-            if memory > machine.memory
+            if needed_bytes > machine.memory
             else "little is left for the site, a browser and the disk cache"
         )
         messages.append(
-            f"{prefix}: they need about {memory / _GIB:.1f} GiB of memory under load, and "
+            f"{prefix}: they need about {needed_bytes / _GIB:.1f} GiB of memory under load, and "
             f"{machine.memory / _GIB:.1f} GiB are free: {effect}"
         )
     return messages

@@ -36,7 +36,7 @@ CA_DAYS: Final = 7300
 HOST_DAYS: Final = 3650
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 """Included in every certificate, because local programs may connect to their host by these names."""
-_CLOCK_ERROR: Final = datetime.timedelta(hours=1)
+_CLOCK_SKEW: Final = datetime.timedelta(hours=1)
 """Certificates are backdated by this much, so that hosts with slow clocks accept them."""
 
 
@@ -62,10 +62,10 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
         OSError: a file cannot be read or written.
         ValueError: the authority in ``output`` is damaged.
     """
-    authority = output / AUTHORITY
-    authority.mkdir(mode=0o700, parents=True, exist_ok=True)
-    key, certificate = _authority(authority)
-    secret_path = authority / SECRET_FILE
+    authority_folder = output / AUTHORITY
+    authority_folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    ca_key, ca_certificate = _load_or_create_authority(authority_folder)
+    secret_path = authority_folder / SECRET_FILE
     if not secret_path.exists():
         write_durably(secret_path, f"{secrets.token_urlsafe(32)}\n", mode=0o600)
     folders = []
@@ -74,60 +74,61 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
         (folder / TLS_FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
         write_durably(folder / TOPOLOGY_FILE, topology)
         write_durably(folder / SECRET_FILE, secret_path.read_text("utf-8"), mode=0o600)
-        write_durably(folder / TLS_FOLDER / CA_FILE, _pem(certificate))
+        write_durably(folder / TLS_FOLDER / CA_FILE, _pem(ca_certificate))
         if host != CLIENT:
             host_key = ec.generate_private_key(ec.SECP256R1())
-            signed = _sign_host(host, host_key.public_key(), key, certificate, days)
+            host_certificate = _sign_host(host, host_key.public_key(), ca_key, ca_certificate, days)
             write_durably(folder / TLS_FOLDER / KEY_FILE, _key_pem(host_key), mode=0o600)
-            write_durably(folder / TLS_FOLDER / CERTIFICATE_FILE, _pem(signed))
+            write_durably(folder / TLS_FOLDER / CERTIFICATE_FILE, _pem(host_certificate))
         folders.append(folder)
     return folders
 
 
-def _authority(folder: Path) -> tuple[ec.EllipticCurvePrivateKey, x509.Certificate]:
+def _load_or_create_authority(folder: Path) -> tuple[ec.EllipticCurvePrivateKey, x509.Certificate]:
     """The authority in ``folder``, which the first call creates."""
-    key_path, path = folder / CA_KEY_FILE, folder / CA_FILE
-    if path.exists():
+    key_path, certificate_path = folder / CA_KEY_FILE, folder / CA_FILE
+    if certificate_path.exists():
         key = serialization.load_pem_private_key(key_path.read_bytes(), None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ValueError(f"{key_path} has another kind of key")
-        return key, x509.load_pem_x509_certificate(path.read_bytes())
+        return key, x509.load_pem_x509_certificate(certificate_path.read_bytes())
     key = ec.generate_private_key(ec.SECP256R1())
-    name = _name(f"Paxos Bank {secrets.token_hex(4)}")
+    name = _common_name(f"Paxos Bank {secrets.token_hex(4)}")
     certificate = (
         _builder(name, name, key.public_key(), key, CA_DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(signs=True), critical=True)
+        .add_extension(_key_usage(is_authority=True), critical=True)
         .sign(key, hashes.SHA256())
     )
     write_durably(key_path, _key_pem(key), mode=0o600)
-    write_durably(path, _pem(certificate))
+    write_durably(certificate_path, _pem(certificate))
     return key, certificate
 
 
 def _sign_host(
     host: str,
-    public: ec.EllipticCurvePublicKey,
-    key: ec.EllipticCurvePrivateKey,
-    authority: x509.Certificate,
+    host_public_key: ec.EllipticCurvePublicKey,
+    ca_key: ec.EllipticCurvePrivateKey,
+    ca_certificate: x509.Certificate,
     days: int,
 ) -> x509.Certificate:
     names = [_general_name(name) for name in dict.fromkeys((host, *_LOOPBACK))]
+    subject = _common_name(host[:64])  # X.509 limits a common name to 64 characters
     return (
-        _builder(_name(host[:64]), authority.subject, public, key, days)
+        _builder(subject, ca_certificate.subject, host_public_key, ca_key, days)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(signs=False), critical=True)
+        .add_extension(_key_usage(is_authority=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
-        .sign(key, hashes.SHA256())
+        .sign(ca_key, hashes.SHA256())
     )
 
 
 def _builder(
     subject: x509.Name,
     issuer: x509.Name,
-    public: ec.EllipticCurvePublicKey,
-    key: ec.EllipticCurvePrivateKey,
+    subject_key: ec.EllipticCurvePublicKey,
+    issuer_key: ec.EllipticCurvePrivateKey,
     days: int,
 ) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)
@@ -135,36 +136,38 @@ def _builder(
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
-        .public_key(public)
+        .public_key(subject_key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CLOCK_ERROR)
+        .not_valid_before(now - _CLOCK_SKEW)
         .not_valid_after(now + datetime.timedelta(days=days))
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(public), critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(subject_key), critical=False)
+        .add_extension(
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), critical=False
+        )
     )
 
 
-def _usage(*, signs: bool) -> x509.KeyUsage:
+def _key_usage(*, is_authority: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=not signs,
+        digital_signature=not is_authority,
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,
         key_agreement=False,
-        key_cert_sign=signs,
-        crl_sign=signs,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
         encipher_only=False,
         decipher_only=False,
     )
 
 
-def _name(text: str) -> x509.Name:
+def _common_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
 def _general_name(host: str) -> x509.GeneralName:
     try:
-        return x509.IPAddress(ipaddress.ip_address(host.partition("%")[0]))
+        return x509.IPAddress(ipaddress.ip_address(host.partition("%")[0]))  # without an IPv6 zone
     except ValueError:
         return x509.DNSName(host)
 

@@ -21,6 +21,7 @@ class Sizes(NamedTuple):
 
     clusters: int | None = None
     nodes: int | None = None
+    """The number of nodes in each cluster."""
     accounts: int | None = None
     balance: int | None = None
 
@@ -55,7 +56,7 @@ def choose(
         return topology
     stored = folder.stored_topology() if folder.created() else None
     if stored is not None:
-        _require_same(folder, stored, sizes)
+        _require_same_sizes(folder, stored, sizes)
         return _with_free_ports(stored, report)
     if any(size is not None for size in sizes):
         given = {name: size for name, size in sizes._asdict().items() if size is not None}
@@ -64,7 +65,7 @@ def choose(
     return _with_free_ports(default, report)
 
 
-def _require_same(folder: DataFolder, stored: Topology, sizes: Sizes) -> None:
+def _require_same_sizes(folder: DataFolder, stored: Topology, sizes: Sizes) -> None:
     stored_sizes = Sizes(
         len(stored.clusters), len(stored.clusters[0].nodes), stored.accounts, stored.initial_balance
     )

@@ -64,7 +64,7 @@ class _NodeReport(NamedTuple):
     incarnation: int
     report: AuditReport
     node: NodeId
-    clusters: int
+    cluster_count: int
     """The number of clusters in the node's topology; 0 if the node is too old to report it."""
 
 
@@ -101,17 +101,17 @@ async def take_cut(
                 except _AttemptFailed:
                     await asyncio.sleep(POLL_S)
     except TimeoutError:
-        named = ", ".join(map(str, missing))
-        raise CutError(f"no cut within {timeout_s:g} s: no answer from cluster {named}") from None
+        missing_text = ", ".join(map(str, missing))
+        raise CutError(f"no cut within {timeout_s:g} s: no answer from cluster {missing_text}") from None
     raise CutError(f"{ATTEMPTS_MAX} cuts were replaced by others or by resets")
 
 
 async def _attempt(
     clusters: list[Cluster],
     ask: Ask,
-    nodes: Callable[[Cluster], Sequence[NodeId]],
-    accounts: bool,
-    before: Callable[[int], Awaitable[None]] | None,
+    nodes_of: Callable[[Cluster], Sequence[NodeId]],
+    with_accounts: bool,
+    before_cut: Callable[[int], Awaitable[None]] | None,
     missing: list[ClusterId],
 ) -> BankCut:
     """Try once to take a cut.
@@ -121,18 +121,19 @@ async def _attempt(
     """
     missing[:] = [cluster.id for cluster in clusters]
     last_numbers = await asyncio.gather(
-        *(_last_cut_number(cluster, ask, nodes, missing) for cluster in clusters)
+        *(_last_cut_number(cluster, ask, nodes_of, missing) for cluster in clusters)
     )
     number = 1 + max(last_numbers)
-    if before is not None:
-        await before(number)
+    if before_cut is not None:
+        await before_cut(number)
     missing[:] = [cluster.id for cluster in clusters]
     node_reports = await asyncio.gather(
-        *(_report(cluster, number, ask, nodes, missing) for cluster in clusters)
+        *(_cut_cluster(cluster, number, ask, nodes_of, missing) for cluster in clusters)
     )
-    if (count := max(node_report.clusters for node_report in node_reports)) > len(clusters):
+    cluster_count = max(node_report.cluster_count for node_report in node_reports)
+    if cluster_count > len(clusters):
         raise CutError(
-            f"the bank has grown to {count} clusters, and this topology has {len(clusters)}; "
+            f"the bank has grown to {cluster_count} clusters, and this topology has {len(clusters)}; "
             "start again with the new topology file"
         )
     by_cluster = dict(zip((cluster.id for cluster in clusters), node_reports, strict=True))
@@ -141,28 +142,29 @@ async def _attempt(
         raise _AttemptFailed
     incarnation = incarnations.pop()
     reports = [node_report.report for node_report in node_reports]
-    rows = await _accounts(number, incarnation, by_cluster, ask) if accounts else None
-    return BankCut(number, incarnation, *audit.total(reports), reports, rows)
+    rows = await _read_accounts(number, incarnation, by_cluster, ask) if with_accounts else None
+    total, in_flight = audit.total(reports)
+    return BankCut(number, incarnation, total, in_flight, reports, rows)
 
 
 async def _last_cut_number(
-    cluster: Cluster, ask: Ask, nodes: Callable[[Cluster], Sequence[NodeId]], missing: list[ClusterId]
+    cluster: Cluster, ask: Ask, nodes_of: Callable[[Cluster], Sequence[NodeId]], missing: list[ClusterId]
 ) -> int:
     """The number of the last cut that one of the cluster's nodes has applied."""
     while True:
-        for node in nodes(cluster):
-            body = await ask(node, "audit", number=1)
+        for node in nodes_of(cluster):
+            body = await ask(node, "audit", number=1)  # any number will do: only "last" is used
             if body is not None:
                 missing.remove(cluster.id)
                 return int(body["last"])
         await asyncio.sleep(POLL_S)
 
 
-async def _report(
+async def _cut_cluster(
     cluster: Cluster,
     number: int,
     ask: Ask,
-    nodes: Callable[[Cluster], Sequence[NodeId]],
+    nodes_of: Callable[[Cluster], Sequence[NodeId]],
     missing: list[ClusterId],
 ) -> _NodeReport:
     """Start the cut in one cluster and wait for its report.
@@ -170,7 +172,7 @@ async def _report(
     The command is sent to all nodes because the leader may be unknown. Only the leader acts on it.
     """
     while True:
-        asked = list(nodes(cluster))
+        asked = list(nodes_of(cluster))
         await asyncio.gather(*(ask(node, "cut", number=number) for node in asked))
         for node in asked:
             body = await ask(node, "audit", number=number)
@@ -185,14 +187,14 @@ async def _report(
         await asyncio.sleep(POLL_S)
 
 
-async def _accounts(
+async def _read_accounts(
     number: int, incarnation: int, by_cluster: Mapping[ClusterId, _NodeReport], ask: Ask
 ) -> list[AccountRow]:
-    """All accounts at the cut, by number. A migrating account counts for its new cluster."""
+    """All accounts at the cut, sorted by id. A migrating account counts for its new cluster."""
     reports = [node_report.report for node_report in by_cluster.values()]
     committed = audit.commits(reports)
     parts = await asyncio.gather(
-        *(_rows(number, incarnation, node_report, ask) for node_report in by_cluster.values())
+        *(_read_cluster_rows(number, incarnation, node_report, ask) for node_report in by_cluster.values())
     )
     return sorted(
         AccountRow(account, cluster, balance, version)
@@ -204,7 +206,7 @@ async def _accounts(
     )
 
 
-async def _rows(
+async def _read_cluster_rows(
     number: int, incarnation: int, node_report: _NodeReport, ask: Ask
 ) -> tuple[list[list[Any]], list[list[int]]]:
     """One cluster's account rows at the cut, and the accounts that were migrating to that cluster."""

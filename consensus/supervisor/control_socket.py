@@ -42,12 +42,12 @@ async def serve(path: Path, handler: Handler) -> asyncio.Server:
     path.unlink(missing_ok=True)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        with _short_path(path) as name:
-            before = os.umask(0o177)  # the socket never exists with wider permissions
+        with _short_path(path) as address:
+            previous_umask = os.umask(0o177)  # the socket never exists with wider permissions
             try:
-                sock.bind(name)
+                sock.bind(address)
             finally:
-                os.umask(before)
+                os.umask(previous_umask)
         return await asyncio.start_unix_server(
             lambda reader, writer: _serve_client(reader, writer, handler), sock=sock, limit=LINE_BYTES_MAX
         )
@@ -66,8 +66,8 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
     request = {"op": op} if node is None else {"op": op, "node": node}
     try:
         async with asyncio.timeout(timeout_s):
-            with _short_path(path) as name:
-                reader, writer = await asyncio.open_unix_connection(name, limit=LINE_BYTES_MAX)
+            with _short_path(path) as address:
+                reader, writer = await asyncio.open_unix_connection(address, limit=LINE_BYTES_MAX)
             try:
                 writer.write(json.dumps(request).encode() + b"\n")
                 await writer.drain()

@@ -21,7 +21,7 @@ HELD: Final = "PAXOS_BANK_EXPERIMENT"
 FOLDER: Final = "experiments"
 LOAD: Final = "load"
 PLACEMENT: Final = "placement"
-NEEDS: Final = {"benchmark": (LOAD,), "redistribution": (PLACEMENT,)}
+LOCKS_BY_KIND: Final = {"benchmark": (LOAD,), "redistribution": (PLACEMENT,)}
 """The locks that each kind of experiment needs. Kinds that are not listed need both."""
 POLL_S: Final = 0.5
 
@@ -49,12 +49,12 @@ def claim(folder: Path, about: dict[str, Any]) -> ExperimentLock | dict[str, Any
     """
     (folder / FOLDER).mkdir(parents=True, exist_ok=True)
     with ExitStack() as locks:
-        for name in NEEDS.get(about["what"], (LOAD, PLACEMENT)):
+        for name in LOCKS_BY_KIND.get(about["what"], (LOAD, PLACEMENT)):
             file = locks.enter_context((folder / FOLDER / f"{name}.lock").open("a+", encoding="utf-8"))
             try:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                return _holder(file)
+                return _read_holder_description(file)
             with suppress(OSError):  # on a full disk, the lock works without a description
                 file.truncate(0)
                 file.write(json.dumps(about))
@@ -63,7 +63,7 @@ def claim(folder: Path, about: dict[str, Any]) -> ExperimentLock | dict[str, Any
     raise AssertionError("unreachable")
 
 
-def _holder(file: IO[str]) -> dict[str, Any]:
+def _read_holder_description(file: IO[str]) -> dict[str, Any]:
     file.seek(0)
     try:
         description: dict[str, Any] = json.loads(file.read())

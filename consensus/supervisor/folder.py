@@ -40,7 +40,7 @@ class DataFolder:
         self.url_path = self.path / "url"
         self._created_path = self.path / "created.json"
         self._created: set[NodeId] | None = None
-        self._lock: int | None = None
+        self._lock_fd: int | None = None
 
     def open(self) -> None:
         """Lock the folder, creating it if it does not exist.
@@ -51,20 +51,20 @@ class DataFolder:
         self.make()
         with self._folder_errors():
             (self.path / "logs").mkdir(exist_ok=True)
-            lock = os.open(self.pid_path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            lock_fd = os.open(self.pid_path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            pid = os.pread(lock, 32, 0).decode(errors="replace").strip()
-            os.close(lock)
+            pid = os.pread(lock_fd, 32, 0).decode(errors="replace").strip()
+            os.close(lock_fd)
             raise FolderError(
                 f"the bank in {self.path} is running already (process {pid or 'unknown'}); "
                 "stop it or choose another data folder"
             ) from error
-        self._lock = lock
+        self._lock_fd = lock_fd
         with self._folder_errors():
-            os.ftruncate(lock, 0)
-            os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+            os.ftruncate(lock_fd, 0)
+            os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
 
     def make(self) -> None:
         """Create the folder if it does not exist, accessible only by its owner.
@@ -77,26 +77,26 @@ class DataFolder:
 
     def close(self) -> None:
         """Unlock the folder if it is locked."""
-        if self._lock is not None:
-            os.ftruncate(self._lock, 0)
-            os.close(self._lock)
-            self._lock = None
+        if self._lock_fd is not None:
+            os.ftruncate(self._lock_fd, 0)
+            os.close(self._lock_fd)
+            self._lock_fd = None
 
     def running_pid(self) -> int | None:
         """The id of the process that runs a bank in this folder, or None."""
         try:
-            lock = os.open(self.pid_path, os.O_RDWR | os.O_CLOEXEC)
+            lock_fd = os.open(self.pid_path, os.O_RDWR | os.O_CLOEXEC)
         except OSError:
             return None
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            text = os.pread(lock, 32, 0).strip()
+            text = os.pread(lock_fd, 32, 0).strip()
             return int(text) if text.isdigit() else None
         else:
             return None
         finally:
-            os.close(lock)
+            os.close(lock_fd)
 
     def secret(self, name: str = "secret") -> str:
         """The random secret in the file ``name`` (mode 0600). The first call creates it.
@@ -129,7 +129,7 @@ class DataFolder:
                 written.
         """
         stored = self.stored_topology()
-        if stored is not None and self.created() and _identity(stored) != _identity(topology):
+        if stored is not None and self.created() and _fixed_parts(stored) != _fixed_parts(topology):
             raise FolderError(
                 f"the bank in {self.path} was created as {_describe_size(stored)}, "
                 f"not {_describe_size(topology)}; "
@@ -200,9 +200,9 @@ def write_durably(path: Path, text: str, mode: int = 0o644) -> None:
     """Write a file atomically and durably: after a crash, it has the old or the new content."""
     files = Files()
     temporary = path.with_name(f".{path.name}.{os.getpid()}.new")
-    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
+    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
     try:
-        with os.fdopen(handle, "w", encoding="utf-8") as file:
+        with os.fdopen(fd, "w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
             files.sync(file.fileno())
@@ -213,7 +213,7 @@ def write_durably(path: Path, text: str, mode: int = 0o644) -> None:
     files.sync_folder(path.parent)
 
 
-def _identity(topology: Topology) -> object:
+def _fixed_parts(topology: Topology) -> object:
     """The parts of a topology that are fixed for an existing bank: members and accounts."""
     clusters = [(c.id, c.members, c.first_account, c.last_account) for c in topology.clusters]
     return topology.initial_balance, clusters

@@ -33,7 +33,7 @@ ANSWER_TIMEOUT_S: Final = 30.0
 _POLL_READY_S: Final = 0.5
 STATUS_LOST: Final = 255
 """The exit status to report, as asyncio does, when the kernel has discarded the real one."""
-_POLL_S: Final = 0.005
+_POLL_EXIT_S: Final = 0.005
 
 
 class ForkServer:
@@ -46,7 +46,9 @@ class ForkServer:
     """
 
     def __init__(self, env: Mapping[str, str], cwd: Path, log_path: Path) -> None:
-        self._child = Child("forkserver", PROGRAM, env=env, cwd=cwd, log_path=log_path, start=self._start)
+        self._child = Child(
+            "forkserver", PROGRAM, env=env, cwd=cwd, log_path=log_path, start=self._start_server
+        )
         self._socket: socket.socket | None = None
         self._server_ready = False
         self._request_lock = threading.Lock()
@@ -60,7 +62,7 @@ class ForkServer:
         Raises:
             OSError: the server cannot run.
         """
-        link = self._open()
+        link = self._ensure_running()
         if self._server_ready:
             return
         loop, readable = asyncio.get_running_loop(), asyncio.Event()
@@ -75,13 +77,13 @@ class ForkServer:
         finally:
             loop.remove_reader(link)
 
-    def _open(self) -> socket.socket:
+    def _ensure_running(self) -> socket.socket:
         if not self._child.running:
             self._child.spawn()
         assert self._socket is not None
         return self._socket
 
-    def _start(self, child: Child, log: BinaryIO) -> Process:
+    def _start_server(self, child: Child, log: BinaryIO) -> Process:
         self._disconnect()
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.settimeout(ANSWER_TIMEOUT_S)
@@ -98,25 +100,25 @@ class ForkServer:
             OSError: the system cannot create another process, or the server cannot run.
         """
         with self._request_lock:
-            link = self._open()
+            link = self._ensure_running()
             try:
                 if not self._server_ready:
-                    _receive(link)
+                    _receive(link)  # the server's READY message
                     self._server_ready = True
                 with adopting():
                     socket.send_fds(link, [msgspec.json.encode(child.command)], [log.fileno()])
-                    number = _receive(link)
+                    pid_or_error = _receive(link)
             except OSError as error:
                 raise self._stop_unresponsive(error) from error
-        if number < 0:
-            raise OSError(-number, os.strerror(-number))
-        return Forked(number)
+        if pid_or_error < 0:
+            raise OSError(-pid_or_error, os.strerror(-pid_or_error))
+        return Forked(pid_or_error)
 
     def _stop_unresponsive(self, error: OSError) -> OSError:
         """Stop a server that does not respond; returns an error with the end of its log."""
         self.close()
-        end = f"the end of {self._child.log_path}:\n{self._child.tail()}"
-        return OSError(error.errno, f"no response from the fork server ({error}); {end}")
+        log_tail = f"the end of {self._child.log_path}:\n{self._child.tail()}"
+        return OSError(error.errno, f"no response from the fork server ({error}); {log_tail}")
 
     def close(self) -> None:
         """Stop the server. The nodes keep running."""
@@ -134,8 +136,8 @@ def _receive(link: socket.socket) -> int:
     answer = link.recv(ANSWER.size)
     if not answer:
         raise ConnectionResetError(errno.ECONNRESET, "it has ended")
-    number: int = ANSWER.unpack(answer)[0]
-    return number
+    pid_or_error: int = ANSWER.unpack(answer)[0]
+    return pid_or_error
 
 
 class Forked:
@@ -162,7 +164,7 @@ class Forked:
         while (status := self.poll()) is None:
             if time.monotonic() > deadline:
                 raise subprocess.TimeoutExpired(f"process {self.pid}", timeout)
-            time.sleep(_POLL_S)
+            time.sleep(_POLL_EXIT_S)
         return status
 
     def send_signal(self, sig: int) -> None:

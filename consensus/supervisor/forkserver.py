@@ -29,24 +29,27 @@ READY: Final = ANSWER.pack(0)
 REQUEST_BYTES_MAX: Final = 1 << 16
 MODULE: Final = ["-m", "consensus.node"]
 """The part of a command line between the interpreter and the node's arguments."""
+_STDIN: Final = 0
+_STDOUT: Final = 1
+_STDERR: Final = 2
 
 
 def main() -> int:
     """Serve until the supervisor closes its end. In a forked process, run the node."""
-    supervisor = os.getppid()
+    supervisor_pid = os.getppid()
     keep_exit_statuses()
-    link = socket.socket(fileno=os.dup(0))
-    _replace(0, os.open(os.devnull, os.O_RDONLY))
+    link = socket.socket(fileno=os.dup(_STDIN))
+    _redirect(_STDIN, os.open(os.devnull, os.O_RDONLY))
     gc.freeze()  # a garbage collection would write to the memory pages that the nodes share
     link.send(READY)
-    command = _serve(link, supervisor)
+    command = _serve(link, supervisor_pid)
     if command is None:
         return 0
     setproctitle.setproctitle(" ".join(command))
     return node.main(command[1 + len(MODULE) :])
 
 
-def _serve(link: socket.socket, supervisor: int) -> list[str] | None:
+def _serve(link: socket.socket, supervisor_pid: int) -> list[str] | None:
     """Serve fork requests.
 
     This function returns in two kinds of process. In each forked node it returns the node's command line. In
@@ -58,19 +61,19 @@ def _serve(link: socket.socket, supervisor: int) -> list[str] | None:
             return None
         read_end, write_end = os.pipe()
         try:
-            intermediate = os.fork()
+            intermediate_pid = os.fork()
         except OSError as error:
             link.send(ANSWER.pack(-(error.errno or 1)))
         else:
-            if not intermediate:
+            if intermediate_pid == 0:
                 os.close(write_end)
                 _fork_again(link)
                 os.read(read_end, 1)  # returns when the intermediate process has exited
                 os.close(read_end)
-                _set_up_node_process(link, supervisor, descriptors[0])
+                _set_up_node_process(link, supervisor_pid, descriptors[0])
                 command: list[str] = msgspec.json.decode(request, type=list[str])
                 return command
-            os.waitpid(intermediate, 0)
+            os.waitpid(intermediate_pid, 0)
         for descriptor in (read_end, write_end, *descriptors):
             os.close(descriptor)
 
@@ -78,27 +81,28 @@ def _serve(link: socket.socket, supervisor: int) -> list[str] | None:
 def _fork_again(link: socket.socket) -> None:
     """Continue in a child process, and exit this one."""
     try:
-        child = os.fork()
+        child_pid = os.fork()
     except OSError as error:
         link.send(ANSWER.pack(-(error.errno or 1)))
         os._exit(1)
-    if child:
+    if child_pid:
         os._exit(0)
 
 
-def _set_up_node_process(link: socket.socket, supervisor: int, log: int) -> None:
+def _set_up_node_process(link: socket.socket, supervisor_pid: int, log_fd: int) -> None:
     """Set up the node's process as :meth:`~consensus.supervisor.process.Child.spawn` does."""
-    end_with(supervisor)
+    end_with(supervisor_pid)
     os.setsid()
-    os.dup2(log, 1)
-    _replace(2, log)
+    os.dup2(log_fd, _STDOUT)
+    _redirect(_STDERR, log_fd)
     link.send(ANSWER.pack(os.getpid()))
     link.close()
 
 
-def _replace(descriptor: int, by: int) -> None:
-    os.dup2(by, descriptor)
-    os.close(by)
+def _redirect(descriptor: int, target: int) -> None:
+    """Make ``descriptor`` refer to the file of ``target``, and close ``target``."""
+    os.dup2(target, descriptor)
+    os.close(target)
 
 
 if __name__ == "__main__":

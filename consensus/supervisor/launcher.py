@@ -89,9 +89,9 @@ class LocalBank:
         self._control_url = control_url
         self._progress = unfailing(progress)
         self._environment = dict(os.environ if environment is None else environment)
-        self._forked = command is None and ADOPTS
+        self._use_fork_server = command is None and ADOPTS  # this process must adopt the forked nodes
         self._command = command or self._worker_command
-        self._forks: ForkServer | None = None
+        self._fork_server: ForkServer | None = None
         self._probe = probe
 
     async def __aenter__(self) -> Self:
@@ -131,9 +131,9 @@ class LocalBank:
             self.secret = self._environment.get(SECRET_VARIABLE) or self.folder.secret()
             for node in self.local_nodes():
                 ports.require_free(node.bind, node.port)
-            if self._forked:
+            if self._use_fork_server:
                 log_path = self.folder.log_path("forkserver")
-                self._forks = ForkServer(self._worker_environment(), PROJECT, log_path)
+                self._fork_server = ForkServer(self._worker_environment(), PROJECT, log_path)
         except BaseException:
             self.folder.close()
             raise
@@ -152,8 +152,9 @@ class LocalBank:
 
     def local_nodes(self) -> list[Node]:
         """The nodes of the topology whose host is this machine."""
-        local = {host: ports.is_local(host) for host in {node.host for node in self.topology.nodes.values()}}
-        return [node for node in self.topology.nodes.values() if local[node.host]]
+        hosts = {node.host for node in self.topology.nodes.values()}
+        local_hosts = {host for host in hosts if ports.is_local(host)}
+        return [node for node in self.topology.nodes.values() if node.host in local_hosts]
 
     async def spawn_all(self) -> None:
         """Start a process per local node. A node that has no folder yet may bootstrap.
@@ -163,11 +164,11 @@ class LocalBank:
         """
         nodes = self.local_nodes()
         self._progress(f"starting {len(nodes)} nodes")
-        if self._forks is None:
+        if self._fork_server is None:
             for node in nodes:
                 self.spawn(node.id)
             return
-        await self._forks.ready()
+        await self._fork_server.ready()
         loop = asyncio.get_running_loop()
         for node in nodes:
             # The nodes that were already started compete for the CPU, so this can be slow. Run it in a
@@ -193,7 +194,7 @@ class LocalBank:
             self.children[node_id] = child
         child.command = list(self._command(node, self.folder.topology_path, self.data_dir, bootstrap))
         child.env = self._worker_environment()
-        child.start = start_program if self._forks is None else self._forks.fork
+        child.start = start_program if self._fork_server is None else self._fork_server.fork
         child.spawn()
 
     def _worker_environment(self) -> dict[str, str]:
@@ -218,34 +219,36 @@ class LocalBank:
         Raises:
             StartError: a node has exited, or the timeout has expired.
         """
-        wanted = set(self.topology.cluster_by_id if clusters is None else clusters)
-        expected = {node for node, child in self.children.items() if child.running and not child.paused}
+        wanted_clusters = set(self.topology.cluster_by_id if clusters is None else clusters)
+        running_nodes = {node for node, child in self.children.items() if child.running and not child.paused}
         deadline = time.monotonic() + timeout_s
         last_text = ""
         while True:
-            for node in expected:
+            for node in running_nodes:
                 self._require_alive(node)
-            statuses = await self.statuses(expected)
+            statuses = await self.statuses(running_nodes)
             with_leader = self.led_clusters(statuses)
-            waiting = {node for node in expected if node not in statuses}
-            if not waiting and wanted <= with_leader:
+            silent_nodes = {node for node in running_nodes if node not in statuses}
+            if not silent_nodes and wanted_clusters <= with_leader:
                 self.note_created()
                 return
             text = (
-                f"{len(statuses)} of {len(expected)} nodes answer, "
-                f"{len(with_leader)} of {len(wanted)} clusters have a leader"
+                f"{len(statuses)} of {len(running_nodes)} nodes answer, "
+                f"{len(with_leader)} of {len(wanted_clusters)} clusters have a leader"
             )
             if text != last_text:
                 self._progress(text)
                 last_text = text
             if time.monotonic() > deadline:
-                raise StartError(self._not_ready(timeout_s, waiting, wanted - with_leader))
+                raise StartError(
+                    self._not_ready_message(timeout_s, silent_nodes, wanted_clusters - with_leader)
+                )
             await asyncio.sleep(_PROBE_EVERY_S)
 
     async def statuses(self, nodes: Iterable[NodeId] | None = None) -> dict[NodeId, Status]:
         """The status of each node that responds."""
         node_ids = list(self.children if nodes is None else nodes)
-        answers = await asyncio.gather(*(self._ask(node) for node in node_ids))
+        answers = await asyncio.gather(*(self._status_of(node) for node in node_ids))
         return {node: answer for node, answer in zip(node_ids, answers, strict=True) if answer is not None}
 
     def led_clusters(self, statuses: Mapping[NodeId, Status]) -> set[ClusterId]:
@@ -264,7 +267,7 @@ class LocalBank:
             if sum(node in self.children for node in cluster.members) >= majority(len(cluster.members))
         }
 
-    async def _ask(self, node_id: NodeId) -> Status | None:
+    async def _status_of(self, node_id: NodeId) -> Status | None:
         with contextlib.suppress(OSError, TimeoutError):
             async with asyncio.timeout(_PROBE_TIMEOUT_S):
                 return await self._probe(self.topology.nodes[node_id], self.secret)
@@ -273,10 +276,10 @@ class LocalBank:
     def _require_alive(self, node_id: NodeId) -> None:
         child = self.children[node_id]
         if not child.running:
-            end = f"node {node_id} {child.describe_end()}"
-            raise StartError(f"{end}; the end of {child.log_path}:\n{child.tail()}")
+            how_it_exited = f"node {node_id} {child.describe_end()}"
+            raise StartError(f"{how_it_exited}; the end of {child.log_path}:\n{child.tail()}")
 
-    def _not_ready(self, timeout_s: float, silent: set[NodeId], leaderless: set[int]) -> str:
+    def _not_ready_message(self, timeout_s: float, silent: set[NodeId], leaderless: set[int]) -> str:
         parts = [f"not ready after {timeout_s:g} s"]
         if silent:
             parts.append(f"nodes {sorted(silent)} do not answer")
@@ -306,9 +309,9 @@ class LocalBank:
     async def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Stop every process, first with SIGTERM and then with SIGKILL, and unlock the folder."""
         await asyncio.gather(*(child.stop(timeout_s) for child in self.children.values()))
-        if self._forks is not None:
-            self._forks.close()
-            self._forks = None
+        if self._fork_server is not None:
+            self._fork_server.close()
+            self._fork_server = None
         self.folder.close()
 
     def _child(self, node_id: NodeId) -> Child:

@@ -12,8 +12,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import IO, Final
 
-_LOWEST: Final = 15_000
-_EPHEMERAL_DEFAULT: Final = 32_768
+_LOWEST_PORT: Final = 15_000
+_EPHEMERAL_START_DEFAULT: Final = 32_768
 _TRIES_PER_PORT: Final = 200
 _CLAIMS_MAX: Final = 100
 _claims: dict[int, IO[bytes] | socket.socket] = {}
@@ -35,7 +35,7 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     Raises:
         OSError: there are too few free ports, or ``host`` is not an address of this machine.
     """
-    candidates = range(_LOWEST, _ephemeral_start())
+    candidates = range(_LOWEST_PORT, _ephemeral_start())
     with ExitStack() as stack:
         ports: list[int] = []
         for _ in range(count * _TRIES_PER_PORT):
@@ -90,15 +90,15 @@ def claim(port: int) -> bool:
 
 def _bind_abstract_socket(port: int) -> socket.socket | None:
     """Bind a Linux abstract socket that is named after the port; returns None if the name is taken."""
-    name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
-        name.bind(f"\0paxos-bank-port-{port}")
+        sock.bind(f"\0paxos-bank-port-{port}")
     except OSError as error:
-        name.close()
+        sock.close()
         if error.errno != errno.EADDRINUSE:
             raise
         return None
-    return name
+    return sock
 
 
 def _locked_file(port: int) -> IO[bytes] | None:
@@ -126,11 +126,12 @@ def is_local(host: str) -> bool:
 
 
 def _ephemeral_start() -> int:
+    """The first ephemeral port, or the default if it is unknown or leaves too few ports below it."""
     try:
         first = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="ascii").split()[0])
     except (OSError, ValueError, IndexError):
-        return _EPHEMERAL_DEFAULT
-    return first if first > _LOWEST + 1_000 else _EPHEMERAL_DEFAULT
+        return _EPHEMERAL_START_DEFAULT
+    return first if first > _LOWEST_PORT + 1_000 else _EPHEMERAL_START_DEFAULT
 
 
 def _listen(host: str, port: int) -> socket.socket:

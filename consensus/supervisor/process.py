@@ -68,7 +68,7 @@ class Child:
         """The time of the last start, on the monotonic clock."""
         self.start = start
         self._process: Process | None = None
-        self._log_start = 0
+        self._log_start_offset = 0
         self._log_error = ""
 
     @property
@@ -94,8 +94,9 @@ class Child:
         """
         assert not self.running, f"{self.name} runs already"
         with self._open_log() as log:
-            self._log_start = log.tell()
-            self._process = (self.start or start_program)(self, log)
+            self._log_start_offset = log.tell()
+            start = self.start or start_program
+            self._process = start(self, log)
         self.paused = False
         self.started_at = time.monotonic()
 
@@ -149,21 +150,21 @@ class Child:
         process = self._process
         assert process is not None, f"{self.name} was never started"
         try:
-            handle = os.pidfd_open(process.pid)
+            pidfd = os.pidfd_open(process.pid)
         except (AttributeError, OSError):  # the kernel has no pidfd, or the process has exited
             while (status := process.poll()) is None:  # noqa: ASYNC110  (there is no event to wait for)
                 await asyncio.sleep(_POLL_S)
             return status
         loop = asyncio.get_running_loop()
-        gone = asyncio.Event()
-        loop.add_reader(handle, gone.set)
+        exited = asyncio.Event()
+        loop.add_reader(pidfd, exited.set)
         try:
             while (status := process.poll()) is None:
-                await gone.wait()
-                gone.clear()
+                await exited.wait()
+                exited.clear()
         finally:
-            loop.remove_reader(handle)
-            os.close(handle)
+            loop.remove_reader(pidfd)
+            os.close(pidfd)
         return status
 
     async def stop(self, timeout_s: float) -> None:
@@ -190,7 +191,7 @@ class Child:
         try:
             with self.log_path.open("rb") as log:
                 size = log.seek(0, os.SEEK_END)
-                log.seek(max(self._log_start, size - TAIL_BYTES))
+                log.seek(max(self._log_start_offset, size - TAIL_BYTES))
                 text = log.read(TAIL_BYTES).decode(errors="replace")
         except OSError:
             return ""
@@ -213,7 +214,7 @@ class Child:
     def logged(self) -> int:
         """The number of bytes logged since the last start."""
         try:
-            return self.log_path.stat().st_size - self._log_start
+            return self.log_path.stat().st_size - self._log_start_offset
         except OSError:
             return 0
 

@@ -25,8 +25,8 @@ _PR_GET_CHILD_SUBREAPER: Final = 37
 # Loaded at import time: loading takes a lock, which is unsafe between fork and exec.
 _LIBC: Final = ctypes.CDLL(None, use_errno=True) if sys.platform.startswith("linux") else None
 
-ADOPTS: Final = _LIBC is not None and not _LIBC.prctl(
-    _PR_GET_CHILD_SUBREAPER, ctypes.byref(ctypes.c_int()), 0, 0, 0
+ADOPTS: Final = (
+    _LIBC is not None and _LIBC.prctl(_PR_GET_CHILD_SUBREAPER, ctypes.byref(ctypes.c_int()), 0, 0, 0) == 0
 )
 """Whether the kernel can make a process the parent of its orphaned grandchildren."""
 _guardian: subprocess.Popen[bytes] | None = None
@@ -78,8 +78,8 @@ def _guardian_input() -> int:
     return _guardian.stdin.fileno()
 
 
-def _register_with_guardian(guardian: int) -> None:
-    os.write(guardian, b"%d\n" % os.getpid())
+def _register_with_guardian(guardian_fd: int) -> None:
+    os.write(guardian_fd, b"%d\n" % os.getpid())
 
 
 @contextlib.contextmanager
@@ -89,15 +89,15 @@ def adopting() -> Iterator[None]:
     Raises:
         OSError: the kernel does not support that.
     """
-    _adopt(True)
+    _set_subreaper(True)
     try:
         yield
     finally:
-        _adopt(False)
+        _set_subreaper(False)
 
 
-def _adopt(on: bool) -> None:
+def _set_subreaper(enabled: bool) -> None:
     assert _LIBC is not None
-    if _LIBC.prctl(_PR_SET_CHILD_SUBREAPER, int(on), 0, 0, 0):
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+    if _LIBC.prctl(_PR_SET_CHILD_SUBREAPER, int(enabled), 0, 0, 0) != 0:
+        error_number = ctypes.get_errno()
+        raise OSError(error_number, os.strerror(error_number))

@@ -20,23 +20,28 @@ class StartupProgress:
         self.used_s = 0.0
         """The CPU time of the process."""
         self._child = child
-        self._started = self._last = time.monotonic()
-        self._last_used_s = 0.0
-        self._last_logged = 0
+        self._started_at = self._progress_at = time.monotonic()
+        self._cpu_s_at_progress = 0.0
+        self._log_bytes_at_progress = 0
 
     def idle_s(self) -> float:
         """The time since the last progress."""
         self.used_s = max(self.used_s, _cpu_time_s(self._child))
-        logged = self._child.logged()
-        if self.used_s - self._last_used_s >= PROGRESS_CPU_MIN_S or logged != self._last_logged:
-            self._last, self._last_used_s, self._last_logged = time.monotonic(), self.used_s, logged
-        return time.monotonic() - self._last
+        log_bytes = self._child.logged()
+        has_used_cpu = self.used_s - self._cpu_s_at_progress >= PROGRESS_CPU_MIN_S
+        if has_used_cpu or log_bytes != self._log_bytes_at_progress:
+            self._progress_at = time.monotonic()
+            self._cpu_s_at_progress = self.used_s
+            self._log_bytes_at_progress = log_bytes
+        return time.monotonic() - self._progress_at
 
     def describe(self) -> str:
         """The elapsed time and CPU time in words, with a note if other programs use the machine."""
-        took_s = time.monotonic() - self._started
-        text = f"{took_s:.0f} s, {self.used_s:.1f} s of CPU time"
-        return f"{text}; other programs keep this machine busy" if self.used_s < BUSY_SHARE * took_s else text
+        elapsed_s = time.monotonic() - self._started_at
+        text = f"{elapsed_s:.0f} s, {self.used_s:.1f} s of CPU time"
+        if self.used_s < BUSY_SHARE * elapsed_s:
+            return f"{text}; other programs keep this machine busy"
+        return text
 
 
 def _cpu_time_s(child: Child) -> float:

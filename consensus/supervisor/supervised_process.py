@@ -44,7 +44,8 @@ class SupervisedProcess:
         self._spawn = spawn
         self._report = unfailing(report)
         self._delay_s = BACKOFF_FIRST_S
-        self._changed = asyncio.Event()
+        self._command_received = asyncio.Event()
+        """Set by :meth:`kill` and :meth:`restart`."""
         self._restart_requested = False
         """Whether the process's next (or latest) exit is due to :meth:`restart`."""
 
@@ -52,18 +53,18 @@ class SupervisedProcess:
         """Keep the process in its desired state until cancelled."""
         while True:
             if self.wanted and not self.child.running and not self._start():
-                await self._pause(self._next_delay())
+                await self._wait_for_command(self._next_delay())
                 continue
             if self.child.running:
                 await self.child.wait()
-            self._changed.clear()
+            self._command_received.clear()
             if not self.wanted:
-                await self._changed.wait()
+                await self._command_received.wait()
             elif not self._restart_requested:
                 await self._after_crash()
 
     def _start(self) -> bool:
-        self._changed.clear()
+        self._command_received.clear()
         self._restart_requested = False
         self.reason = ""
         try:
@@ -75,13 +76,14 @@ class SupervisedProcess:
         return True
 
     async def _after_crash(self) -> None:
-        end = self.child.describe_end()
+        how_it_exited = self.child.describe_end()
         last_line = self.child.last_words()
-        cause = f"{end}: {last_line}" if last_line and (self.child.exit_status or 0) > 0 else end
+        exited_with_error = (self.child.exit_status or 0) > 0  # a signal gives a negative status
+        cause = f"{how_it_exited}: {last_line}" if last_line and exited_with_error else how_it_exited
         if self.child.exit_status == CONFIG_ERROR:
             self.reason = cause
             self._report(f"{self.child.name} {self.reason}; it stays down until restart")
-            await self._changed.wait()
+            await self._command_received.wait()
             return
         if time.monotonic() - self.child.started_at > STEADY_S:
             self._delay_s = BACKOFF_FIRST_S
@@ -89,10 +91,10 @@ class SupervisedProcess:
         restart_note = f"starting it again in {delay_s:g} s"
         self.reason = f"{cause}; {restart_note}"
         self._report(
-            f"{self.child.name} {end}; {restart_note}"
+            f"{self.child.name} {how_it_exited}; {restart_note}"
             + (f"; its last line: {last_line}" if last_line else "")
         )
-        await self._pause(delay_s)
+        await self._wait_for_command(delay_s)
         if self.wanted and not self._restart_requested:
             self.restarts += 1
 
@@ -101,15 +103,15 @@ class SupervisedProcess:
         self._delay_s = min(2 * delay_s, BACKOFF_MOST_S)
         return delay_s
 
-    async def _pause(self, seconds: float) -> None:
+    async def _wait_for_command(self, timeout_s: float) -> None:
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._changed.wait(), seconds)
+            await asyncio.wait_for(self._command_received.wait(), timeout_s)
 
     def kill(self) -> None:
         """Kill the process with SIGKILL; it stays down."""
         self.wanted = False
         self.child.kill()
-        self._changed.set()
+        self._command_received.set()
 
     def restart(self) -> None:
         """Start the process, after killing it if it runs."""
@@ -117,13 +119,19 @@ class SupervisedProcess:
         self._restart_requested = True
         self._delay_s = BACKOFF_FIRST_S
         self.child.kill()
-        self._changed.set()
+        self._command_received.set()
 
     def status(self) -> dict[str, Any]:
         """A JSON-like document: state, pid, wanted, restarts, exit, uptime_s, reason."""
         child = self.child
+        if not child.running:
+            state = "down"
+        elif child.paused:
+            state = "paused"
+        else:
+            state = "running"
         return {
-            "state": ("paused" if child.paused else "running") if child.running else "down",
+            "state": state,
             "pid": child.pid,
             "wanted": "up" if self.wanted else "down",
             "restarts": self.restarts,

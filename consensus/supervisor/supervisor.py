@@ -28,7 +28,7 @@ _FOLDER_POLL_S: Final = 0.5
 """The polling interval for node folders that have not been created yet."""
 _NEW_NODE_RESTARTS_MAX: Final = 2
 """The start of the bank fails if a new node still exits after this many restarts."""
-_STOP_SITE_S: Final = 5.0
+_SITE_STOP_TIMEOUT_S: Final = 5.0
 _LINE_EVERY_S: Final = 5.0
 SITE_PROCESSOR_MAX_S: Final = 300.0
 """CPU time after which the start of the site fails. It normally needs about three seconds."""
@@ -130,7 +130,7 @@ class Supervisor:
             return
         child = self.site_process.child
         progress = StartupProgress(child)
-        next_line = time.monotonic() + _LINE_EVERY_S
+        next_report_at = time.monotonic() + _LINE_EVERY_S
         while not await self._site.answers():
             if not child.running:
                 raise StartError(f"the site {child.describe_end()}; {_end_of_log(child)}")
@@ -140,11 +140,11 @@ class Supervisor:
                 raise StartError(
                     f"the site does not finish its start ({progress.describe()}); {_end_of_log(child)}"
                 )
-            if time.monotonic() > next_line:
-                last = child.tail(1)
-                log_note = f"; its last line: {last}" if last else ""
+            if time.monotonic() > next_report_at:
+                last_line = child.tail(1)
+                log_note = f"; its last line: {last_line}" if last_line else ""
                 self._report(f"waiting for the site to start: {progress.describe()}{log_note}")
-                next_line += _LINE_EVERY_S
+                next_report_at += _LINE_EVERY_S
             await asyncio.sleep(_POLL_S)
 
     def _site_child(self, command: Sequence[str]) -> Child:
@@ -160,30 +160,36 @@ class Supervisor:
             self._check_failed_nodes()
             statuses = await self.bank.statuses()
             with_leader = self.bank.led_clusters(statuses)
-            missing = sorted(self.bank.local_clusters() - with_leader)
-            uncreated = self.bank.note_created()
-            if not missing and not uncreated:
+            leaderless = sorted(self.bank.local_clusters() - with_leader)
+            nodes_without_folder = self.bank.note_created()
+            if not leaderless and not nodes_without_folder:
                 return
             if time.monotonic() > deadline:
-                if missing:
+                if leaderless:
                     logs = self.bank.data_dir / "logs"
-                    self._report(f"clusters {missing} have no leader; see the site and {logs} for the reason")
-                self._watchers.append(asyncio.create_task(self._note_created(), name="note created nodes"))
+                    self._report(
+                        f"clusters {leaderless} have no leader; see the site and {logs} for the reason"
+                    )
+                self._watchers.append(
+                    asyncio.create_task(self._record_folders_when_created(), name="note created nodes")
+                )
                 return
             text = (
-                f"{len(statuses)} of {len(self.processes)} nodes respond; no leader yet in clusters {missing}"
+                f"{len(statuses)} of {len(self.processes)} nodes respond; "
+                f"no leader yet in clusters {leaderless}"
             )
             if text != last_text:
                 self._report(text)
                 last_text = text
             await asyncio.sleep(_POLL_S)
 
-    async def _note_created(self) -> None:
+    async def _record_folders_when_created(self) -> None:
         """Record each node's folder once it exists, so that the node never bootstraps again if it is lost."""
         last_error = ""
         while True:
             try:
-                if not self.bank.note_created():
+                nodes_without_folder = self.bank.note_created()
+                if not nodes_without_folder:
                     return
             except FolderError as error:  # may be transient, such as a full disk
                 if str(error) != last_error:
@@ -194,12 +200,10 @@ class Supervisor:
     def _check_failed_nodes(self) -> None:
         """Make the start fail if a node cannot run at all, instead of restarting it forever."""
         for node, process in self.processes.items():
-            fresh = node not in self.bank.folder.created()
+            is_new = node not in self.bank.folder.created()
             status = process.child.exit_status
-            hopeless = status == DISK_FAILURE or (
-                status is not None and process.restarts >= _NEW_NODE_RESTARTS_MAX
-            )
-            if status == CONFIG_ERROR or (fresh and hopeless):
+            keeps_crashing = status is not None and process.restarts >= _NEW_NODE_RESTARTS_MAX
+            if status == CONFIG_ERROR or (is_new and (status == DISK_FAILURE or keeps_crashing)):
                 raise StartError(f"node {node} {process.child.describe_end()}; {_end_of_log(process.child)}")
 
     async def stop(self) -> None:
@@ -214,7 +218,7 @@ class Supervisor:
             self._server = None
             self.bank.folder.socket_path.unlink(missing_ok=True)
         if self.site_process is not None:
-            await self.site_process.child.stop(_STOP_SITE_S)
+            await self.site_process.child.stop(_SITE_STOP_TIMEOUT_S)
         await self.bank.stop()
 
     # --- control ------------------------------------------------------------

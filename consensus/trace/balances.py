@@ -51,42 +51,45 @@ def why_balance(
         changes: all changes, in order.
         absences: at most one per node; nodes that are not in ``held`` are ignored.
     """
-    missed: dict[NodeId, tuple[str, Sequence[Change]]] = {}
+    missed: dict[NodeId, tuple[str, Sequence[Change]]] = {}  # by node: the cause, and what it missed
     for absence in absences:
         missed_changes = [change for change in changes if change.at >= absence.since]
         if missed_changes and absence.node in held:
             missed[absence.node] = (absence.cause, missed_changes)
-    final_balance = first + _sum(changes)
+    final_balance = first + _net_amount(changes)
     expected = {
-        node: final_balance - _sum(missed[node][1]) if node in missed else final_balance for node in held
+        node: final_balance - _net_amount(missed[node][1]) if node in missed else final_balance
+        for node in held
     }
     if expected != held:
         wrong = [f"n{n} has {held[n]}, not {expected[n]}" for n in held if held[n] != expected[n]]
         return f"no transfer explains this: {', '.join(wrong)}"
     if not missed:
-        nodes = "all nodes have" if len(held) > 1 else f"n{next(iter(held))} has"
-        return f"{nodes} {final_balance}: {history(first, changes)}"
+        subject = "all nodes have" if len(held) > 1 else f"n{next(iter(held))} has"
+        return f"{subject} {final_balance}: {history(first, changes)}"
     up_to_date = [node for node in held if node not in missed]
-    others = (
-        f", {'the others' if len(up_to_date) > 1 else names(up_to_date)} {final_balance}"
-        if up_to_date
-        else ""
-    )
-    return f"{_has({node: held[node] for node in missed})}{others}: {_because(missed)}"
+    if not up_to_date:
+        others = ""
+    elif len(up_to_date) == 1:
+        others = f", {names(up_to_date)} {final_balance}"
+    else:
+        others = f", the others {final_balance}"
+    stale_balances = {node: held[node] for node in missed}
+    return f"{_describe_balances(stale_balances)}{others}: {_describe_missed(missed)}"
 
 
-def _sum(changes: Iterable[Change]) -> int:
+def _net_amount(changes: Iterable[Change]) -> int:
     return sum(change.amount for change in changes)
 
 
-def _because(missed: Mapping[NodeId, tuple[str, Sequence[Change]]]) -> str:
+def _describe_missed(missed: Mapping[NodeId, tuple[str, Sequence[Change]]]) -> str:
     """One clause per group of nodes that lack the same changes for the same cause."""
     clauses: dict[tuple[str, str], list[NodeId]] = {}
     for node, (cause, missed_changes) in missed.items():
         transfers = " and ".join(change.text for change in missed_changes[:CHANGES_SHOWN])
         if len(missed_changes) > CHANGES_SHOWN:
             transfers = f"{missed_changes[0].text} and {len(missed_changes) - 1} more transfers"
-        if not _sum(missed_changes):
+        if not _net_amount(missed_changes):
             transfers += ", which add up to nothing"
         clauses.setdefault((cause, transfers), []).append(node)
     return "; ".join(f"{names(nodes)} {cause} {transfers}" for (cause, transfers), nodes in clauses.items())
@@ -97,22 +100,23 @@ def history(first: int, changes: Sequence[Change]) -> str:
     if not changes:
         return "no transfer changed it"
     earlier, latest = changes[:-CHANGES_SHOWN], changes[-CHANGES_SHOWN:]
-    count = f"{len(earlier)} transfer{'s' * (len(earlier) > 1)}"
-    start = f"{first + _sum(earlier)} after {count}" if earlier else f"{first} at first"
+    earlier_text = "1 transfer" if len(earlier) == 1 else f"{len(earlier)} transfers"
+    start = f"{first + _net_amount(earlier)} after {earlier_text}" if earlier else f"{first} at first"
     return ", ".join((start, *(f"{change.amount:+d} by {change.text}" for change in latest)))
 
 
-def _has(held: Mapping[NodeId, int]) -> str:
+def _describe_balances(held: Mapping[NodeId, int]) -> str:
     """Describe the nodes' balances, for example ``n2 and n3 have 8, n1 has 9``."""
-    nodes: dict[int, list[NodeId]] = {}
+    nodes_by_balance: dict[int, list[NodeId]] = {}
     for node, balance in held.items():
-        nodes.setdefault(balance, []).append(node)
+        nodes_by_balance.setdefault(balance, []).append(node)
     return ", ".join(
-        f"{names(same)} {'has' if len(same) == 1 else 'have'} {balance}" for balance, same in nodes.items()
+        f"{names(group)} {'has' if len(group) == 1 else 'have'} {balance}"
+        for balance, group in nodes_by_balance.items()
     )
 
 
 def names(nodes: Sequence[NodeId]) -> str:
     """List nodes for a sentence, for example ``n1, n2 and n3``."""
-    *most, last = [f"n{node}" for node in nodes]
-    return f"{', '.join(most)} and {last}" if most else last
+    *all_but_last, last = [f"n{node}" for node in nodes]
+    return f"{', '.join(all_but_last)} and {last}" if all_but_last else last

@@ -59,7 +59,8 @@ TAIL_CHUNKS: Final = 40
 
 They hold a few MB, which is more than the distance between two keyframes.
 """
-GZIP: Final = 16 + zlib.MAX_WBITS
+GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
+"""The ``wbits`` argument with which zlib reads the gzip format."""
 
 
 class Line(msgspec.Struct, gc=False):
@@ -96,7 +97,7 @@ class Digest(NamedTuple):
 
     Attributes:
         end: the position after the block.
-        common: the kinds with more than :data:`RARE_MAX` events.
+        common: the kinds with more than :data:`RARE_MAX` events, or whose events did not fit.
         rare: all events of the other kinds, in order.
     """
 
@@ -138,6 +139,10 @@ class _StoredBlock(NamedTuple):
 _skim: Final = msgspec.json.Decoder(Line).decode_lines
 
 
+def _is_keyframe(line: Line) -> bool:
+    return not line.k and not line.v
+
+
 def malformed(error: msgspec.DecodeError) -> TraceError:
     return TraceError(f"a line is not a JSON object of the schema: {error}")
 
@@ -148,28 +153,27 @@ class _Decompressor:
     def __init__(self, file: IO[bytes], place: Place, *, is_gzip: bool) -> None:
         self._file = file
         self._is_gzip = is_gzip
-        self._inflate = zlib.decompressobj(GZIP) if place.inflate is None else place.inflate.copy()
-        self.member: int | None = None
-        """If the last piece read was the start of a gzip member, that member's file offset; otherwise None.
-        """
+        self._inflate = zlib.decompressobj(GZIP_WBITS) if place.inflate is None else place.inflate.copy()
+        self.member_offset: int | None = None
+        """The file offset of the gzip member that began with the last piece; None if none began."""
         file.seek(place.offset)
 
     def place(self) -> Place:
-        """The position of the next piece."""
+        """Where to start reading to get the next piece."""
         return Place(self._file.tell(), self._inflate.copy())
 
-    def next(self) -> bytes:
+    def read_piece(self) -> bytes:
         """The next piece; empty at the end."""
         if not self._is_gzip:
             return self._file.read(PIECE_BYTES)
         piece = b""
-        self.member = None
+        self.member_offset = None
         while not piece:
             data = b""
             if self._inflate.eof:  # another gzip member may follow
                 data = self._inflate.unused_data
-                self.member = self._file.tell() - len(data)
-                self._inflate = zlib.decompressobj(GZIP)
+                self.member_offset = self._file.tell() - len(data)
+                self._inflate = zlib.decompressobj(GZIP_WBITS)
             data = data or self._file.read(PACKED_BYTES)
             if not data:
                 break
@@ -182,7 +186,7 @@ class _Decompressor:
 
 def raw(block: Block) -> Iterator[bytes]:
     """The complete lines of a block, without newlines. Yields nothing if the segment has been deleted."""
-    return islice((raw for chunk in _chunks(block) for raw in _split(chunk)), block.lines)
+    return islice((line for chunk in _chunks(block) for line in _split(chunk)), block.lines)
 
 
 def read(block: Block) -> Iterator[tuple[Line, bytes]]:
@@ -191,27 +195,27 @@ def read(block: Block) -> Iterator[tuple[Line, bytes]]:
     Raises:
         TraceError: a line is not JSON of the schema.
     """
-    now = 0 if block.start is None else block.start.ts
-    return islice(_timed(_chunks(block), now), block.lines)
+    highest_ts = 0 if block.start is None else block.start.ts
+    return islice(_decode_with_rising_times(_chunks(block), highest_ts), block.lines)
 
 
-def _timed(chunks: Iterable[bytes], now: int) -> Iterator[tuple[Line, bytes]]:
-    """Decode lines, raising each line's time to the highest time so far, starting from ``now``."""
+def _decode_with_rising_times(chunks: Iterable[bytes], highest_ts: int) -> Iterator[tuple[Line, bytes]]:
+    """Decode lines, raising each line's time to the highest time so far, which starts at ``highest_ts``."""
     for chunk in chunks:
         try:
             lines = _skim(chunk)
         except msgspec.DecodeError as error:
             raise malformed(error) from error
         for line in lines:
-            if line.ts < now:
-                line.ts = now
+            if line.ts < highest_ts:
+                line.ts = highest_ts
             else:
-                now = line.ts
+                highest_ts = line.ts
         yield from zip(lines, _split(chunk), strict=True)
 
 
 def _split(chunk: bytes) -> list[bytes]:
-    return [raw for raw in chunk.split(b"\n") if raw and not raw.isspace()]
+    return [raw_line for raw_line in chunk.split(b"\n") if raw_line and not raw_line.isspace()]
 
 
 def _chunks(block: Block) -> Iterator[bytes]:
@@ -223,13 +227,13 @@ def _chunks(block: Block) -> Iterator[bytes]:
     with file:
         source = _Decompressor(file, block.place, is_gzip=block.path.suffix == ".gz")
         skip = block.place.skip
-        rest = b""
-        while piece := source.next():
-            chunk, newline, rest = (rest + piece[skip:]).rpartition(b"\n")
+        partial_line = b""
+        while piece := source.read_piece():
+            chunk, newline, partial_line = (partial_line + piece[skip:]).rpartition(b"\n")
             skip = max(0, skip - len(piece))
             if newline:
                 yield chunk
-            elif len(rest) > LINE_BYTES_MAX:
+            elif len(partial_line) > LINE_BYTES_MAX:
                 return
 
 
@@ -237,16 +241,17 @@ def _digest(lines: Iterable[tuple[Line, bytes]]) -> Digest:
     end = Point(0, 0)
     common: set[str] = set()
     rare: dict[str, list[tuple[Line, bytes]]] = {}
-    for line, raw in lines:
+    for line, raw_line in lines:
         end = Point(line.ts, line.q or end.q)
         kind = line.k
         if not kind or kind in common:
             continue
         kind_events = rare.setdefault(kind, [])
-        kind_events.append((line, raw))
+        kind_events.append((line, raw_line))
         if len(kind_events) > RARE_MAX:
             common.add(kind)
             del rare[kind]
+    # Keep the kinds that need the least space; those that do not fit count as common.
     bytes_left = DIGEST_BYTES_MAX
     for kind, kind_events in sorted(rare.items(), key=lambda item: _size(item[1])):
         bytes_left -= _size(kind_events)
@@ -260,7 +265,7 @@ def _digest(lines: Iterable[tuple[Line, bytes]]) -> Digest:
 
 
 def _size(events: list[tuple[Line, bytes]]) -> int:
-    return sum(len(raw) for _, raw in events)
+    return sum(len(raw_line) for _, raw_line in events)
 
 
 # --- segments of a ring -----------------------------------------------------------------
@@ -270,11 +275,11 @@ def opened(block: Block) -> Block:
     """Return a segment's block with its start filled in, if the segment's first keyframe is written."""
     if block.start is not None:
         return block
-    point = _opening(block.path, *_stamp(block.path))
+    point = _opening(block.path, *_size_and_mtime(block.path))
     return block._replace(start=point, keyframe=point)
 
 
-def _stamp(path: Path) -> tuple[int, int]:
+def _size_and_mtime(path: Path) -> tuple[int, int]:
     try:
         stat = os.stat(path)
     except FileNotFoundError:
@@ -286,13 +291,15 @@ def _stamp(path: Path) -> tuple[int, int]:
 def _opening(path: Path, size: int, mtime_ns: int) -> Point | None:
     """The position of the keyframe after a segment's header. ``size`` and ``mtime_ns`` only key the cache."""
     lines = (line for line, _ in read(Block(path)))
-    key = next(islice(lines, 1, 2), None)
-    return None if key is None or key.k or key.v else Point(key.ts, key.q)
+    second_line = next(islice(lines, 1, 2), None)
+    if second_line is None or not _is_keyframe(second_line):
+        return None
+    return Point(second_line.ts, second_line.q)
 
 
 def digested(block: Block) -> Digest:
     """The digest of a block. For a segment it is computed once, and again whenever the segment has grown."""
-    return _segment_digest(block.path, *_stamp(block.path)) if block.digest is None else block.digest
+    return _segment_digest(block.path, *_size_and_mtime(block.path)) if block.digest is None else block.digest
 
 
 @lru_cache(SEGMENTS_MAX)
@@ -311,12 +318,12 @@ def ending(path: Path) -> Point:
     It comes from the stored index or, without an index, from the last keyframe and the lines after it.
     Without a keyframe near the end, the whole file is read.
     """
-    stored = index_file.load(path, _stamp(path), list[_StoredBlock])
+    stored = index_file.load(path, _size_and_mtime(path), list[_StoredBlock])
     if stored:
         return stored[-1].digest.end
     tail = deque(_chunks(Block(path)), TAIL_CHUNKS)
-    lines = [line for line, _ in _timed(tail, 0)]
-    if any(not line.k and not line.v for line in lines):
+    lines = [line for line, _ in _decode_with_rising_times(tail, 0)]
+    if any(_is_keyframe(line) for line in lines):
         return Point(lines[-1].ts, lines[-1].q)
     return digested(divided(path)[-1]).end
 
@@ -326,7 +333,7 @@ def ending(path: Path) -> Point:
 
 def divided(path: Path) -> tuple[Block, ...]:
     """The blocks of a single file. The first call reads all of it."""
-    return _divided(path, *_stamp(path))
+    return _divided(path, *_size_and_mtime(path))
 
 
 @lru_cache(FILES_MAX)
@@ -344,8 +351,8 @@ def _divided(path: Path, size: int, mtime_ns: int) -> tuple[Block, ...]:
             path,
             stamp,
             [
-                (entry.place.offset, entry.start, entry.keyframe, entry.lines, entry.digest)
-                for entry in blocks
+                (block.place.offset, block.start, block.keyframe, block.lines, block.digest)
+                for block in blocks
             ],
         )
     return tuple(blocks)
@@ -355,8 +362,8 @@ def _read_blocks(path: Path) -> list[Block]:
     blocks: list[Block] = []
     start, place = Point(0, 0), Place()
     for chunks, next_place in _block_chunks(path):
-        lines = list(_timed(chunks, start.ts))
-        keyframes = (Point(line.ts, line.q) for line, _ in lines if not line.k and not line.v)
+        lines = list(_decode_with_rising_times(chunks, start.ts))
+        keyframes = (Point(line.ts, line.q) for line, _ in lines if _is_keyframe(line))
         digest = _digest(lines)
         blocks.append(Block(path, place, start, next(keyframes, None), len(lines), digest, []))
         start, place = digest.end, next_place
@@ -368,21 +375,23 @@ def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
     with path.open("rb", buffering=0) as file:
         source = _Decompressor(file, Place(), is_gzip=path.suffix == ".gz")
         chunks: list[bytes] = []
-        rest = b""
+        partial_line = b""
         size = 0
-        while len(rest) <= LINE_BYTES_MAX:
+        while len(partial_line) <= LINE_BYTES_MAX:
             place = source.place() if size >= BLOCK_BYTES else None
-            piece = source.next()
+            piece = source.read_piece()
             if not piece:
                 break
-            if source.member is not None and not rest and size >= MEMBER_BYTES:
-                yield chunks, Place(source.member)
+            if source.member_offset is not None and not partial_line and size >= MEMBER_BYTES:
+                # This gzip member begins at the start of a line, so the next block can begin with it.
+                yield chunks, Place(source.member_offset)
                 chunks, size = [], 0
-            elif place is not None and (end := piece.find(b"\n") + 1):
-                yield [*chunks, rest + piece[: end - 1]], place._replace(skip=end)
-                chunks, rest, piece, size = [], b"", piece[end:], 0
+            elif place is not None and (after_newline := piece.find(b"\n") + 1):
+                # The block is full. It ends with the first newline of this piece.
+                yield [*chunks, partial_line + piece[: after_newline - 1]], place._replace(skip=after_newline)
+                chunks, partial_line, piece, size = [], b"", piece[after_newline:], 0
             size += len(piece)
-            chunk, _, rest = (rest + piece).rpartition(b"\n")
+            chunk, _, partial_line = (partial_line + piece).rpartition(b"\n")
             chunks.append(chunk)
         yield chunks, Place()
 
@@ -392,13 +401,13 @@ def members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:
 
     The result is a normal gzip file. This yields after each line, so that the caller can limit the size.
     """
-    rest = iter(lines)
+    remaining_lines = iter(lines)
     is_done = False
     while not is_done:
         size = 0
         is_done = True
         with gzip.GzipFile(fileobj=file, mode="wb", compresslevel=6, mtime=0) as member:
-            for line in rest:
+            for line in remaining_lines:
                 member.write(line)
                 yield
                 size += len(line)

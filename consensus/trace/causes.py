@@ -20,9 +20,10 @@ class Causes:
     """Remembers the order numbers of recent events. It tolerates events that are not validated yet."""
 
     def __init__(self) -> None:
-        self._numbers: dict[tuple[Any, ...], int] = {}
-        self._older: dict[tuple[Any, ...], int] = {}
-        """The previous ``_numbers``.
+        self._recent_orders: dict[tuple[Any, ...], int] = {}
+        """The order number of each recent event, by :func:`_event_key` and, for a send, by message id."""
+        self._older_orders: dict[tuple[Any, ...], int] = {}
+        """The previous ``_recent_orders``.
 
         Replacing a whole dict is faster than deleting its oldest entries one by one.
         """
@@ -33,30 +34,30 @@ class Causes:
         The event must have ``q``.
         """
         kind = event.get("k")
-        by, mid, node_number = event.pop("by", None), event.get("mid"), event.get("ns")
+        cause_ns, message_id, own_ns = event.pop("by", None), event.get("mid"), event.get("ns")
         cause = None
-        if type(by) is int:
-            cause = self._number_of(_event_key(event, by))
-        elif kind == "msg.recv" and type(mid) is str:
-            cause = self._number_of((mid,))
+        if type(cause_ns) is int:
+            cause = self._order_of(_event_key(event, cause_ns))
+        elif kind == "msg.recv" and type(message_id) is str:
+            cause = self._order_of((message_id,))
         if cause is not None:
             event["cause"] = cause
-        if type(node_number) is int and kind != "agg":
-            self._remember(_event_key(event, node_number), event["q"])
-        if kind == "msg.send" and type(mid) is str:
-            self._remember((mid,), event["q"])
+        if type(own_ns) is int and kind != "agg":
+            self._remember(_event_key(event, own_ns), event["q"])
+        if kind == "msg.send" and type(message_id) is str:
+            self._remember((message_id,), event["q"])
 
-    def _number_of(self, name: tuple[Any, ...]) -> int | None:
-        number = self._numbers.get(name)
-        return self._older.get(name) if number is None else number
+    def _order_of(self, key: tuple[Any, ...]) -> int | None:
+        order = self._recent_orders.get(key)
+        return self._older_orders.get(key) if order is None else order
 
-    def _remember(self, name: tuple[Any, ...], number: int) -> None:
-        if len(self._numbers) >= REMEMBERED_MIN:
-            self._older, self._numbers = self._numbers, {}
-        self._numbers[name] = number
+    def _remember(self, key: tuple[Any, ...], order: int) -> None:
+        if len(self._recent_orders) >= REMEMBERED_MIN:
+            self._older_orders, self._recent_orders = self._recent_orders, {}
+        self._recent_orders[key] = order
 
 
-def _event_key(event: dict[str, Any], number: int) -> tuple[Any, ...]:
+def _event_key(event: dict[str, Any], ns: int) -> tuple[Any, ...]:
     """A key for an event: the reporting node, the bank's incarnation, and the event's ``ns``."""
     reporter = event.get("to") if event.get("k") == "msg.recv" else event.get("n")
-    return str(reporter), str(event.get("inc")), number
+    return str(reporter), str(event.get("inc")), ns

@@ -33,29 +33,29 @@ def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
     """
     buffered = io.BufferedReader(cast("io.RawIOBase", file))
     is_gzip = buffered.peek(2)[:2] == b"\x1f\x8b"
-    readline = _readline(gzip.GzipFile(fileobj=buffered) if is_gzip else buffered)
-    total = 0
-    number = 0
+    readline = _utf8_readline(gzip.GzipFile(fileobj=buffered) if is_gzip else buffered)
+    total_bytes = 0
+    line_number = 0
     while True:
         try:
-            line = readline(LINE_BYTES_MAX + 2)
+            line = readline(LINE_BYTES_MAX + len(b"\r\n"))
         except EOFError as error:
             raise TraceError("the gzip data ends too early") from error
         except (zlib.error, gzip.BadGzipFile) as error:
             raise TraceError(f"the gzip data is damaged: {error}") from error
         if not line:
             return
-        number += 1
+        line_number += 1
         line = line.rstrip(b"\r\n")
         if len(line) > LINE_BYTES_MAX:
-            raise TraceError(f"line {number}: longer than {LINE_BYTES_MAX >> 10} KiB")
-        total += len(line)
-        if total > PLAIN_BYTES_MAX:
+            raise TraceError(f"line {line_number}: longer than {LINE_BYTES_MAX >> 10} KiB")
+        total_bytes += len(line)
+        if total_bytes > PLAIN_BYTES_MAX:
             raise TraceError(f"its uncompressed size is above {PLAIN_BYTES_MAX >> 20} MiB")
         yield line
 
 
-def _readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[int], bytes]:
+def _utf8_readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[int], bytes]:
     """A ``readline`` that returns UTF-8, even for a file that an editor or PowerShell has saved in UTF-16."""
     try:
         start = stream.peek(4)[:4]
@@ -81,45 +81,46 @@ def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
         TraceError: a line does not conform to schema v1; the text names the line and the field.
     """
     lines = enumerate(plain_lines(file), 1)
-    head = _header(lines)
-    yield head
-    state: State = folding.begin(head)
-    needs_keyframe = head["truncated"]
-    last = since_keyframe = 0
-    for number, value in _objects(lines):
-        if "v" in value:
+    header = _header(lines)
+    yield header
+    state: State = folding.begin(header)
+    needs_keyframe = header["truncated"]
+    last_q = events_since_keyframe = 0
+    for line_number, value in _objects(lines):
+        if "v" in value:  # a repeated header
             continue
-        if "state" in value:
+        if "state" in value:  # a keyframe
             if needs_keyframe:
-                _check_keyframe(number, value)
+                _check_keyframe(line_number, value)
                 state, needs_keyframe = value["state"], False
                 yield value
             continue
         needs_keyframe = False
         errors = problems(value) or inexact(value)
         q: Any = value.get("q")
-        if type(q) is not int or q <= last:
-            errors.append(f"q: must be an integer above {last}")
+        if type(q) is not int or q <= last_q:
+            errors.append(f"q: must be an integer above {last_q}")
         if errors:
-            raise TraceError(f"line {number}: {'; '.join(errors)}")
+            raise TraceError(f"line {line_number}: {'; '.join(errors)}")
         try:
             state = folding.fold(state, value)
         except (KeyError, TypeError, ValueError, AttributeError, IndexError) as error:
             raise TraceError(
-                f"line {number}: {value['k']} has a field that cannot be read: {error!r}"
+                f"line {line_number}: {value['k']} has a field that cannot be read: {error!r}"
             ) from error
-        last = int(q)
+        last_q = int(q)
         yield value
-        since_keyframe += 1
-        if since_keyframe == KEYFRAME_EVENTS:
-            since_keyframe = 0
-            yield {"q": last, "ts": state["ts"], "state": state}
+        events_since_keyframe += 1
+        if events_since_keyframe == KEYFRAME_EVENTS:
+            events_since_keyframe = 0
+            yield {"q": last_q, "ts": state["ts"], "state": state}
 
 
 def _check_keyframe(number: int, value: dict[str, Any]) -> None:
     errors = mismatch(value, Keyframe)
-    for event in () if errors else value["state"]["feed"]:
-        errors += problems(event) or inexact(event)
+    if not errors:
+        for event in value["state"]["feed"]:
+            errors += problems(event) or inexact(event)
     if errors:
         raise TraceError(f"line {number}: {'; '.join(errors)}")
 
@@ -142,14 +143,14 @@ def _header(lines: Iterator[tuple[int, bytes]]) -> dict[str, Any]:
     first = next(_objects(lines), None)
     if first is None:
         raise TraceError("the file is empty")
-    head = first[1]
-    if head.get("v") != SCHEMA_VERSION:
+    _, header = first
+    if header.get("v") != SCHEMA_VERSION:
         raise TraceError(f"line 1: v: must be {SCHEMA_VERSION}")
-    errors = mismatch(head, Header)
+    errors = mismatch(header, Header)
     if errors:
         raise TraceError(f"line 1: {errors[0]}")
-    if head["src"] not in SOURCES:
+    if header["src"] not in SOURCES:
         raise TraceError(f"line 1: src: must be one of {', '.join(SOURCES)}")
-    if sum(len(cluster["nodes"]) for cluster in head["topology"]["clusters"]) > NODES_MAX:
+    if sum(len(cluster["nodes"]) for cluster in header["topology"]["clusters"]) > NODES_MAX:
         raise TraceError(f"line 1: topology: more than {NODES_MAX} nodes")
-    return head
+    return header

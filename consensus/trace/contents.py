@@ -18,7 +18,7 @@ NOTABLE: Final = FAULTS | {"paxos.leader", "experiment", "bench.phase", "mig.don
 NOTABLE_MAX: Final = 20_000
 FIRST_EVENTS: Final = 5_000
 """The number of initial events in which to look for each node's first status report."""
-BEFORE_US: Final = 1_000_000
+LEAD_IN_US: Final = 1_000_000
 """Playback starts this long before the first notable event, so that the viewer sees the earlier state."""
 TITLES_MAX: Final = 2
 LATEST_US: Final = 2**63 - 1
@@ -48,10 +48,12 @@ class Contents(msgspec.Struct, frozen=True):
         parts = [*self.titles]
         if self.seed is not None:
             parts.append(f"Simulated run, seed {self.seed}")
-        parts += [_count_text(self.faults, "fault")] if self.faults else []
-        parts += [_count_text(self.elections, "election")] if self.elections and not self.titles else []
-        words = ", ".join(parts) or "Transfers without a fault"
-        return words[0].upper() + words[1:]
+        if self.faults:
+            parts.append(_count_text(self.faults, "fault"))
+        if self.elections and not self.titles:
+            parts.append(_count_text(self.elections, "election"))
+        text = ", ".join(parts) or "Transfers without a fault"
+        return text[0].upper() + text[1:]
 
 
 def _count_text(count: int, word: str) -> str:
@@ -65,24 +67,28 @@ def contents_of(recording: Recording) -> Contents:
         TraceError: the recording cannot be read.
     """
     start = recording.header["t0"]
-    all_known_ts = _all_reported_at(recording, start)
-    titles: dict[str, None] = {}
+    all_reported_ts = _all_reported_at(recording, start)
+    titles: dict[str, None] = {}  # an ordered set
     counts: Counter[str] = Counter()
-    first = None
+    first_notable_ts = None
     for event in islice(recording.between(start, LATEST_US, NOTABLE), NOTABLE_MAX):
         category = _category(event)
         if not category:
             continue
-        counts[category] += event["ts"] > all_known_ts
         if event["k"] == "experiment":
             titles[event["title"]] = None
-        if first is None and event["ts"] > all_known_ts:
-            first = event["ts"]
-    opens = all_known_ts if first is None else max(all_known_ts, first - BEFORE_US)
+        if event["ts"] > all_reported_ts:
+            counts[category] += 1
+            if first_notable_ts is None:
+                first_notable_ts = event["ts"]
+    opens = (
+        all_reported_ts if first_notable_ts is None else max(all_reported_ts, first_notable_ts - LEAD_IN_US)
+    )
     if recording.header["src"] == JUDGED:
         titles = {recording.header["run"]: None}
         first_mark = next(recording.between(start, LATEST_US, frozenset(("mark",))), None)
-        opens = opens if first_mark is None else first_mark["ts"]
+        if first_mark is not None:
+            opens = first_mark["ts"]
     is_simulated = recording.header["src"] == "sim"
     seed = recording.header["seed"] if is_simulated else None
     return Contents(opens, list(titles)[:TITLES_MAX], counts["fault"], counts["election"], seed)

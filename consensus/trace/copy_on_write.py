@@ -19,15 +19,15 @@ class CopyOnWrite:
         self.state = dict(state)
         # The copies made so far, by id. The references keep them alive, so that no other object gets one of
         # these ids.
-        self._own: dict[int, Any] = {}
+        self._copies: dict[int, Any] = {}
 
     def part(self, name: str) -> Any:
         """The top-level map or list ``name``, writable."""
         value = self.state[name]
-        if id(value) not in self._own:
+        if id(value) not in self._copies:
             value = value.copy()
             self.state[name] = value
-            self._own[id(value)] = value
+            self._copies[id(value)] = value
         return value
 
     def entry(self, name: str, key: str) -> dict[str, Any] | None:
@@ -35,9 +35,9 @@ class CopyOnWrite:
         value = self.state[name].get(key)
         if value is None:
             return None
-        if id(value) not in self._own:
+        if id(value) not in self._copies:
             value = value.copy()
-            self._own[id(value)] = value
+            self._copies[id(value)] = value
             self.part(name)[key] = value
         return value  # type: ignore[no-any-return]
 
@@ -45,9 +45,9 @@ class CopyOnWrite:
         """The map at ``index`` of the list ``name``, writable."""
         items = self.part(name)
         value = items[index]
-        if id(value) not in self._own:
+        if id(value) not in self._copies:
             value = value.copy()
-            self._own[id(value)] = value
+            self._copies[id(value)] = value
             items[index] = value
         return value  # type: ignore[no-any-return]
 
@@ -61,7 +61,8 @@ class CopyOnWrite:
         if not rows or rows[-1]["ts"] < fresh["ts"]:
             self.push(name, fresh, limit)
             return self.item(name, -1)
-        for index in range(len(rows) - 1, max(-1, len(rows) - 1 - back), -1):
+        oldest_searched = max(0, len(rows) - back)
+        for index in range(len(rows) - 1, oldest_searched - 1, -1):
             if rows[index]["ts"] == fresh["ts"]:
                 return self.item(name, index)
         return None
@@ -69,9 +70,9 @@ class CopyOnWrite:
     def own(self, holder: Any, key: Any) -> Any:
         """The map or list at ``key`` of ``holder``, writable. ``holder`` must be writable itself."""
         value = holder[key]
-        if id(value) not in self._own:
+        if id(value) not in self._copies:
             value = value.copy()
-            self._own[id(value)] = value
+            self._copies[id(value)] = value
             holder[key] = value
         return value
 

@@ -62,7 +62,7 @@ def _is_ballot(value: Any) -> bool:
     return isinstance(value, list | tuple) and len(value) == 2 and all(_is_int(part) for part in value)
 
 
-_TYPES: Final = {
+_TYPE_CHECKS: Final = {
     "int": _is_int,
     "number": _is_number,
     "text": _is_text,
@@ -94,7 +94,7 @@ class Kind(NamedTuple):
     """The definition of a kind.
 
     Attributes:
-        required, optional: the fields besides ``k`` and ``ts``, each with a type name from ``_TYPES``.
+        required, optional: the fields besides ``k`` and ``ts``, each with a type name from ``_TYPE_CHECKS``.
         notable: whether the event feed shows such events; ``narrate`` has a sentence for them.
         step: whether such events appear only on a transaction's page; ``narrate`` has sentences for them too.
     """
@@ -105,14 +105,9 @@ class Kind(NamedTuple):
     step: bool = False
 
 
-_MESSAGE: Final = {
-    "n": "int",
-    "mid": "text",
-    "to": "int",
-    "m": "text",
-    "bytes": "int",
-}  # `tx`: a transaction that the message concerns
-_HEAD: Final = {
+# Groups of fields that several kinds share. `mid` is a message's id, and `m` its type, such as "accept".
+_MESSAGE: Final = {"n": "int", "mid": "text", "to": "int", "m": "text", "bytes": "int"}
+_MESSAGE_DETAILS: Final = {
     "w": "int",
     "again": "list",
     "first": "int",
@@ -121,7 +116,7 @@ _HEAD: Final = {
     "body": "text",
 }
 _NODE: Final = {"n": "int"}
-_PARTIES: Final = {"from": "int", "to": "int", "amt": "int"}
+_TRANSFER: Final = {"from": "int", "to": "int", "amt": "int"}
 _LINK: Final = {"a": "int", "b": "int"}
 _BATCH: Final = {"part": "int", "to": "int", "accounts": "list"}
 _EPOCHS: Final = {"epochs": "list"}
@@ -135,9 +130,9 @@ KINDS: Final[dict[str, Kind]] = {
     #   `again`: in a promise, the slots that have accepted values
     #   `first`, `last`: in a NEW-VIEW, the range of slots that the new leader re-proposes
     # `body` is the text of a message between nodes of a third-party program.
-    "msg.send": Kind(_MESSAGE, _HEAD, step=True),
-    "msg.recv": Kind(_MESSAGE, _HEAD, step=True),
-    "msg.drop": Kind(_MESSAGE, {"why": "text"} | _HEAD, step=True),
+    "msg.send": Kind(_MESSAGE, _MESSAGE_DETAILS, step=True),
+    "msg.recv": Kind(_MESSAGE, _MESSAGE_DETAILS, step=True),
+    "msg.drop": Kind(_MESSAGE, {"why": "text"} | _MESSAGE_DETAILS, step=True),
     # Paxos within a cluster. `silent`: the leader that has sent nothing for `since_ms`; `quorum`: the nodes
     # that promised; `again`: slots that the new leader re-proposes, because promises reported values for
     # them. `paxos.chosen` means that every slot up to `s` is chosen.
@@ -170,12 +165,12 @@ KINDS: Final[dict[str, Kind]] = {
     "tx.decide": Kind({"n": "int", "tx": "text", "outcome": "text"}, {"why": "text"}, step=True),
     "tx.apply": Kind(
         {"n": "int", "tx": "text", "s": "int", "outcome": "text"},
-        {"why": "text", "index": "int"} | _PARTIES,
+        {"why": "text", "index": "int"} | _TRANSFER,
         step=True,
     ),
     "tx.reply": Kind(
         {"tx": "text", "outcome": "text"},
-        {"ms": "number", "n": "int", "s": "int", "b": "ballot", "why": "text", "keep": "flag"} | _PARTIES,
+        {"ms": "number", "n": "int", "s": "int", "b": "ballot", "why": "text", "keep": "flag"} | _TRANSFER,
         notable=True,
     ),
     # Processes and faults.
@@ -277,6 +272,7 @@ NODE_STATUS: Final = (
 
 HIST_BASE_US: Final = 100.0
 HIST_STEPS: Final = 4
+"""The number of histogram buckets per doubling of the latency."""
 HIST_BUCKETS_MAX: Final = 72
 """Buckets grow by 2^(1/4), so that a percentile read from them is at most 19 % too high."""
 
@@ -314,11 +310,11 @@ def problems(event: Any) -> list[str]:
     for name, type_name in kind.required.items():
         if name not in event:
             errors.append(f"{name}: missing in {event['k']}")
-        elif not _TYPES[type_name](event[name]):
+        elif not _TYPE_CHECKS[type_name](event[name]):
             errors.append(f"{name}: not of type {type_name}")
-    others = {**COMMON, **kind.optional}
-    for name, type_name in others.items():
-        if name in event and name not in kind.required and not _TYPES[type_name](event[name]):
+    optional_fields = {**COMMON, **kind.optional}
+    for name, type_name in optional_fields.items():
+        if name in event and name not in kind.required and not _TYPE_CHECKS[type_name](event[name]):
             errors.append(f"{name}: not of type {type_name}")
     return errors
 
@@ -354,7 +350,8 @@ def header(
         topology: the result of :func:`plain_topology`.
         sha: the program's commit.
         seed: the seed of a simulated run.
-        sampling: how transactions were sampled; None if all are recorded.
+        sampling: reserved for a description of how transactions were sampled. The bank always leaves it
+            None, even if it samples, and no code reads the field.
 
     Raises:
         TraceError: ``source`` is unknown.

@@ -21,13 +21,15 @@ from consensus.trace.narrate import narrate
 LANES: Final = 40
 """Maximum number of threads per node for overlapping activities; the last one takes the overflow."""
 MESSAGE_US: Final = 1
+"""The duration of the slice that stands for sending or receiving a message."""
 _DOWN_LABELS: Final = {"node.down": "down", "node.fail": "failed", "node.pause": "paused"}
-_INSTANT: Final = frozenset(
+_INSTANT_KINDS: Final = frozenset(
     (
         *("paxos.ballot", "paxos.leader", "node.up", "node.recover", *_DOWN_LABELS, "link.cut", "link.heal"),
         *("map.epoch", "bench.phase", "experiment", "check", "ctl", "mark", "gap"),
     )
 )
+"""The kinds of events that are drawn as a marker at one point in time."""
 Row = dict[str, Any]
 """One entry of ``traceEvents`` in the exported file."""
 
@@ -35,7 +37,7 @@ Row = dict[str, Any]
 def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
     """The JSON document, with one event per line."""
     writer = _Writer(header, state)
-    yield '{"displayTimeUnit":"ms","otherData":' + _json(writer.about) + ',"traceEvents":[\n'
+    yield '{"displayTimeUnit":"ms","otherData":' + _json(writer.metadata) + ',"traceEvents":[\n'
     separator = ""
     for row in writer.rows(events):
         yield separator + _json(row)
@@ -52,7 +54,7 @@ class _Lanes:
     def __init__(self) -> None:
         self._ends: list[int] = []
 
-    def place(self, start: int, end: int) -> int:
+    def assign(self, start: int, end: int) -> int:
         for lane, busy_until in enumerate(self._ends):
             if busy_until <= start:
                 self._ends[lane] = end
@@ -66,11 +68,11 @@ class _Writer:
     """Converts events to rows, and keeps the activities that have not ended."""
 
     def __init__(self, header: dict[str, Any], state: State) -> None:
-        self.about = {name: header[name] for name in ("run", "src", "sha", "seed")}
+        self.metadata = {name: header[name] for name in ("run", "src", "sha", "seed")}
         self._start_us = int(header["t0"])
         self._topology = header["topology"]
-        self._cluster = {node: c["id"] for c in self._topology["clusters"] for node in c["nodes"]}
-        self._names = node_names(header)
+        self._cluster_of = {node: c["id"] for c in self._topology["clusters"] for node in c["nodes"]}
+        self._node_names = node_names(header)
         self._now = max(self._start_us, int(state["ts"]))
         self._lanes: dict[int, _Lanes] = {}
         self._named_threads: set[tuple[int, int]] = set()
@@ -79,26 +81,28 @@ class _Writer:
             for key, cluster in state["clusters"].items()
             if cluster["leader"]
         }
+        """The current term of each cluster: its leader, its ballot and its start time."""
         self._downtimes: dict[int, tuple[str, int]] = {
             int(key): (node["up"], self._now)
             for key, node in state["nodes"].items()
             if node["up"] not in ("up", "unknown")
         }
-        self._slots: dict[tuple[int, int], TraceEvent] = {}
+        """For each node that is not up, a label and the start time."""
+        self._accepted_slots: dict[tuple[int, int], TraceEvent] = {}
         self._submitted: dict[str, TraceEvent] = {}
         self._locked: dict[tuple[int, str], TraceEvent] = {}
         self._handlers: dict[str, Callable[[TraceEvent], Iterator[Row]]] = {
-            "agg": self._counts,
-            "msg.send": self._message,
-            "msg.recv": self._message,
-            "paxos.leader": self._leader,
-            "paxos.accepted": self._accepted,
-            "paxos.applied": self._applied,
-            "tx.submit": self._submit_or_lock,
-            "tx.lock": self._submit_or_lock,
-            "tx.apply": self._unlocked,
-            "tx.reply": self._answered,
-            **dict.fromkeys(("node.up", "node.recover", *_DOWN_LABELS), self._process),
+            "agg": self._on_counts,
+            "msg.send": self._on_message,
+            "msg.recv": self._on_message,
+            "paxos.leader": self._on_leader,
+            "paxos.accepted": self._on_accepted,
+            "paxos.applied": self._on_applied,
+            "tx.submit": self._on_submit_or_lock,
+            "tx.lock": self._on_submit_or_lock,
+            "tx.apply": self._on_tx_apply,
+            "tx.reply": self._on_reply,
+            **dict.fromkeys(("node.up", "node.recover", *_DOWN_LABELS), self._on_node_state),
         }
 
     def rows(self, events: Iterable[TraceEvent]) -> Iterator[Row]:
@@ -107,13 +111,13 @@ class _Writer:
             yield self._meta(cluster["id"], 0, "process_name", name=name)
             yield self._meta(cluster["id"], 0, "process_sort_index", sort_index=cluster["id"])
             for node in cluster["nodes"]:
-                yield from self._thread(node, 0, self._name(node))
+                yield from self._declare_thread(node, 0, self._node_name(node))
         for event in events:
             self._now = max(self._now, event["ts"])
             handler = self._handlers.get(event["k"])
             if handler is not None:
                 yield from handler(event)
-            if event["k"] in _INSTANT:
+            if event["k"] in _INSTANT_KINDS:
                 sentence = narrate(event) or event["k"]
                 yield self._row("i", event.get("n", 0), 0, event["ts"], sentence, s="t", cat=event["k"])
         for cluster_id in list(self._leader_terms):
@@ -123,19 +127,20 @@ class _Writer:
 
     # --- rows ----------------------------------------------------------------------
 
-    def _name(self, node: int) -> str:
-        return self._names.get(node) or (f"n{node}" if node else "site")
+    def _node_name(self, node: int) -> str:
+        return self._node_names.get(node) or (f"n{node}" if node else "site")
 
     def _row(self, phase: str, node: int, lane: int, ts: int, name: str, **more: Any) -> Row:
-        place = {"pid": self._cluster.get(node, 0), "tid": _thread_id(node, lane)}
+        """``phase`` is the row's type: X slice, i instant, C counter, s and f an arrow's start and end."""
+        place = {"pid": self._cluster_of.get(node, 0), "tid": _thread_id(node, lane)}
         return {"ph": phase, "ts": ts - self._start_us, **place, "name": name, **more}
 
     @staticmethod
     def _meta(pid: int, tid: int, what: str, **args: Any) -> Row:
         return {"ph": "M", "pid": pid, "tid": tid, "name": what, "args": args}
 
-    def _thread(self, node: int, lane: int, name: str) -> Iterator[Row]:
-        pid, tid = self._cluster.get(node, 0), _thread_id(node, lane)
+    def _declare_thread(self, node: int, lane: int, name: str) -> Iterator[Row]:
+        pid, tid = self._cluster_of.get(node, 0), _thread_id(node, lane)
         if (pid, tid) not in self._named_threads:
             self._named_threads.add((pid, tid))
             yield self._meta(pid, tid, "thread_name", name=name)
@@ -143,16 +148,16 @@ class _Writer:
 
     def _slice(self, node: int, start: int, end: int, name: str, **more: Any) -> Iterator[Row]:
         """A slice for an activity that may overlap with others of the same node."""
-        lane = 1 + self._lanes.setdefault(node, _Lanes()).place(start, end)
-        yield from self._thread(node, lane, f"{self._name(node)} work")
+        lane = 1 + self._lanes.setdefault(node, _Lanes()).assign(start, end)
+        yield from self._declare_thread(node, lane, f"{self._node_name(node)} work")
         yield self._row("X", node, lane, start, name, dur=max(1, end - start), **more)
 
-    # --- cases ---------------------------------------------------------------------
+    # --- handlers ------------------------------------------------------------------
 
-    def _leader(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_leader(self, event: TraceEvent) -> Iterator[Row]:
         if event["leader"] != event["n"]:
             return
-        cluster = self._cluster.get(event["n"], 0)
+        cluster = self._cluster_of.get(event["n"], 0)
         yield from self._end_leader_term(cluster, event["ts"])
         self._leader_terms[cluster] = (event["leader"], list(event["b"]), event["ts"])
 
@@ -164,7 +169,7 @@ class _Writer:
         name = f"leads, ballot ({ballot[0]},{ballot[1]})"
         yield self._row("X", node, 0, since, name, dur=max(1, until - since), cat="leader")
 
-    def _process(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_node_state(self, event: TraceEvent) -> Iterator[Row]:
         node = event["n"]
         yield from self._end_downtime(node, event["ts"])
         if event["k"] in _DOWN_LABELS:
@@ -173,29 +178,29 @@ class _Writer:
     def _end_downtime(self, node: int, until: int) -> Iterator[Row]:
         if node not in self._downtimes:
             return
-        word, since = self._downtimes.pop(node)
-        yield from self._slice(node, since, until, word, cat="fault")
+        label, since = self._downtimes.pop(node)
+        yield from self._slice(node, since, until, label, cat="fault")
 
-    def _accepted(self, event: TraceEvent) -> Iterator[Row]:
-        self._slots[event["n"], event["s"]] = event
-        yield from ()
+    def _on_accepted(self, event: TraceEvent) -> Iterator[Row]:
+        self._accepted_slots[event["n"], event["s"]] = event
+        yield from ()  # no rows, but every handler is a generator
 
-    def _applied(self, event: TraceEvent) -> Iterator[Row]:
-        begun = self._slots.pop((event["n"], event["s"]), None)
+    def _on_applied(self, event: TraceEvent) -> Iterator[Row]:
+        begun = self._accepted_slots.pop((event["n"], event["s"]), None)
         if begun is None:
             return
         args = {"ballot": begun["b"], "holds": event.get("has", []), "transactions": event.get("count")}
         name = f"slot {event['s']}"
         yield from self._slice(event["n"], begun["ts"], event["ts"], name, cat="slot", args=args)
 
-    def _submit_or_lock(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_submit_or_lock(self, event: TraceEvent) -> Iterator[Row]:
         if event["k"] == "tx.submit":
             self._submitted.setdefault(event["tx"], event)
         else:
             self._locked.setdefault((event["n"], event["tx"]), event)
-        yield from ()
+        yield from ()  # no rows, but every handler is a generator
 
-    def _unlocked(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_tx_apply(self, event: TraceEvent) -> Iterator[Row]:
         begun = self._locked.pop((event["n"], event["tx"]), None)
         if begun is None:
             return
@@ -203,27 +208,29 @@ class _Writer:
         args = {"tx": event["tx"], "outcome": event["outcome"]}
         yield from self._slice(event["n"], begun["ts"], event["ts"], name, cat="lock", args=args)
 
-    def _answered(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_reply(self, event: TraceEvent) -> Iterator[Row]:
         begun = self._submitted.pop(event["tx"], None)
         if begun is None:
             return
         name = f"{begun['amt']} from {begun['from']} to {begun['to']}: {event['outcome']}"
-        args = {name: event[name] for name in ("tx", "outcome", "why", "s", "b", "ms") if name in event}
+        args = {key: event[key] for key in ("tx", "outcome", "why", "s", "b", "ms") if key in event}
         yield from self._slice(begun.get("n", 0), begun["ts"], event["ts"], name, cat="tx", args=args)
 
-    def _message(self, event: TraceEvent) -> Iterator[Row]:
-        sends = event["k"] == "msg.send"
-        node, other = (event["n"], event["to"]) if sends else (event["to"], event["n"])
-        name = f"{event['m']} {'to' if sends else 'from'} {self._name(other)}"
-        args = {name: event[name] for name in ("s", "b", "tx", "bytes") if name in event}
+    def _on_message(self, event: TraceEvent) -> Iterator[Row]:
+        is_send = event["k"] == "msg.send"
+        node, other = (event["n"], event["to"]) if is_send else (event["to"], event["n"])
+        name = f"{event['m']} {'to' if is_send else 'from'} {self._node_name(other)}"
+        args = {key: event[key] for key in ("s", "b", "tx", "bytes") if key in event}
         lane = LANES + 1
-        yield from self._thread(node, lane, f"{self._name(node)} messages")
+        yield from self._declare_thread(node, lane, f"{self._node_name(node)} messages")
         yield self._row("X", node, lane, event["ts"], name, dur=MESSAGE_US, cat="msg", args=args)
         arrow = {"id": zlib.crc32(f"{event['mid']} {event.get('tx', '')}".encode()), "cat": "msg"}
-        end = {} if sends else {"bp": "e"}
-        yield self._row("s" if sends else "f", node, lane, event["ts"], event["m"], **arrow, **end)
+        arrow_binding = {} if is_send else {"bp": "e"}  # the arrow ends at the enclosing slice
+        yield self._row(
+            "s" if is_send else "f", node, lane, event["ts"], event["m"], **arrow, **arrow_binding
+        )
 
-    def _counts(self, event: TraceEvent) -> Iterator[Row]:
+    def _on_counts(self, event: TraceEvent) -> Iterator[Row]:
         node = event.get("n", 0)
         if event.get("tx"):
             args = {name: event["tx"].get(name, 0) for name in ("committed", "aborted", "reads")}
@@ -235,4 +242,5 @@ class _Writer:
 
 
 def _thread_id(node: int, lane: int) -> int:
+    """A unique id. Lane 0 has leader terms, lanes 1 to ``LANES`` activities, and the next one messages."""
     return node * (LANES + 10) + lane

@@ -22,7 +22,7 @@ from consensus.trace.schema import Arguments, mismatch
 _KEPT_HEX: Final = KEPT_PREFIX.hex()
 _NODE_COMMANDS: Final = ("fail", "recover", "kill", "restart", "pause", "resume")
 _EXPORTED_COMMANDS: Final = (*_NODE_COMMANDS, "link", "heal", "reset")
-_DOWN: Final = frozenset(("fail", "kill", "pause"))
+_NODE_DOWN_COMMANDS: Final = frozenset(("fail", "kill", "pause"))
 """Commands that become F (fail) in a test set. The other node commands become R (recover)."""
 
 
@@ -54,10 +54,14 @@ def _arguments(event: TraceEvent) -> dict[str, Any]:
         TraceError: the arguments are invalid.
     """
     args: dict[str, Any] = event.get("args", {})
-    needed = "node" if event["cmd"] in _NODE_COMMANDS else "links" if event["cmd"] == "link" else None
-    wrong = mismatch(args, Arguments) or ([f"{needed}: missing"] if needed and needed not in args else [])
-    if wrong:
-        raise TraceError(f"event {event['q']}: {event['cmd']} cannot be copied: {wrong[0]}")
+    errors = mismatch(args, Arguments)
+    if not errors:
+        if event["cmd"] in _NODE_COMMANDS and "node" not in args:
+            errors = ["node: missing"]
+        elif event["cmd"] == "link" and "links" not in args:
+            errors = ["links: missing"]
+    if errors:
+        raise TraceError(f"event {event['q']}: {event['cmd']} cannot be copied: {errors[0]}")
     return args
 
 
@@ -66,7 +70,7 @@ def _nothing_to_export() -> TraceError:
 
 
 def _time_text(ts: int) -> str:
-    return f"{datetime.fromtimestamp(ts / 1e6, UTC):%H:%M:%S.%f}"[:-3]
+    return f"{datetime.fromtimestamp(ts / 1e6, UTC):%H:%M:%S.%f}"[:-3]  # milliseconds, not microseconds
 
 
 def _title(header: dict[str, Any]) -> str:
@@ -121,7 +125,7 @@ def rest(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> 
     previous_ts: int | None = None
     for act in acts(events):
         if previous_ts is None:
-            yield "#!/bin/sh\n" + _title(header) + _REST_HEAD
+            yield "#!/bin/sh\n" + _title(header) + _REST_PREAMBLE
             previous_ts = act.ts
         if act.ts > previous_ts:
             yield f"wait_for {(act.ts - previous_ts) / 1e6:.3f}\n"
@@ -149,7 +153,7 @@ def _requests(act: Act) -> list[tuple[str, dict[str, Any] | None]]:
     ]
 
 
-_REST_HEAD: Final = """\
+_REST_PREAMBLE: Final = """\
 # SITE: where the site is; TOKEN: its token; PACE=0: no pauses
 : "${SITE:?}" "${TOKEN:?}"
 post() {
@@ -172,16 +176,16 @@ def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) 
     """
     nodes = [node for cluster in header["topology"]["clusters"] for node in cluster["nodes"]]
     down = {int(key) for key, node in state["nodes"].items() if node["up"] not in ("up", "unknown")}
-    number = 1
-    live = _live(nodes, down)
+    set_number = 1
+    live_cell = _live_nodes_cell(nodes, down)
     rows: list[str] = []
-    wrote = False
+    wrote_a_set = False
     for act in acts(events):
         if act.name == "reset":
             if rows:
-                yield from _set(number, live, rows, header_row=not wrote)
-                wrote, number, rows = True, number + 1, []
-            live = _live(nodes, down)
+                yield from _set_lines(set_number, live_cell, rows, header_row=not wrote_a_set)
+                wrote_a_set, set_number, rows = True, set_number + 1, []
+            live_cell = _live_nodes_cell(nodes, down)
         elif act.name == "transfer":
             rows.append(f'"({act.args["from"]}, {act.args["to"]}, {act.args["amt"]})"')
         elif act.name == "heal":
@@ -189,22 +193,27 @@ def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) 
             down.clear()
         elif act.name in _NODE_COMMANDS:
             node = act.args["node"]
-            rows.append(f"{'F' if act.name in _DOWN else 'R'}(n{node})")
-            (down.add if act.name in _DOWN else down.discard)(node)
+            if act.name in _NODE_DOWN_COMMANDS:
+                rows.append(f"F(n{node})")
+                down.add(node)
+            else:
+                rows.append(f"R(n{node})")
+                down.discard(node)
     if rows:
-        yield from _set(number, live, rows, header_row=not wrote)
-    elif not wrote:
+        yield from _set_lines(set_number, live_cell, rows, header_row=not wrote_a_set)
+    elif not wrote_a_set:
         raise _nothing_to_export()
 
 
 testset.__test__ = False  # type: ignore[attr-defined]  # for pytest: this is not a test
 
 
-def _live(nodes: list[int], down: set[int]) -> str:
-    return f'"[{", ".join(f"n{node}" for node in nodes if node not in down)}]"'
+def _live_nodes_cell(nodes: list[int], down: set[int]) -> str:
+    names = ", ".join(f"n{node}" for node in nodes if node not in down)
+    return f'"[{names}]"'
 
 
-def _set(number: int, live: str, rows: list[str], *, header_row: bool) -> Iterator[str]:
+def _set_lines(number: int, live: str, rows: list[str], *, header_row: bool) -> Iterator[str]:
     if header_row:
         yield "Set Number,Transactions,Live Nodes\n"
     yield f"{number},{rows[0]},{live}\n"

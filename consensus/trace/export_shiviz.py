@@ -34,18 +34,18 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
     if len(exported) > EVENTS_MAX:
         raise TraceError(f"{len(exported)} events are too many for ShiViz; narrow it down to {EVENTS_MAX}")
     clocks: dict[str, dict[str, int]] = defaultdict(dict)
-    sent: dict[str, dict[str, int]] = {}
+    clocks_at_send: dict[str, dict[str, int]] = {}
     names = node_names(header)
     for event in causally(exported):
         host = host_of(event, names)
         clock = clocks[host]
         if event["k"] == "msg.recv":
-            for other, count in sent.get(_message_key(event), {}).items():
-                clock[other] = max(clock.get(other, 0), count)
+            for other_host, count in clocks_at_send.get(_message_key(event), {}).items():
+                clock[other_host] = max(clock.get(other_host, 0), count)
         clock[host] = clock.get(host, 0) + 1
         if event["k"] == "msg.send":
-            sent[_message_key(event)] = dict(clock)
-        sentence = " ".join((narrate(event) or _plain(event)).split())
+            clocks_at_send[_message_key(event)] = dict(clock)
+        sentence = " ".join((narrate(event) or _fallback_text(event)).split())
         yield f"{sentence}\n{host} {json.dumps(clock)}\n"
 
 
@@ -62,18 +62,18 @@ def causally(events: list[TraceEvent]) -> Iterator[TraceEvent]:
         queues[host_of(event)].append(event)
     unsent = {_message_key(event) for event in events if event["k"] == "msg.send"}
     while queues:
-        ready = [name for name, queue in queues.items() if not _waits(queue[0], unsent)]
+        ready = [host for host, queue in queues.items() if not _waits_for_send(queue[0], unsent)]
         # If all hosts wait for each other, events were recorded out of order; the earliest one goes first.
-        name = min(ready or queues, key=lambda name: (queues[name][0]["ts"], queues[name][0]["q"]))
-        event = queues[name].popleft()
+        host = min(ready or queues, key=lambda host: (queues[host][0]["ts"], queues[host][0]["q"]))
+        event = queues[host].popleft()
         if event["k"] == "msg.send":
             unsent.discard(_message_key(event))
         yield event
-        if not queues[name]:
-            del queues[name]
+        if not queues[host]:
+            del queues[host]
 
 
-def _waits(event: TraceEvent, unsent: set[str]) -> bool:
+def _waits_for_send(event: TraceEvent, unsent: set[str]) -> bool:
     return event["k"] == "msg.recv" and _message_key(event) in unsent
 
 
@@ -82,7 +82,7 @@ def _message_key(event: TraceEvent) -> str:
     return f"{event['mid']} {event.get('tx', '')}"
 
 
-def _plain(event: TraceEvent) -> str:
+def _fallback_text(event: TraceEvent) -> str:
     parts = [event["k"]]
     parts += [f"{name} {event[name]}" for name in ("m", "name", "s", "tx") if name in event]
     return " ".join(parts)

@@ -67,10 +67,10 @@ def begin(header: dict[str, Any]) -> State:
     state = empty()
     state["run"], state["src"], state["ts"] = header["run"], header["src"], header["t0"]
     for cluster in header["topology"]["clusters"]:
-        state["clusters"][str(cluster["id"])] = _cluster(cluster)
+        state["clusters"][str(cluster["id"])] = _new_cluster(cluster)
         state["paxos"][str(cluster["id"])] = fold_paxos.fresh()
         for node in cluster["nodes"]:
-            state["nodes"][str(node)] = _node(node, cluster["id"])
+            state["nodes"][str(node)] = _new_node(node, cluster["id"])
     return state
 
 
@@ -88,26 +88,26 @@ def fold_all(state: State, events: Iterable[TraceEvent]) -> State:
     return draft.state
 
 
-def _cluster(plain: dict[str, Any]) -> dict[str, Any]:
-    fresh = {
-        "id": plain["id"],
-        "nodes": list(plain["nodes"]),
-        "first": plain["first"],
-        "last": plain["last"],
+def _new_cluster(description: dict[str, Any]) -> dict[str, Any]:
+    cluster = {
+        "id": description["id"],
+        "nodes": list(description["nodes"]),
+        "first": description["first"],
+        "last": description["last"],
         "leader": 0,
         "ballot": list(_NO_BALLOT),
         "watermark": 0,
         "elections": 0,
         "election": None,
     }
-    return {**fresh, "names": plain["names"]} if "names" in plain else fresh
+    return {**cluster, "names": description["names"]} if "names" in description else cluster
 
 
-def _node(node: int, cluster: int) -> dict[str, Any]:
+def _new_node(node: int, cluster: int) -> dict[str, Any]:
     return {
         "id": node,
         "cluster": cluster,
-        "up": "unknown",
+        "up": "unknown",  # the node's state, such as "up", "failed", "paused" or "down"
         "role": "",
         "ballot": list(_NO_BALLOT),
         "leader": 0,
@@ -142,9 +142,9 @@ def _start_incarnation(draft: CopyOnWrite, incarnation: int) -> None:
     """Start a new incarnation: the bank was reset, so discard the state from before the reset."""
     state = draft.state
     if state["inc"] > 0:
-        state["clusters"] = {key: _cluster(value) for key, value in state["clusters"].items()}
+        state["clusters"] = {key: _new_cluster(value) for key, value in state["clusters"].items()}
         state["nodes"] = {
-            key: {**_node(value["id"], value["cluster"]), "up": value["up"]}
+            key: {**_new_node(value["id"], value["cluster"]), "up": value["up"]}
             for key, value in state["nodes"].items()
         }
         state["tx"], state["moves"], state["owners"], state["epoch"] = [], [], {}, 0
@@ -161,7 +161,7 @@ def _add_to_feed(draft: CopyOnWrite, event: TraceEvent) -> None:
 # --- handlers, one per kind; other kinds change only q and ts -----------------------------------
 
 
-def _ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     fold_paxos.ballot(draft, event)
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
@@ -169,7 +169,8 @@ def _ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     ballot = list(event["b"])
     node["ballot"] = max(ballot, node["ballot"])
     cluster = draft.entry("clusters", str(node["cluster"]))
-    if cluster is None or ballot[1] != event["n"] or ballot < cluster["ballot"]:
+    is_own_ballot = ballot[1] == event["n"]
+    if cluster is None or not is_own_ballot or ballot < cluster["ballot"]:
         return
     # The feed shows a candidacy even if a follower has already reported that this candidate won.
     if ballot > cluster["ballot"]:
@@ -177,7 +178,7 @@ def _ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     _add_to_feed(draft, event)
 
 
-def _leader(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_leader(draft: CopyOnWrite, event: TraceEvent) -> None:
     fold_paxos.leader(draft, event)
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
@@ -201,14 +202,15 @@ def _prefer_leaders_report(draft: CopyOnWrite, event: TraceEvent) -> None:
         if entry["k"] == "paxos.leader" and entry["b"] == event["b"] and entry.get("inc") == event.get("inc"):
             feed[index] = {**event, "q": entry.get("q", 0)}
             return
-    cluster = draft.state["clusters"].get(str(draft.state["nodes"][str(event["n"])]["cluster"]))
+    node = draft.state["nodes"][str(event["n"])]
+    cluster = draft.state["clusters"].get(str(node["cluster"]))
     if cluster is not None and cluster["ballot"] == list(event["b"]):
         _add_to_feed(draft, event)
 
 
-def _set_leader(draft: CopyOnWrite, number: int, leader: int, ballot: list[int]) -> bool:
+def _set_leader(draft: CopyOnWrite, cluster_id: int, leader: int, ballot: list[int]) -> bool:
     """Set the leader of a cluster, unless a higher ballot is known. Returns whether the leader is new."""
-    cluster = draft.entry("clusters", str(number))
+    cluster = draft.entry("clusters", str(cluster_id))
     if cluster is None or leader == 0 or ballot <= cluster["ballot"]:
         return False
     if cluster["ballot"] != _NO_BALLOT:
@@ -220,14 +222,14 @@ def _set_leader(draft: CopyOnWrite, number: int, leader: int, ballot: list[int])
     return True
 
 
-def _applied(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_applied(draft: CopyOnWrite, event: TraceEvent) -> None:
     node = draft.entry("nodes", str(event["n"]))
     if node is not None and event["s"] > node["applied"]:
         node["applied"] = event["s"]
     fold_paxos.applied(draft, event)
 
 
-def _chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
     node = draft.entry("nodes", str(event["n"]))
     if node is not None and event["s"] > node["watermark"]:
         node["watermark"] = event["s"]
@@ -235,10 +237,10 @@ def _chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
     fold_paxos.reached(draft, event["n"], event["s"], "chosen", event["ts"])
 
 
-def _raise_watermark(draft: CopyOnWrite, number: int, slot: int) -> None:
-    cluster = draft.state["clusters"].get(str(number))
+def _raise_watermark(draft: CopyOnWrite, cluster_id: int, slot: int) -> None:
+    cluster = draft.state["clusters"].get(str(cluster_id))
     if cluster is not None and slot > cluster["watermark"]:
-        writable = draft.entry("clusters", str(number))
+        writable = draft.entry("clusters", str(cluster_id))
         assert writable is not None
         writable["watermark"] = slot
 
@@ -251,35 +253,35 @@ _STATE_AFTER: Final = {
     "node.down": "down",
 }
 
-_GONE: Final = ("down", "killed")
+_EXITED_STATES: Final = ("down", "killed")
 
 
-def _process(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_node_state(draft: CopyOnWrite, event: TraceEvent) -> None:
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
         return
-    up = _STATE_AFTER[event["k"]]
-    changed = node["up"] != up
-    node["up"] = up
-    if up in _GONE:
+    new_state = _STATE_AFTER[event["k"]]
+    changed = node["up"] != new_state
+    node["up"] = new_state
+    if new_state in _EXITED_STATES:
         node["role"], node["queue"], node["in_flight"] = "", 0, 0
     if changed:
         _add_to_feed(draft, event)
 
 
-def _agg(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_agg(draft: CopyOnWrite, event: TraceEvent) -> None:
     for link, counts in event.get("links", {}).items():
         draft.part("links")[link] = {"m": counts, "window": event["window"], "ts": event["ts"]}
     for key, status in event.get("nodes", {}).items():
-        _status(draft, key, status, event["ts"])
+        _update_status(draft, key, status, event["ts"])
     if event.get("tx") or event.get("hist"):
-        _count(draft, event)
+        _add_to_series(draft, event)
     if event.get("heat"):
         fold_heat.used(draft, event)
 
 
-def _status(draft: CopyOnWrite, key: str, status: dict[str, Any], ts: int) -> None:
-    node = draft.entry("nodes", key)
+def _update_status(draft: CopyOnWrite, node_key: str, status: dict[str, Any], ts: int) -> None:
+    node = draft.entry("nodes", node_key)
     if node is None:
         return
     for name in _STATUS_FIELDS:
@@ -289,7 +291,7 @@ def _status(draft: CopyOnWrite, key: str, status: dict[str, Any], ts: int) -> No
     if "state" in status and node["up"] in ("unknown", "up", "failed"):
         node["up"] = status["state"]
     if "role" in status:
-        node["role"] = status["role"] if node["up"] not in _GONE else ""
+        node["role"] = status["role"] if node["up"] not in _EXITED_STATES else ""
     node["ts"] = ts
     fold_paxos.status(draft, node, ts)
     _raise_watermark(draft, node["cluster"], node["watermark"])
@@ -297,7 +299,7 @@ def _status(draft: CopyOnWrite, key: str, status: dict[str, Any], ts: int) -> No
         _set_leader(draft, node["cluster"], node["id"], node["ballot"])
 
 
-def _count(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _add_to_series(draft: CopyOnWrite, event: TraceEvent) -> None:
     start = event["ts"] - event["ts"] % SERIES_US
     fresh = {"ts": start, "committed": 0, "aborted": 0, "reads": 0, "refused": 0, "hist": {}}
     bucket = draft.row("series", fresh, SERIES_MAX, SERIES_BACK)
@@ -312,7 +314,7 @@ def _count(draft: CopyOnWrite, event: TraceEvent) -> None:
     bucket["hist"] = hist
 
 
-def _cut(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_link_cut(draft: CopyOnWrite, event: TraceEvent) -> None:
     key = f"{event['a']}>{event['b']}"
     cut = {"a": event["a"], "b": event["b"], "delay": event.get("delay", 0), "loss": event.get("loss", 0)}
     if "what" in event:
@@ -323,14 +325,14 @@ def _cut(draft: CopyOnWrite, event: TraceEvent) -> None:
     _add_to_feed(draft, event)
 
 
-def _heal(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_link_heal(draft: CopyOnWrite, event: TraceEvent) -> None:
     key = f"{event['a']}>{event['b']}"
     if key in draft.state["cuts"]:
         del draft.part("cuts")[key]
         _add_to_feed(draft, event)
 
 
-def _check(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_check(draft: CopyOnWrite, event: TraceEvent) -> None:
     before = draft.state["checks"].get(event["name"])
     draft.part("checks")[event["name"]] = {
         "ok": event["ok"],
@@ -341,18 +343,18 @@ def _check(draft: CopyOnWrite, event: TraceEvent) -> None:
         _add_to_feed(draft, event)
 
 
-def _migration(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_migration(draft: CopyOnWrite, event: TraceEvent) -> None:
     fold_moves.migration(draft, event)
-    if KINDS[event["k"]].notable and fold_moves.whole(event):
+    if KINDS[event["k"]].notable and fold_moves.whole(event):  # about the whole plan, not one batch
         _add_to_feed(draft, event)
 
 
-def _gap(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_gap(draft: CopyOnWrite, event: TraceEvent) -> None:
     draft.state["lost"] += max(0, event["to"] - event["from"] + 1)
     _add_to_feed(draft, event)
 
 
-def _experiment(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_experiment(draft: CopyOnWrite, event: TraceEvent) -> None:
     before = draft.state.get("experiments", [])  # a state of an earlier version lacks the field
     running = [experiment for experiment in before if experiment["path"] != event["path"]]
     if event["phase"] == "begin":
@@ -362,23 +364,23 @@ def _experiment(draft: CopyOnWrite, event: TraceEvent) -> None:
     _add_to_feed(draft, event)
 
 
-def _ambient(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _on_ambient(draft: CopyOnWrite, event: TraceEvent) -> None:
     draft.state["ambient"] = {"mode": event["mode"], "rate": event["rate"], "why": event.get("why", "")}
 
 
 _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
-    "paxos.ballot": _ballot,
-    "paxos.leader": _leader,
+    "paxos.ballot": _on_ballot,
+    "paxos.leader": _on_leader,
     "paxos.accepted": fold_paxos.accepted,
-    "paxos.chosen": _chosen,
-    "paxos.applied": _applied,
-    "node.up": _process,
-    "node.down": _process,
-    "node.fail": _process,
-    "node.recover": _process,
-    "node.pause": _process,
-    "link.cut": _cut,
-    "link.heal": _heal,
+    "paxos.chosen": _on_chosen,
+    "paxos.applied": _on_applied,
+    "node.up": _on_node_state,
+    "node.down": _on_node_state,
+    "node.fail": _on_node_state,
+    "node.recover": _on_node_state,
+    "node.pause": _on_node_state,
+    "link.cut": _on_link_cut,
+    "link.heal": _on_link_heal,
     "msg.send": fold_paxos.message,
     "msg.recv": fold_paxos.message,
     "msg.drop": fold_paxos.message,
@@ -387,17 +389,17 @@ _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "timer.cancel": fold_moves.timer,
     "map.epoch": fold_moves.epoch,
     "map.moved": fold_moves.moved,
-    **dict.fromkeys(fold_moves.STATES, _migration),
+    **dict.fromkeys(fold_moves.STATES, _on_migration),
     **dict.fromkeys(("hg.snapshot", "hg.level", "hg.moves", "hg.quality"), fold_moves.partitioner),
     "tx.submit": fold_tx.submit,
     "tx.lock": fold_paxos.holds,
     "tx.apply": fold_tx.apply,
     "tx.reply": fold_tx.reply,
-    "agg": _agg,
-    "check": _check,
-    "experiment": _experiment,
-    "ambient": _ambient,
+    "agg": _on_agg,
+    "check": _on_check,
+    "experiment": _on_experiment,
+    "ambient": _on_ambient,
     "ctl": _add_to_feed,
     "mark": _add_to_feed,
-    "gap": _gap,
+    "gap": _on_gap,
 }

@@ -20,16 +20,17 @@ TOP_MAX: Final = 60
 
 def used(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Add the accesses in an ``agg`` event: ``heat`` per account range, ``topk`` for the busiest accounts."""
-    start = event["ts"] - event["ts"] % HEAT_WINDOW_US
-    row = draft.row("heat", {"ts": start, "uses": {}, "top": {}}, ROWS_MAX, ROWS_BACK)
+    window_start = event["ts"] - event["ts"] % HEAT_WINDOW_US
+    row = draft.row("heat", {"ts": window_start, "uses": {}, "top": {}}, ROWS_MAX, ROWS_BACK)
     if row is None:
         return
     uses = draft.own(row, "uses")
-    for number, count in event["heat"].items():
-        uses[number] = uses.get(number, 0) + count
+    for account_range, count in event["heat"].items():
+        uses[account_range] = uses.get(account_range, 0) + count
     top = draft.own(row, "top")
     for account, count in event.get("topk", ()):
         top[str(account)] = top.get(str(account), 0) + count
     if len(top) > TOP_MAX:
+        # The highest count first; among equal counts, the lowest account.
         ranked = sorted(top.items(), key=lambda entry: (-entry[1], int(entry[0])))
         row["top"] = dict(ranked[:TOP_MAX])
