@@ -33,9 +33,9 @@ def start(folder: DataFolder, options: list[str]) -> int:
 
     If stderr is a terminal, runbank's log is copied there while it starts.
     """
-    running = folder.running_pid()
-    if running is not None:
-        print(f"already running (process {running}): {url_of(folder)}")
+    pid = folder.running_pid()
+    if pid is not None:
+        print(f"already running (process {pid}): {url_of(folder)}")
         return 0
     log_path = folder.log_path("runbank")
     try:
@@ -67,8 +67,9 @@ def start(folder: DataFolder, options: list[str]) -> int:
             f"start: no progress for {NO_OUTPUT_TIMEOUT_S:g} s, still trying; see {log_path}", file=sys.stderr
         )
         return 1
-    end = log_path.read_bytes()[bytes_read if sys.stderr.isatty() else 0 :]
-    print(end.decode(errors="replace").rstrip(), file=sys.stderr)
+    bytes_shown = bytes_read if sys.stderr.isatty() else 0
+    rest_of_log = log_path.read_bytes()[bytes_shown:]
+    print(rest_of_log.decode(errors="replace").rstrip(), file=sys.stderr)
     return 2
 
 
@@ -104,10 +105,8 @@ def status(folder: DataFolder) -> int:
         print(f"process {pid} is running but does not answer: {error}")
         return 1
     print(f"running (process {pid}): {url_of(folder)}")
-    for name, process in [
-        *((f"node {node}", row) for node, row in body["nodes"].items()),
-        ("site", body["site"]),
-    ]:
+    nodes = [(f"node {node}", process) for node, process in body["nodes"].items()]
+    for name, process in [*nodes, ("site", body["site"])]:
         if process is not None:
             detail = (
                 f"pid {process['pid']}, {process['uptime_s']:.0f} s" if process["pid"] else process["reason"]

@@ -83,16 +83,17 @@ def capture_events(browser: Browser, url: str) -> list[dict[str, Any]]:
     begun_us = time.time_ns() // 1_000
     environment = {**os.environ, "PAXOS_BANK_TOKEN": token}
     with subprocess.Popen(
-        load(base), cwd=ROOT, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        load_command(base), cwd=ROOT, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     ) as loader:
         page.wait_for_timeout(LOAD_S / 2 * 1e3)
-        leader = next(one["leader"] for one in context.request.get(f"{base}/api/clusters/").json()["results"])
+        clusters = context.request.get(f"{base}/api/clusters/").json()["results"]
+        leader = clusters[0]["leader"]
         for path in (f"nodes/{leader}/fail/", "faults/heal/"):
             assert context.request.post(f"{base}/api/{path}").ok, path
             page.wait_for_timeout(SETTLE_S * 1e3)
     assert loader.returncode == 0, "the load failed"
-    listed = context.request.get(f"{base}/api/recordings/").json()["results"]
-    run = next(one["id"] for one in listed if one["src"] == "live")
+    recordings = context.request.get(f"{base}/api/recordings/").json()["results"]
+    run = next(recording["id"] for recording in recordings if recording["src"] == "live")
     answer = context.request.get(
         f"{base}/api/recordings/{run}/events", params={"from": begun_us, "limit": EVENTS_MAX}
     )
@@ -104,10 +105,10 @@ def capture_events(browser: Browser, url: str) -> list[dict[str, Any]]:
 
 def metrics(session: CDPSession) -> dict[str, float]:
     entries = session.send("Performance.getMetrics")["metrics"]
-    return {one["name"]: one["value"] for one in entries}
+    return {entry["name"]: entry["value"] for entry in entries}
 
 
-def heap(session: CDPSession) -> float:
+def heap_bytes(session: CDPSession) -> float:
     """The size of the JavaScript heap in bytes, after a garbage collection."""
     session.send("HeapProfiler.collectGarbage")
     return metrics(session)["JSHeapUsedSize"]
@@ -124,7 +125,7 @@ def measure(browser: Browser, url: str, path: str, title: str, options: argparse
     session = context.new_cdp_session(page)
     session.send("Performance.enable")
     page.wait_for_timeout(SETTLE_S * 1e3)
-    heap_before = heap(session)
+    heap_before = heap_bytes(session)
     page.evaluate(RECORD_FRAME_GAPS_JS)
     before = metrics(session)
     page.wait_for_timeout(options.seconds * 1e3)
@@ -140,7 +141,7 @@ def measure(browser: Browser, url: str, path: str, title: str, options: argparse
     ]
     if options.heap:
         page.wait_for_timeout(options.heap * 1e3)
-        heap_after = heap(session)
+        heap_after = heap_bytes(session)
         grown = 100 * (heap_after / heap_before - 1)
         seconds = options.seconds + options.heap
         name = f"heap from {heap_before / 1e6:.1f} to {heap_after / 1e6:.1f} MB in {seconds:g} s, %"
@@ -149,7 +150,7 @@ def measure(browser: Browser, url: str, path: str, title: str, options: argparse
     return rows
 
 
-def load(site: str) -> list[str]:
+def load_command(site: str) -> list[str]:
     """The command that sends transfers for :data:`LOAD_S`."""
     command = [sys.executable, "manage.py", "bench", "--site", site]
     return [*command, "--duration", f"{LOAD_S:g}", "--clients", "20", "--cross-shard", "30", "--json"]
@@ -176,11 +177,12 @@ def main() -> int:
         running_bank(Path(folder) / "bank") as url,
         chromium() as browser,
     ):
-        source = ReplayProxy(url, capture_events(browser, url), EVENTS_PER_S // FRAMES_PER_S, FRAMES_PER_S)
-        with source.running():
+        proxy = ReplayProxy(url, capture_events(browser, url), EVENTS_PER_S // FRAMES_PER_S, FRAMES_PER_S)
+        with proxy.running():
+            sign_in_url = proxy.url + url[url.index("/?") :]  # the same token, at the proxy's address
             for path, title in PAGES:
-                if title in (options.page or [title]):
-                    rows += measure(browser, source.url + url[url.index("/?") :], path, title, options)
+                if not options.page or title in options.page:
+                    rows += measure(browser, sign_in_url, path, title, options)
     if options.json:
         print(json.dumps({"rows": [{**row._asdict(), "met": row.met} for row in rows]}))
         return 0

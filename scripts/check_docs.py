@@ -15,7 +15,15 @@ from pathlib import Path
 from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parents[1]
-MERMAID = ("flowchart", "graph", "sequenceDiagram", "stateDiagram-v2", "classDiagram", "erDiagram", "gantt")
+MERMAID_KINDS = (
+    "flowchart",
+    "graph",
+    "sequenceDiagram",
+    "stateDiagram-v2",
+    "classDiagram",
+    "erDiagram",
+    "gantt",
+)
 _LINK = re.compile(r"(?<!\\)!?\[(?:[^\]\[]|\[[^\]]*\])*\]\(\s*<?([^)\s>]+)>?(?:\s+\"[^\"]*\")?\s*\)")
 _CODE = re.compile(r"`[^`]*`")
 _FENCE = re.compile(r"^ {0,3}(`{3,}|~{3,})\s*([\w-]*)")
@@ -38,35 +46,37 @@ def blocks(text: str) -> tuple[list[tuple[int, str]], list[tuple[int, str, list[
     """
     prose: list[tuple[int, str]] = []
     fences: list[tuple[int, str, list[str]]] = []
-    fence = ""
+    open_marker = ""
     for number, line in enumerate(text.splitlines(), 1):
         match = _FENCE.match(line)
-        if fence:
-            if match and match[1].startswith(fence) and not match[2]:
-                fence = ""
+        marker, language = match.groups() if match else ("", "")
+        if open_marker:
+            if marker.startswith(open_marker) and not language:
+                open_marker = ""
             else:
                 fences[-1][2].append(line)
-        elif match:
-            fence = match[1]
-            fences.append((number, match[2], []))
+        elif marker:
+            open_marker = marker
+            fences.append((number, language, []))
         else:
             prose.append((number, line))
-    return prose, fences, fences[-1][0] if fence else 0
+    unclosed_at = fences[-1][0] if open_marker else 0
+    return prose, fences, unclosed_at
 
 
 def anchors(text: str) -> set[str]:
     """The anchors that headings get, as GitHub makes them."""
-    found: set[str] = set()
+    names: set[str] = set()
     for _, line in blocks(text)[0]:
         if match := re.match(r"#{1,6}\s+(.*)", line):
             title = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", match[1]).replace("`", "").strip().lower()
             slug = re.sub(r"[^\w\- ]", "", title).replace(" ", "-")
             name, count = slug, 0
-            while name in found:
+            while name in names:
                 count += 1
                 name = f"{slug}-{count}"
-            found.add(name)
-    return found
+            names.add(name)
+    return names
 
 
 def problems(path: Path, root: Path = ROOT) -> Iterator[str]:
@@ -92,8 +102,9 @@ def orphans(paths: list[Path], root: Path = ROOT) -> Iterator[str]:
     for path in paths:
         for _, line in blocks(path.read_text(encoding="utf-8"))[0]:
             for target in _LINK.findall(_CODE.sub("", line)):
-                found = (path.parent / unquote(target).partition("#")[0]).resolve()
-                linked |= {found} - {path.resolve()}
+                linked_file = (path.parent / unquote(target).partition("#")[0]).resolve()
+                if linked_file != path.resolve():
+                    linked.add(linked_file)
     for path in paths:
         if path.is_relative_to(root / "docs") and path.resolve() not in linked:
             yield f"{path.relative_to(root)}: no other page links to it"
@@ -101,14 +112,15 @@ def orphans(paths: list[Path], root: Path = ROOT) -> Iterator[str]:
 
 def link_fault(path: Path, target: str, root: Path = ROOT) -> str:
     """The reason why a link is broken, or "" if it is not."""
-    if re.match(r"[a-z][a-z0-9+.-]*:", target, re.IGNORECASE):
+    if re.match(r"[a-z][a-z0-9+.-]*:", target, re.IGNORECASE):  # a URL with a scheme is not checked
         return ""
     file_name, _, anchor = target.partition("#")
-    file = (
-        (root / file_name.lstrip("/") if file_name.startswith("/") else path.parent / file_name)
-        if file_name
-        else path
-    )
+    if not file_name:
+        file = path
+    elif file_name.startswith("/"):
+        file = root / file_name.lstrip("/")
+    else:
+        file = path.parent / file_name
     if not file.resolve().is_relative_to(root):
         return "points outside the project"
     if not file.exists():
@@ -121,15 +133,15 @@ def link_fault(path: Path, target: str, root: Path = ROOT) -> str:
 def mermaid_faults(lines: list[str]) -> Iterator[str]:
     """Yield the errors that would stop a Mermaid diagram from rendering."""
     content = [line.strip() for line in lines if line.strip() and not line.strip().startswith("%%")]
-    if not content or content[0].split()[0].rstrip(";") not in MERMAID:
-        yield f"does not begin with one of {', '.join(MERMAID)}"
+    if not content or content[0].split()[0].rstrip(";") not in MERMAID_KINDS:
+        yield f"does not begin with one of {', '.join(MERMAID_KINDS)}"
         return
-    bare = re.sub(r'"[^"]*"', "", "\n".join(content[1:]))
-    if '"' in bare:
+    unquoted = re.sub(r'"[^"]*"', "", "\n".join(content[1:]))
+    if '"' in unquoted:
         yield "a quotation mark is not closed"
     if content[0].split()[0] in ("flowchart", "graph"):
         for opening, closing in ("[]", "()", "{}"):
-            if bare.count(opening) != bare.count(closing):
+            if unquoted.count(opening) != unquoted.count(closing):
                 yield f"{opening} and {closing} are not balanced"
     starts = sum(
         bool(re.match(r"(subgraph|loop|alt|opt|par|rect|critical|break|box)\b", line)) for line in content
@@ -142,11 +154,11 @@ def mermaid_faults(lines: list[str]) -> Iterator[str]:
 def main() -> int:
     """Check every document and return the exit status."""
     checked = documents()
-    found = [line for path in checked for line in problems(path)] + list(orphans(checked))
-    for line in found:
+    messages = [line for path in checked for line in problems(path)] + list(orphans(checked))
+    for line in messages:
         print(line)
-    print(f"{len(checked)} documents, {len(found)} faults")
-    return 1 if found else 0
+    print(f"{len(checked)} documents, {len(messages)} faults")
+    return 1 if messages else 0
 
 
 if __name__ == "__main__":

@@ -69,11 +69,11 @@ def prepare(bank: Bank) -> dict[str, str]:
     """
     transfer = bank.ask("POST", "transactions/", {"sender": 1, "receiver": 3001, "amount": 1})
     plan = bank.ask("POST", "redistributions/", {})
-    saved = bank.ask("POST", "recordings/", {})
+    recording = bank.ask("POST", "recordings/", {})
     return {
         "FUZZ_TRANSACTION": transfer["id"],
         "FUZZ_REDISTRIBUTION": plan["id"],
-        "FUZZ_RECORDING": saved["id"],
+        "FUZZ_RECORDING": recording["id"],
     }
 
 
@@ -119,18 +119,18 @@ def running(folder: Path) -> Iterator[Bank]:
     """Start a bank and its site in ``folder``, and save the OpenAPI document there as ``schema.json``."""
     # Compile the partitioner now. Otherwise the first request for a plan would have to wait for that.
     asyncio.run(compile_first(to_stderr))
-    data = DataFolder(folder / "bank")
+    data_folder = DataFolder(folder / "bank")
     (port,) = ports.free_ports(1)
     command = [sys.executable, "manage.py", "runbank", "--no-open", "--port", str(port)]
-    command += ["--data-dir", str(data.path)]
+    command += ["--data-dir", str(data_folder.path)]
     with (folder / "runbank.log").open("wb") as log:
         process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
-        while not data.url_path.exists():  # no timeout: runbank exits if its start stalls
+        while not data_folder.url_path.exists():  # no timeout: runbank exits if its start stalls
             if process.poll() is not None:
                 raise RuntimeError("the bank did not start")
             time.sleep(POLL_S)
-        bank = Bank(data.url_path.read_text(encoding="utf-8").strip())
+        bank = Bank(data_folder.url_path.read_text(encoding="utf-8").strip())
         document = bank.ask("GET", "schema/", accept="application/vnd.oai.openapi+json")
         # Pass the token in a file, because other users can read command lines.
         headers = f'headers = {{ Authorization = "Token {bank.token}" }}\n'
@@ -164,8 +164,8 @@ def everything(
         "endpoints that inject faults": ("--include-path-regex", FAULT_PATHS),
     }
     problems = [name for name, options in runs.items() if not fuzz(bank, folder, ids, *common, *options)]
-    unhealed = heal(bank)
-    return [*problems, unhealed] if unhealed else problems
+    heal_error = heal(bank)
+    return [*problems, heal_error] if heal_error else problems
 
 
 def main(arguments: list[str]) -> int:

@@ -76,10 +76,9 @@ def terms(text: str) -> dict[str, str]:
         words = [word.strip() for word in row["words"].split(",")]
         definition = row["means"].replace("`", "").replace("*", "")
         parts = [part.strip() for part in definition.rstrip(".").split(";")]
+        one_part_per_term = len(words) > 1 and len(parts) == len(words)
         for index, word in enumerate(words):
-            definitions[word] = (
-                f"{parts[index]}.".capitalize() if len(words) == len(parts) > 1 else definition
-            )
+            definitions[word] = f"{parts[index]}.".capitalize() if one_part_per_term else definition
     return definitions
 
 
@@ -90,9 +89,9 @@ def document() -> str:
         KeyError: a marked term is not in the glossary.
     """
     definitions = terms(SOURCE.read_text(encoding="utf-8"))
-    known = {term: definitions[term] for term in MARKED}
+    tooltips = {term: definitions[term] for term in MARKED}
     marked = {word: term for term, words in MARKED.items() for word in words}
-    return json.dumps({"terms": known, "marked": marked}, ensure_ascii=False, indent=1) + "\n"
+    return json.dumps({"terms": tooltips, "marked": marked}, ensure_ascii=False, indent=1) + "\n"
 
 
 def main() -> int:

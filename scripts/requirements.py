@@ -28,6 +28,7 @@ from packaging.version import Version
 
 ROOT = Path(__file__).resolve().parents[1]
 GROUPS = {"requirements.txt": [], "requirements-dev.txt": ["dev"]}
+"""The dependency groups of pyproject.toml that each file includes."""
 EXTRAS = ["peers"]
 """Optional dependencies that both files include.
 
@@ -37,6 +38,7 @@ _PIN = re.compile(
     r"^([A-Za-z0-9._-]+)(?:\[[^\]]*\])?==([^\s;\\]+)[^\n]*\\?\n((?:    --hash=sha256:[0-9a-f]{64}.*\n?)*)",
     re.MULTILINE,
 )
+"""Matches one pinned package. The groups are its name, its version and its hash lines."""
 
 
 def ranges(project: dict[str, Any], groups: list[str]) -> list[str]:
@@ -64,9 +66,10 @@ def problems(name: str, text: str, project: dict[str, Any], groups: list[str]) -
         messages.append(f"{name}: contains a registry URL")
     pins: dict[str, str] = {}
     for match in _PIN.finditer(text):
-        pins[canonicalize_name(match[1])] = match[2]
-        if not match[3]:
-            messages.append(f"{name}: {match[1]} has no hash")
+        package, version, hashes = match.groups()
+        pins[canonicalize_name(package)] = version
+        if not hashes:
+            messages.append(f"{name}: {package} has no hash")
     for line in ranges(project, groups):
         requirement = Requirement(line)
         if requirement.marker is not None and not requirement.marker.evaluate():
@@ -86,12 +89,12 @@ def check() -> int:
     texts = {name: (ROOT / name).read_text(encoding="utf-8") for name in GROUPS}
     for name, groups in GROUPS.items():
         messages += problems(name, texts[name], project, groups)
-    run = {match[1]: match[2] for match in _PIN.finditer(texts["requirements.txt"])}
-    dev = {match[1]: match[2] for match in _PIN.finditer(texts["requirements-dev.txt"])}
+    runtime_pins = {match[1]: match[2] for match in _PIN.finditer(texts["requirements.txt"])}
+    dev_pins = {match[1]: match[2] for match in _PIN.finditer(texts["requirements-dev.txt"])}
     messages += [
-        f"{name} is pinned at {pin} in requirements.txt but at {dev.get(name)} in requirements-dev.txt"
-        for name, pin in run.items()
-        if dev.get(name) != pin
+        f"{name} is pinned at {pin} in requirements.txt but at {dev_pins.get(name)} in requirements-dev.txt"
+        for name, pin in runtime_pins.items()
+        if dev_pins.get(name) != pin
     ]
     for line in messages:
         print(line)

@@ -45,37 +45,37 @@ class ReplayProxy:
     @contextlib.contextmanager
     def running(self) -> Iterator[ReplayProxy]:
         """Run the proxy in a separate thread for the duration of the ``with`` block."""
-        opened, ended = threading.Event(), asyncio.Event()
-        thread = threading.Thread(target=lambda: asyncio.run(self._serve(opened, ended)))
+        listening, stop = threading.Event(), asyncio.Event()
+        thread = threading.Thread(target=lambda: asyncio.run(self._serve(listening, stop)))
         thread.start()
-        opened.wait()
+        listening.wait()
         try:
             yield self
         finally:
             assert self._loop is not None
-            self._loop.call_soon_threadsafe(ended.set)
+            self._loop.call_soon_threadsafe(stop.set)
             thread.join()
 
-    async def _serve(self, opened: threading.Event, ended: asyncio.Event) -> None:
+    async def _serve(self, listening: threading.Event, stop: asyncio.Event) -> None:
         async with serve(self._serve_page, HOST, 0, compression=None) as replay_server:
             replay_port = replay_server.sockets[0].getsockname()[1]
             proxy = await asyncio.start_server(lambda *streams: self._forward(replay_port, *streams), HOST, 0)
             self.url = f"http://{HOST}:{proxy.sockets[0].getsockname()[1]}"
             self._loop = asyncio.get_running_loop()
-            opened.set()
-            await ended.wait()
+            listening.set()
+            await stop.wait()
             proxy.close()
 
     async def _forward(
         self, replay_port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         """Forward one connection to the replay server if it requests the live websocket, else to the site."""
-        first = await reader.read(CHUNK_BYTES)
+        first_chunk = await reader.read(CHUNK_BYTES)
         host, port = self._site.split(":")
-        if first.startswith(LIVE_SOCKET_REQUEST):
+        if first_chunk.startswith(LIVE_SOCKET_REQUEST):
             port = str(replay_port)
         upstream_reader, upstream_writer = await asyncio.open_connection(host, int(port))
-        upstream_writer.write(first)
+        upstream_writer.write(first_chunk)
         # Connections that the browser still has open are cancelled when the thread's event loop shuts down.
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.gather(_copy(reader, upstream_writer), _copy(upstream_reader, writer))
@@ -87,15 +87,16 @@ class ReplayProxy:
         address, origin = f"ws://{self._site}/ws/live/", Origin(f"http://{self._site}")
         headers = {"Cookie": cookie}
         async with connect(address, origin=origin, additional_headers=headers, max_size=None) as site:
-            key = json.loads(await site.recv())
-        assert key["type"] == "key", key["type"]
+            key_frame = json.loads(await site.recv())
+        assert key_frame["type"] == "key", key_frame["type"]
         draining = asyncio.ensure_future(_drain(page))
         with contextlib.suppress(ConnectionClosed):
-            await page.send(json.dumps(key))
-            await self._replay(page, key["q"])
+            await page.send(json.dumps(key_frame))
+            await self._replay(page, key_frame["q"])
         await draining
 
     async def _replay(self, page: ServerConnection, q: int) -> None:
+        """Send the events in an endless loop, with current times and with sequence numbers after ``q``."""
         events = itertools.cycle(self._events)
         begun = time.monotonic()
         for number in itertools.count():

@@ -100,41 +100,43 @@ class Site:
 
 def send_traffic(site: Site) -> str:
     """Send transfers while a leader fails and recovers. Returns the id of a cross-cluster transfer."""
-    crossing = ""
+    cross_cluster_id = ""
     for number in range(ROUNDS):
         if number == ROUNDS // 2:
             site.post("nodes/4/fail/")
         if number == ROUNDS * 3 // 4:
             site.post("nodes/4/recover/")
-        for first in (0, 3000, 6000):
-            body = {"sender": first + 21 + number, "receiver": first + 700 + number, "amount": 1 + number % 3}
+        for base in (0, 3000, 6000):  # each cluster has 3,000 accounts
+            body = {"sender": base + 21 + number, "receiver": base + 700 + number, "amount": 1 + number % 3}
             site.post("transactions/", body)
-        crossing = site.post(
+        cross_cluster_id = site.post(
             "transactions/", {"sender": 30 + number, "receiver": 7000 + number, "amount": 1}
         )["id"]
         time.sleep(ROUND_MS / 1e3)
-    return crossing
+    return cross_cluster_id
 
 
 def prepare(site: Site) -> list[Page]:
     """Use each feature of the site once, and return the pages to capture."""
     bench = site.post("benchmarks/", {"preset": "communities", "duration": LOAD_S, "bank": "shown"})
     time.sleep(PLAN_AFTER_S)
-    plan = site.wait_for(
-        f"redistributions/{site.post('redistributions/', {'dry_run': True, 'wait_s': 60})['id']}/"
-    )
+    plan = site.post("redistributions/", {"dry_run": True, "wait_s": 60})
+    plan = site.wait_for(f"redistributions/{plan['id']}/")
     if plan["status"] == "planned":
         site.post(f"redistributions/{plan['id']}/apply/")
         plan = site.wait_for(f"redistributions/{plan['id']}/")
-    graph = site.wait_for(f"partitions/{site.post('partitions/?parts=3&name=groups.hgr', groups())['id']}/")
+    partition = site.post("partitions/?parts=3&name=groups.hgr", three_group_hypergraph())
+    partition = site.wait_for(f"partitions/{partition['id']}/")
     bench = site.wait_for(f"benchmarks/{bench['id']}/")
-    other = site.post("benchmarks/", {"preset": "high-throughput", "transactions": 40_000, "bank": "private"})
-    other = site.wait_for(f"benchmarks/{other['id']}/")
+    second_bench = site.post(
+        "benchmarks/", {"preset": "high-throughput", "transactions": 40_000, "bank": "private"}
+    )
+    second_bench = site.wait_for(f"benchmarks/{second_bench['id']}/")
     verdict = site.post("verdicts/", {"kind": "simulation", "seed": 7})
     verdict = site.wait_for(f"verdicts/{verdict['id']}/")
     tests = site.post("testsets/", {"file": "course-testcases.csv"})
     site.post(f"testsets/{tests['id']}/next/")
-    crossing = send_traffic(site)
+    cross_cluster_id = send_traffic(site)
     run = next(row["id"] for row in site.get("recordings/")["results"] if row["src"] == "live")
     return [
         Page(
@@ -150,7 +152,7 @@ def prepare(site: Site) -> list[Page]:
         ),
         Page(
             "transaction",
-            f"/transactions/{crossing}/",
+            f"/transactions/{cross_cluster_id}/",
             "A transaction: each step of a transfer across two clusters",
         ),
         Page(
@@ -170,7 +172,7 @@ def prepare(site: Site) -> list[Page]:
         ),
         Page(
             "partition",
-            f"/partitions/{graph['id']}/",
+            f"/partitions/{partition['id']}/",
             "A partition: an uploaded graph, divided into parts by the redistribution algorithm",
         ),
         Page(
@@ -181,7 +183,7 @@ def prepare(site: Site) -> list[Page]:
         Page("benchmark", f"/benchmarks/{bench['id']}/", "A benchmark: the throughput and latency of a run"),
         Page(
             "compare",
-            f"/benchmarks/compare/?run={bench['id']}&run={other['id']}",
+            f"/benchmarks/compare/?run={bench['id']}&run={second_bench['id']}",
             "A comparison: two benchmark runs side by side",
         ),
         Page(
@@ -222,14 +224,14 @@ def prepare(site: Site) -> list[Page]:
         ),
         Page(
             "recorded-transaction",
-            f"/recordings/{run}/?tx={crossing}#steps",
+            f"/recordings/{run}/?tx={cross_cluster_id}#steps",
             "A recorded transaction: the steps of one transaction, rebuilt from a recording",
         ),
         Page("help", "/help/", "Help: symbols, terms and keyboard shortcuts"),
     ]
 
 
-def groups() -> str:
+def three_group_hypergraph() -> str:
     """An hMETIS hypergraph: three groups of 30 vertices, with many nets inside and few between them."""
     rng = random.Random(1)
     nets = [rng.sample(range(first, first + 30), 2) for first in (1, 31, 61) for _ in range(90)]

@@ -26,7 +26,7 @@ BATCH: Final = {
     "mig.done": "moved",
     "mig.abort": "back",
 }
-"""The displayed state of a migrating batch after each kind of event."""
+"""The displayed state of a migrating batch after each kind of event; "back" means rolled back."""
 WHAT: Final = {"timer.set": "set", "timer.fire": "fired", "timer.cancel": "cancelled"}
 """The displayed state of a timer after each kind of event."""
 STATES: Final = {
@@ -60,7 +60,7 @@ def epoch(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def moved(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``map.moved``: the site reports owners for which it saw no migration event."""
-    rows = event["rows"]
+    rows = event["rows"]  # a flat list of triples
     for account, cluster, epoch in zip(rows[::3], rows[1::3], rows[2::3], strict=False):
         _set_owner(draft, account, cluster, epoch)
 
@@ -75,9 +75,9 @@ def _set_owners(draft: CopyOnWrite, event: TraceEvent, cluster: int) -> None:
 def _set_owner(draft: CopyOnWrite, account: int, cluster: int, epoch: int) -> None:
     """Set the owner of an account, unless a report with a higher epoch is known.
 
-    Recordings of an earlier version have no epochs; their reports apply in the order of their events. An
-    account that has returned to its first cluster stays in the map, because an event of its first move may
-    arrive late.
+    Recordings of an earlier version have no epochs (``epoch`` is 0); their reports apply in the order of
+    their events. An account that has returned to its first cluster stays in the map, because an event of its
+    first move may arrive late.
     """
     owners = draft.part("owners")
     key = str(account)
@@ -85,8 +85,10 @@ def _set_owner(draft: CopyOnWrite, account: int, cluster: int, epoch: int) -> No
     if known is None:
         if len(owners) < OWNERS_MAX:
             owners[key] = [cluster, epoch or 1]
-    elif epoch > known[1] or (epoch == 0 and cluster != known[0]):
-        owners[key] = [cluster, epoch or known[1] + 1]
+        return
+    known_cluster, known_epoch = known
+    if epoch > known_epoch or (epoch == 0 and cluster != known_cluster):
+        owners[key] = [cluster, epoch or known_epoch + 1]
 
 
 def whole(event: TraceEvent) -> bool:
@@ -97,14 +99,14 @@ def whole(event: TraceEvent) -> bool:
 def migration(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``mig.*``: record a plan's progress. Once a plan is done or aborted, it keeps that state."""
     if "accounts" in event and not whole(event):
-        _batch(draft, event)
+        _record_batch(draft, event)
         if event["k"] == "mig.flip":
             _set_owners(draft, event, event.get("to", 0))
     plans = draft.part("plans")
     index = next((i for i, plan in enumerate(plans) if plan["plan"] == event["plan"]), -1)
     if index < 0:
-        fresh = {"plan": event["plan"], "state": "", "batch": 0, "chunks": 0, "flips": 0, "why": "", "ts": 0}
-        draft.push("plans", fresh, PLANS_MAX)
+        entry = {"plan": event["plan"], "state": "", "batch": 0, "chunks": 0, "flips": 0, "why": "", "ts": 0}
+        draft.push("plans", entry, PLANS_MAX)
         index = len(plans) - 1
     plan = draft.own(plans, index)
     if plan["state"] not in ("done", "aborted"):
@@ -116,7 +118,7 @@ def migration(draft: CopyOnWrite, event: TraceEvent) -> None:
     plan["why"] = event.get("why", plan["why"])
 
 
-def _batch(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _record_batch(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Record the accounts of a migrating batch."""
     batches = draft.part("moves")
     source = event.get("cl", 0)
@@ -124,11 +126,11 @@ def _batch(draft: CopyOnWrite, event: TraceEvent) -> None:
     while index >= 0 and (batches[index]["from"], batches[index]["batch"]) != (source, event["batch"]):
         index -= 1
     if index < 0:
-        fresh = {
+        new_batch = {
             "plan": event["plan"], "batch": event["batch"], "from": source, "to": event.get("to", 0),
             "accounts": list(event["accounts"][:ACCOUNTS_MAX]), "is": "", "ts": 0,
         }  # fmt: skip
-        draft.push("moves", fresh, BATCHES_MAX)
+        draft.push("moves", new_batch, BATCHES_MAX)
         index = len(batches) - 1
     batch = draft.own(batches, index)
     batch["is"], batch["ts"] = BATCH[event["k"]], event["ts"]
@@ -136,10 +138,10 @@ def _batch(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def partitioner(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``hg.*``: record the partitioner's progress with its current plan."""
-    known: dict[str, Any] = draft.state["hg"]
-    if known.get("plan") != event["plan"] or event["k"] == "hg.snapshot":
-        known = {"plan": event["plan"], "level": 0, "moved": 0, "km1": 0, "imbalance": 0, "ts": 0}
-    moves = event.get("count", len(event["moves"])) if event["k"] == "hg.moves" else 0
-    last = {"is": event["k"][3:], "trial": event.get("trial", False), "ts": event["ts"]}
+    progress: dict[str, Any] = draft.state["hg"]
+    if progress.get("plan") != event["plan"] or event["k"] == "hg.snapshot":
+        progress = {"plan": event["plan"], "level": 0, "moved": 0, "km1": 0, "imbalance": 0, "ts": 0}
+    move_count = event.get("count", len(event["moves"])) if event["k"] == "hg.moves" else 0
+    latest = {"is": event["k"].removeprefix("hg."), "trial": event.get("trial", False), "ts": event["ts"]}
     figures = {name: event[name] for name in ("level", "vertices", "km1", "imbalance") if name in event}
-    draft.state["hg"] = {**known, **figures, **last, "moved": known["moved"] + moves}
+    draft.state["hg"] = {**progress, **figures, **latest, "moved": progress["moved"] + move_count}

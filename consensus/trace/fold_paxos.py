@@ -5,7 +5,8 @@
 * ``slots``, by number: ``{"s", "b", "ts", "has", "count", "tx", "at"}``. ``at[node]`` is the slot's state at
   that node: ``{"b", "accepted", "chosen", "applied"}``, with times or 0. If a slot is chosen at a node, all
   lower ones are, so one event may change several slots.
-* ``views``, by ballot: the candidate, its reason, the nodes that promised, and the result.
+* ``views``, by ballot: the candidate, its reason, the nodes that promised, and the result. ``n`` is the
+  candidate, and ``led`` is the time at which it became leader, or 0.
 * ``messages`` (about slots) and ``elections`` (messages of elections), in the order of their first event.
   ``sent`` and ``got`` are the times of sending and receipt, or 0 if not reported.
 * ``pace``: the last chosen and applied slot of each node, for each quarter of a second.
@@ -28,7 +29,7 @@ MESSAGES_BACK: Final = 80
 PACE_MAX: Final = 48
 PACE_US: Final = 250_000
 
-_ELECTION: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
+_ELECTION_MESSAGES: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
 _SLOT_MESSAGES: Final = frozenset(("accept", "accepted", "commit", "heartbeat"))
 _OPTIONAL_FIELDS: Final = ("w", "again", "first", "last", "granted", "body")
 
@@ -52,10 +53,10 @@ def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
 # --- slots -----------------------------------------------------------------------------------------
 
 
-def _slot(draft: CopyOnWrite, group: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
+def _slot(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
     """The entry of the event's slot, writable, created if necessary; None if the slot is too old."""
     number = event["s"]
-    slots = draft.own(group, "slots")
+    slots = draft.own(paxos, "slots")
     index = len(slots)
     while index > 0 and slots[index - 1]["s"] > number:
         index -= 1
@@ -82,8 +83,8 @@ def _slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[
 
 def accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.accepted``: record that a node accepted a slot, and in which ballot."""
-    group = _cluster_state(draft, event["n"])
-    entry = _slot(draft, group, event) if group is not None else None
+    paxos = _cluster_state(draft, event["n"])
+    entry = _slot(draft, paxos, event) if paxos is not None else None
     if entry is None:
         return
     cell = _slot_at_node(draft, entry, event["n"])
@@ -95,28 +96,28 @@ def accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def reached(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> None:
     """Mark every slot up to ``slot`` as chosen or applied (``field``) at ``node``."""
-    group = _cluster_state(draft, node)
-    if group is None:
+    paxos = _cluster_state(draft, node)
+    if paxos is None:
         return
     key = str(node)
-    slots = group["slots"]
+    slots = paxos["slots"]
     for index in range(len(slots) - 1, -1, -1):
         entry = slots[index]
         if entry["s"] > slot:
             continue
         known = entry["at"].get(key)
         if known is not None and known[field]:
-            return
-        slots = draft.own(group, "slots")
+            return  # all lower slots are marked already
+        slots = draft.own(paxos, "slots")
         cell = _slot_at_node(draft, draft.own(slots, index), node)
         cell[field] = ts
-        cell["chosen"] = cell["chosen"] or ts
+        cell["chosen"] = cell["chosen"] or ts  # an applied slot is also chosen
 
 
 def applied(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.applied``: record the slot's contents, and mark slots up to it as applied."""
-    group = _cluster_state(draft, event["n"])
-    entry = _slot(draft, group, event) if group is not None else None
+    paxos = _cluster_state(draft, event["n"])
+    entry = _slot(draft, paxos, event) if paxos is not None else None
     if entry is not None and "has" in event:
         entry["has"], entry["count"] = list(event["has"]), event.get("count", 0)
     reached(draft, event["n"], event["s"], "applied", event["ts"])
@@ -124,8 +125,8 @@ def applied(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def holds(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``tx.apply`` and ``tx.lock``: add the transaction to its slot."""
-    group = _cluster_state(draft, event.get("n", 0)) if "s" in event else None
-    entry = _slot(draft, group, event) if group is not None else None
+    paxos = _cluster_state(draft, event.get("n", 0)) if "s" in event else None
+    entry = _slot(draft, paxos, event) if paxos is not None else None
     if entry is not None and event["tx"] not in entry["tx"] and len(entry["tx"]) < SLOT_TX_MAX:
         entry["tx"] = [*entry["tx"], event["tx"]]
 
@@ -135,11 +136,11 @@ def holds(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def _view(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
     """The entry of the event's ballot, writable, created if necessary; None if the ballot is too old."""
-    group = _cluster_state(draft, event["n"])
-    if group is None:
+    paxos = _cluster_state(draft, event["n"])
+    if paxos is None:
         return None
     ballot = list(event["b"])
-    views = draft.own(group, "views")
+    views = draft.own(paxos, "views")
     index = len(views)
     while index > 0 and views[index - 1]["b"] > ballot:
         index -= 1
@@ -173,7 +174,8 @@ def ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.leader``: the candidate of a ballot has become leader."""
-    if event["leader"] != event["b"][1]:
+    candidate = event["b"][1]  # a ballot is (round, node)
+    if event["leader"] != candidate:
         return
     view = _view(draft, event)
     if view is None:
@@ -193,16 +195,16 @@ def message(draft: CopyOnWrite, event: TraceEvent) -> None:
     All messages of a third-party program are stored. For this bank, only messages about slots and elections
     are stored.
     """
-    if event["m"] in _ELECTION:
-        name = "elections"
+    if event["m"] in _ELECTION_MESSAGES:
+        list_name = "elections"
     elif (event["m"] in _SLOT_MESSAGES and "s" in event) or _is_third_party(draft, event["n"]):
-        name = "messages"
+        list_name = "messages"
     else:
         return
-    group = _cluster_state(draft, event["n"])
-    if group is None:
+    paxos = _cluster_state(draft, event["n"])
+    if paxos is None:
         return
-    messages = draft.own(group, name)
+    messages = draft.own(paxos, list_name)
     index = _find(messages, event["mid"])
     if index < 0:
         new_entry = {
@@ -233,7 +235,8 @@ def _find(messages: list[dict[str, Any]], mid: str) -> int:
     """The index of the entry for message ``mid``; -1 if neither sender nor receiver has reported it yet."""
     if not mid:
         return -1
-    for index in range(len(messages) - 1, max(-1, len(messages) - 1 - MESSAGES_BACK), -1):
+    oldest_searched = max(0, len(messages) - MESSAGES_BACK)
+    for index in range(len(messages) - 1, oldest_searched - 1, -1):
         if messages[index]["mid"] == mid:
             return index
     return -1
@@ -244,17 +247,17 @@ def _find(messages: list[dict[str, Any]], mid: str) -> int:
 
 def status(draft: CopyOnWrite, node: dict[str, Any], ts: int) -> None:
     """Record the progress that a node has reported in its status."""
-    group = _cluster_state(draft, node["id"])
-    if group is None:
+    paxos = _cluster_state(draft, node["id"])
+    if paxos is None:
         return
     reached(draft, node["id"], node["applied"], "applied", ts)
     reached(draft, node["id"], node["watermark"], "chosen", ts)
-    start = ts - ts % PACE_US
-    pace = draft.own(group, "pace")
-    if not pace or pace[-1]["ts"] < start:
-        pace.append({"ts": start, "at": {}})
+    period_start = ts - ts % PACE_US
+    pace = draft.own(paxos, "pace")
+    if not pace or pace[-1]["ts"] < period_start:
+        pace.append({"ts": period_start, "at": {}})
         if len(pace) > PACE_MAX:
             del pace[0]
-    if pace[-1]["ts"] == start:
-        at = draft.own(draft.own(pace, len(pace) - 1), "at")
-        at[str(node["id"])] = [node["watermark"], node["applied"]]
+    if pace[-1]["ts"] == period_start:
+        by_node = draft.own(draft.own(pace, len(pace) - 1), "at")
+        by_node[str(node["id"])] = [node["watermark"], node["applied"]]

@@ -1,7 +1,7 @@
 """Folds transaction events into the displayed list of recent transactions.
 
 :mod:`consensus.trace.fold` calls these handlers. *Ambient* transactions are the site's own background
-transfers, which keep an idle bank busy.
+transfers, which keep an idle bank busy. :mod:`consensus.trace.events` explains the short field names.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def _transaction(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any]:
         return draft.item("tx", index)
     if event["tx"].startswith(_AMBIENT_HEX):
         _make_room(draft)
-    fresh = {
+    new_entry = {
         "id": event["tx"],
         "ts": event["ts"],
         "from": 0,
@@ -52,18 +52,18 @@ def _transaction(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any]:
         "applied": [],
         "q": 0,
     }
-    draft.push("tx", fresh, TRANSACTIONS_MAX)
+    draft.push("tx", new_entry, TRANSACTIONS_MAX)
     return draft.item("tx", len(draft.state["tx"]) - 1)
 
 
 def _make_room(draft: CopyOnWrite) -> None:
     """Drop the oldest ambient transaction if the list already holds the maximum."""
-    indexes = [i for i, entry in enumerate(draft.state["tx"]) if entry["id"].startswith(_AMBIENT_HEX)]
-    if len(indexes) >= AMBIENT_MAX:
-        del draft.part("tx")[indexes[0]]
+    ambient_indexes = [i for i, entry in enumerate(draft.state["tx"]) if entry["id"].startswith(_AMBIENT_HEX)]
+    if len(ambient_indexes) >= AMBIENT_MAX:
+        del draft.part("tx")[ambient_indexes[0]]
 
 
-def _parties(entry: dict[str, Any], event: TraceEvent) -> None:
+def _copy_details(entry: dict[str, Any], event: TraceEvent) -> None:
     """Copy the payer, the payee, the amount and the ballot, if the event has them."""
     if "from" in event:
         entry["from"], entry["to"], entry["amt"] = event["from"], event["to"], event["amt"]
@@ -74,7 +74,7 @@ def _parties(entry: dict[str, Any], event: TraceEvent) -> None:
 def submit(draft: CopyOnWrite, event: TraceEvent) -> None:
     """``tx.submit``: a leader received the transaction."""
     entry = _transaction(draft, event)
-    _parties(entry, event)
+    _copy_details(entry, event)
     entry["ts"], entry["n"], entry["q"] = event["ts"], event.get("n", 0), event.get("q", 0)
     entry["cl"] = _cluster_of(draft, event)
 
@@ -82,20 +82,20 @@ def submit(draft: CopyOnWrite, event: TraceEvent) -> None:
 def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
     """``tx.apply``: a node applied the outcome."""
     entry = _transaction(draft, event)
-    _parties(entry, event)
+    _copy_details(entry, event)
     entry["s"], entry["outcome"], entry["why"] = event["s"], event["outcome"], event.get("why", "")
     entry["cl"] = _cluster_of(draft, event)
     if event["n"] not in entry["applied"] and len(entry["applied"]) < APPLIED_MAX:
         entry["applied"] = [*entry["applied"], event["n"]]
     if entry["q"] == 0:
         entry["q"] = event.get("q", 0)
-    fold_paxos.holds(draft, event)
+    fold_paxos.holds(draft, event)  # also list the transaction in its slot
 
 
 def reply(draft: CopyOnWrite, event: TraceEvent) -> None:
     """``tx.reply``: a node sent the outcome to the client."""
     entry = _transaction(draft, event)
-    _parties(entry, event)
+    _copy_details(entry, event)
     entry["outcome"], entry["why"], entry["ms"] = event["outcome"], event.get("why", ""), event.get("ms", 0)
     entry["n"], entry["q"] = event.get("n", 0), event.get("q", 0)
     if "s" in event:

@@ -19,17 +19,17 @@ _log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 SUFFIX: Final = ".index"
-SUM_BYTES: Final = 4
+CHECKSUM_BYTES: Final = 4
 VERSION: Final = 1
 """Version of the format. An index of another version is ignored."""
 
 
 def _checksum(body: bytes) -> bytes:
-    return zlib.crc32(body).to_bytes(SUM_BYTES)
+    return zlib.crc32(body).to_bytes(CHECKSUM_BYTES)
 
 
 def path_of(file: Path) -> Path:
-    """The index of ``file``."""
+    """The path of the index of ``file``."""
     return file.with_name(file.name + SUFFIX)
 
 
@@ -37,8 +37,8 @@ def load(file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
     """The value stored for ``file``; None unless it was stored with this ``stamp`` (size, mtime in ns)."""
     try:
         data = path_of(file).read_bytes()
-        head, body = data[:SUM_BYTES], data[SUM_BYTES:]
-        if head != _checksum(body):
+        stored_checksum, body = data[:CHECKSUM_BYTES], data[CHECKSUM_BYTES:]
+        if stored_checksum != _checksum(body):
             return None
         version, size, mtime_ns, value = msgspec.msgpack.decode(body, type=tuple[int, int, int, msgspec.Raw])
         if (version, size, mtime_ns) != (VERSION, *stamp):
@@ -50,15 +50,15 @@ def load(file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
 
 def save(file: Path, stamp: tuple[int, int], value: Any) -> None:
     """Store ``value`` for the next process."""
-    part = path_of(file).with_suffix(f".{os.getpid()}-{threading.get_ident()}.part")
+    temporary = path_of(file).with_suffix(f".{os.getpid()}-{threading.get_ident()}.part")
     try:
         try:
             body = msgspec.msgpack.encode((VERSION, *stamp, value))
-            part.write_bytes(_checksum(body) + body)
+            temporary.write_bytes(_checksum(body) + body)
             if file.exists():  # the recorder may have deleted this segment by now
-                part.replace(path_of(file))
+                temporary.replace(path_of(file))
         finally:
-            part.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
     except OSError as error:
         _log.info("the index of %s is not stored: %s", file.name, error)
 

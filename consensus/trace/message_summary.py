@@ -36,8 +36,8 @@ class Head(NamedTuple):
     def fields(self) -> dict[str, Any]:
         """The fields for ``msg.*`` events. The slot of a commit is its watermark."""
         slot = self.slot or (self.watermark if self.name in TELLS_CHOSEN else 0)
-        known = {"b": list(self.ballot), "s": slot or None, "w": self.watermark or None}
-        return {**known, **self.more}
+        common = {"b": list(self.ballot), "s": slot or None, "w": self.watermark or None}
+        return {**common, **self.more}
 
 
 class AcceptHead(Message, frozen=True, tag=6):
@@ -66,8 +66,8 @@ TELLS_CHOSEN: Final = frozenset(("commit", "heartbeat"))
 
 
 def _promise(message: paxos.Promise) -> Head:
-    carried = [value.slot for value in message.entries if not value.chosen][:AGAIN_MAX]
-    return Head("promise", message.ballot, 0, message.watermark, {"again": carried or None})
+    unchosen_slots = [value.slot for value in message.entries if not value.chosen][:AGAIN_MAX]
+    return Head("promise", message.ballot, 0, message.watermark, {"again": unchosen_slots or None})
 
 
 def _new_view(message: paxos.NewViewNotice) -> Head:
@@ -75,14 +75,14 @@ def _new_view(message: paxos.NewViewNotice) -> Head:
     return Head("newview", message.ballot, 0, message.watermark, more)
 
 
-_SLOT: Final[dict[type[Message], Callable[[Any], Head]]] = {
+_SLOT_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
     paxos.Accept: lambda m: Head("accept", m.ballot, m.slot, m.watermark),
     AcceptHead: lambda m: Head("accept", m.ballot, m.slot, m.watermark),
     paxos.Accepted: lambda m: Head("accepted", m.ballot, m.slot, 0),
     paxos.Commit: lambda m: Head("commit", m.ballot, 0, m.watermark),
     paxos.Heartbeat: lambda m: Head("heartbeat", m.ballot, 0, m.watermark),
 }
-_ELECTION: Final[dict[type[Message], Callable[[Any], Head]]] = {
+_ELECTION_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
     paxos.PreVote: lambda m: Head("prevote", m.ballot, 0, m.watermark),
     paxos.PreVoteReply: lambda m: Head("prevote", m.ballot, 0, 0, {"granted": m.granted}),
     paxos.Prepare: lambda m: Head("prepare", m.ballot, 0, m.watermark),
@@ -90,9 +90,9 @@ _ELECTION: Final[dict[type[Message], Callable[[Any], Head]]] = {
     paxos.NewViewNotice: _new_view,
     paxos.Nack: lambda m: Head("nack", m.ballot, 0, 0),
 }
-_HEADS: Final = {**_SLOT, **_ELECTION}
-SLOT_KINDS: Final = frozenset(_SLOT)
-ELECTION_KINDS: Final = frozenset(_ELECTION)
+_SUMMARIZERS: Final = {**_SLOT_SUMMARIZERS, **_ELECTION_SUMMARIZERS}
+SLOT_KINDS: Final = frozenset(_SLOT_SUMMARIZERS)
+ELECTION_KINDS: Final = frozenset(_ELECTION_SUMMARIZERS)
 SLOT_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in SLOT_KINDS)
 ELECTION_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in ELECTION_KINDS)
 
@@ -100,4 +100,4 @@ ELECTION_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in ELECTION
 def head_of(message: Message | bytes) -> Head:
     """Summarize a message of ``SLOT_KINDS`` or ``ELECTION_KINDS``, given decoded or as bytes."""
     decoded = _decode(message) if isinstance(message, bytes) else message
-    return _HEADS[type(decoded)](decoded)
+    return _SUMMARIZERS[type(decoded)](decoded)

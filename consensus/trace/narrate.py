@@ -23,10 +23,11 @@ LEVELS: Final = ("plain", "course", "paper")
 SENTENCES: Final[dict[str, Any]] = json.loads(
     (Path(__file__).parent / "sentences.json").read_text(encoding="utf-8")
 )
-_FIELD: Final = re.compile(r"\{(\w+)\}")
-_LISTS: Final = {"accounts": "", "again": "", "has": "", "quorum": "n"}
+_PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
+_LIST_PREFIXES: Final = {"accounts": "", "again": "", "has": "", "quorum": "n"}
 """The fields that hold lists, each with the prefix for its elements. Any other list is a ballot."""
 PLAN_CHARS: Final = 8
+"""A plan's id is shortened to this many characters."""
 LIST_MAX: Final = 8
 PLAIN: Final = "plain"
 """The placeholder for the plain sentence in a template of another level."""
@@ -39,47 +40,47 @@ def narrate(event: TraceEvent, level: str = "plain") -> str | None:
     Raises:
         KeyError: the event lacks a field of the template, so it is not valid.
     """
-    kind = SENTENCES["kinds"].get(event["k"])
-    if kind is None:
+    templates = SENTENCES["kinds"].get(event["k"])
+    if templates is None:
         return None
-    fields = _derived(event)
-    plain = _text_of(kind["plain"], fields)
+    fields = _template_fields(event)
+    plain = _render(templates["plain"], fields)
     if level == "plain" or plain is None:
         return plain
-    return _text_of(kind.get(level, ()), {**fields, PLAIN: plain}) or plain
+    return _render(templates.get(level, ()), {**fields, PLAIN: plain}) or plain
 
 
-def _text_of(variants: Iterable[Mapping[str, Any]], fields: Mapping[str, Any]) -> str | None:
+def _render(variants: Iterable[Mapping[str, Any]], fields: Mapping[str, Any]) -> str | None:
     """The text of the first variant that applies."""
     for variant in variants:
-        if _fits(variant, fields):
-            return _FIELD.sub(lambda match: _text(match[1], fields[match[1]]), variant["text"])
+        if _applies(variant, fields):
+            return _PLACEHOLDER.sub(lambda match: _format_field(match[1], fields[match[1]]), variant["text"])
     return None
 
 
-def _derived(event: Mapping[str, Any]) -> dict[str, Any]:
+def _template_fields(event: Mapping[str, Any]) -> dict[str, Any]:
     """The event's fields, plus the computed ones that templates use."""
     fields = dict(event)
     if event["k"] == "paxos.ballot":
-        fields["own"] = event["b"][1] == event["n"]
+        fields["own"] = event["b"][1] == event["n"]  # the reporting node is the ballot's candidate
     if event["k"] == "ctl":
         args = event.get("args", {})
         fields |= {"target": args.get("node"), "scenario": args.get("scenario")}
     return fields
 
 
-def _fits(variant: Mapping[str, Any], fields: Mapping[str, Any]) -> bool:
+def _applies(variant: Mapping[str, Any], fields: Mapping[str, Any]) -> bool:
     if any(fields.get(name) != value for name, value in variant.get("if", {}).items()):
         return False
     return all(fields.get(name) not in (None, "", 0, []) for name in variant.get("has", ()))
 
 
-def _text(name: str, value: Any) -> str:
+def _format_field(name: str, value: Any) -> str:
     if name in _ONE_DECIMAL:
         return f"{value:.1f}"
-    if name in _LISTS:
+    if name in _LIST_PREFIXES:
         more = f" and {len(value) - LIST_MAX} more" if len(value) > LIST_MAX else ""
-        return ", ".join(f"{_LISTS[name]}{part}" for part in value[:LIST_MAX]) + more
+        return ", ".join(f"{_LIST_PREFIXES[name]}{part}" for part in value[:LIST_MAX]) + more
     if name == "plan":
         return str(value)[:PLAN_CHARS]
     if isinstance(value, list | tuple):

@@ -2,7 +2,7 @@
 
 A recording holds events and *keyframes*, which are snapshots of the state that the events produce. The state
 at any point is computed by folding the events after the last keyframe (:mod:`consensus.trace.fold`). ``q`` is
-an event's order number.
+an event's order number, and ``k`` is its kind.
 
 A recording may still be in progress, or interrupted by a crash. So an incomplete last line, or truncated gzip
 data, is treated as the end of the segment and not as an error.
@@ -26,7 +26,7 @@ from consensus.trace.recorder import KEYFRAME_EVENTS, SEGMENT_SUFFIX
 
 BUFFER_BYTES: Final = blocks.PIECE_BYTES
 LINE_BYTES_MAX: Final = blocks.LINE_BYTES_MAX
-FOLDED_MAX: Final = 2 * KEYFRAME_EVENTS
+PENDING_MAX: Final = 2 * KEYFRAME_EVENTS
 """Maximum number of events to buffer before folding them.
 
 Other programs' recordings may have no keyframes, so the buffer could otherwise grow without limit.
@@ -48,18 +48,19 @@ class Recording:
         self._paths = sorted(path.glob(f"*{SEGMENT_SUFFIX}")) if self._is_ring else [path]
         if not self._paths or not self._paths[0].exists():
             raise TraceError(f"{path}: there is no recording")
-        first = next(_lines(self._paths[0]), None)
-        if first is None or first.get("v") != SCHEMA_VERSION or "topology" not in first:
+        header = next(_lines(self._paths[0]), None)
+        if header is None or header.get("v") != SCHEMA_VERSION or "topology" not in header:
             raise TraceError(f"{path}: does not start with a header of schema {SCHEMA_VERSION}")
-        self.header = first
-        if self._is_ring and self._paths[0].name != f"{1:06d}{SEGMENT_SUFFIX}":
-            self.header = {**first, "truncated": True}
+        self.header = header
+        first_segment_name = f"000001{SEGMENT_SUFFIX}"
+        if self._is_ring and self._paths[0].name != first_segment_name:
+            self.header = {**header, "truncated": True}
 
     def lines(self, paths: list[Path] | None = None) -> Iterator[dict[str, Any]]:
         """The events and keyframes in order, without headers; only from the segments ``paths``, if given."""
         for path in self._paths if paths is None else paths:
             for line in _lines(path):
-                if "v" not in line:
+                if "v" not in line:  # only headers have a schema version
                     yield line
 
     def events(
@@ -78,7 +79,10 @@ class Recording:
         return [Block(path) for path in self._paths] if self._is_ring else blocks.divided(self._paths[0])
 
     def _blocks_from(self, ts: int, q: int = -1) -> Sequence[Block]:
-        """The last block that starts at or before time ``ts`` or number ``q``, and all later blocks."""
+        """The last block that starts at or before time ``ts`` or number ``q``, and all later blocks.
+
+        Pass -1 for the criterion that should not apply.
+        """
         all_blocks = self._blocks()
         first, beyond = 0, len(all_blocks)
         while beyond - first > 1:
@@ -119,7 +123,8 @@ class Recording:
                 yield from blocks.read(block)
                 continue
             digest = blocks.digested(block)
-            yield from digest.rare if digest.common.isdisjoint(kinds) else blocks.read(block)
+            wants_only_rare_kinds = digest.common.isdisjoint(kinds)
+            yield from digest.rare if wants_only_rare_kinds else blocks.read(block)
 
     def having(self, part: bytes, after: int = 0, quiet: int | None = None) -> Iterator[TraceEvent]:
         """The events with ``q > after`` whose line contains ``part``, in order.
@@ -161,6 +166,8 @@ class Recording:
         state = folding.begin(self.header) if from_start and not self.header["truncated"] else None
         pending: list[bytes] = []
         for block in self._blocks_for_state(name, value):
+            # `block.folded` caches the state at the block's start: an empty list until that is computed,
+            # or None if the block has no cache.
             if block.folded:
                 state, pending = _decode(zlib.decompress(block.folded[0])), []
             elif block.folded is not None and state is not None:
@@ -169,11 +176,11 @@ class Recording:
             for line, raw in blocks.read(block):
                 if getattr(line, name) > value:
                     return _folded(state, pending)
-                if line.k:
+                if line.k:  # an event
                     pending.append(raw)
-                elif not line.v:
+                elif not line.v:  # not a header either, so a keyframe
                     state, pending = _decoded(raw)["state"], []
-                if state is not None and len(pending) >= FOLDED_MAX:
+                if state is not None and len(pending) >= PENDING_MAX:
                     state, pending = _folded(state, pending), []
         return _folded(state, pending)
 
@@ -184,9 +191,8 @@ class Recording:
         is no such block, it starts at the first one.
         """
         all_blocks = self._blocks()
-        first = len(all_blocks) - len(
-            self._blocks_from(value) if name == "ts" else self._blocks_from(-1, value)
-        )
+        later_blocks = self._blocks_from(value) if name == "ts" else self._blocks_from(-1, value)
+        first = len(all_blocks) - len(later_blocks)
         while first and not all_blocks[first].folded:
             keyframe = blocks.opened(all_blocks[first]).keyframe
             if keyframe is not None and getattr(keyframe, name) <= value:
@@ -206,7 +212,8 @@ class Recording:
         first = next(self.lines(), None)
         last = blocks.ending(self._paths[-1])
         start = self.header["t0"] if first is None or not self.header["truncated"] else first["ts"]
-        return start, max(last.ts, start), 0 if first is None else first["q"], last.q
+        first_q = 0 if first is None else first["q"]
+        return start, max(last.ts, start), first_q, last.q
 
     def stamp(self) -> tuple[str, str, int, int]:
         """A value that changes whenever :meth:`span` may change, because segments grow or are dropped."""

@@ -36,6 +36,10 @@ def lines_of(events: list[TraceEvent]) -> bytes:
     return _encode_lines(events)
 
 
+def _segment_name(number: int) -> str:
+    return f"{number:06d}{SEGMENT_SUFFIX}"
+
+
 class Recorder:
     """Records one live, replayed or simulated run.
 
@@ -73,7 +77,7 @@ class Recorder:
         self._keyframe_events = keyframe_events
         self._segment_number = 0
         self._since_keyframe = 0
-        self._written = 0
+        self._bytes_in_segment = 0
         self._files = ExitStack()
         self._file: gzip.GzipFile | None = None
         self._open_segment()
@@ -82,14 +86,17 @@ class Recorder:
         """Append events, which must have their ``q``, in order. Readers of the folder then see them."""
         for event in events:
             assert "q" in event, "events are numbered before they are recorded"
-            self._line(event)
+            self._write_line(event)
             self._since_keyframe += 1
             self._unfolded.append(event)
             self._roll_or_keyframe()
         self._flush()
 
     def write_lines(self, lines: bytes, count: int, state: State) -> None:
-        """Append ``count`` events that the caller has already encoded with :func:`lines_of`."""
+        """Append ``count`` events that the caller has already encoded with :func:`lines_of`.
+
+        ``state`` is the state after these events.
+        """
         self._append(lines)
         self._since_keyframe += count
         self._state, self._unfolded = state, []
@@ -98,13 +105,13 @@ class Recorder:
 
     def _roll_or_keyframe(self) -> None:
         """Start another segment or write a keyframe if it is due."""
-        if self._written >= self._segment_bytes:
+        if self._bytes_in_segment >= self._segment_bytes:
             self._close_segment()
             # Index the finished segment now, so that a page can find its rare events without reading it.
-            blocks.digested(blocks.Block(self.folder / f"{self._segment_number:06d}{SEGMENT_SUFFIX}"))
+            blocks.digested(blocks.Block(self.folder / _segment_name(self._segment_number)))
             self._open_segment()
         elif self._since_keyframe >= self._keyframe_events:
-            self._keyframe()
+            self._write_keyframe()
 
     @property
     def state(self) -> State:
@@ -121,13 +128,13 @@ class Recorder:
         """
         self._unfolded = []
         self._state = state
-        self._keyframe()
+        self._write_keyframe()
 
     def close(self) -> None:
         """Finish the last segment. Further writes are an error; a second call does nothing."""
         self._close_segment()
 
-    def _line(self, value: Any) -> None:
+    def _write_line(self, value: Any) -> None:
         self._append(_encode(value) + b"\n")
 
     def _flush(self) -> None:
@@ -137,24 +144,24 @@ class Recorder:
     def _append(self, data: bytes) -> None:
         assert self._file is not None, "the recorder is closed"
         self._file.write(data)
-        self._written += len(data)
+        self._bytes_in_segment += len(data)
 
-    def _keyframe(self) -> None:
+    def _write_keyframe(self) -> None:
         state = self.state
-        self._line({"q": state["q"], "ts": state["ts"], "state": state})
+        self._write_line({"q": state["q"], "ts": state["ts"], "state": state})
         self._since_keyframe = 0
 
     def _open_segment(self) -> None:
         self._segment_number += 1
-        path = self.folder / f"{self._segment_number:06d}{SEGMENT_SUFFIX}"
+        path = self.folder / _segment_name(self._segment_number)
         raw = self._files.enter_context(path.open("xb"))
         self._file = self._files.enter_context(
             gzip.GzipFile(fileobj=raw, mode="wb", compresslevel=3, mtime=0)
         )
-        self._written = 0
+        self._bytes_in_segment = 0
         self._header["truncated"] = self._trim()
-        self._line(self._header)
-        self._keyframe()
+        self._write_line(self._header)
+        self._write_keyframe()
 
     def _close_segment(self) -> None:
         self._files.close()
@@ -171,5 +178,5 @@ class Recorder:
             path.unlink()
             index_file.forget(path)
             total -= size
-        first = min(self.folder.glob(f"*{SEGMENT_SUFFIX}"))
-        return first.name != f"{1:06d}{SEGMENT_SUFFIX}"
+        oldest = min(self.folder.glob(f"*{SEGMENT_SUFFIX}"))
+        return oldest.name != _segment_name(1)

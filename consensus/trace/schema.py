@@ -42,10 +42,14 @@ Number = Int | float
 Ballot = tuple[Int, Int]
 Counts = dict[Word, Int]
 Bins = dict[Digits, Int]
+"""Counts by the number of a histogram's bin, or by account."""
 
 
 class Members(Struct):
-    """A cluster in the topology of a header. ``names`` is set if its nodes are external programs."""
+    """A cluster in the topology of a header. ``names`` is set if its nodes are external programs.
+
+    ``first`` and ``last`` are the ends of its initial range of accounts.
+    """
 
     id: Int
     nodes: list[Int]
@@ -106,7 +110,7 @@ class Arguments(Struct):
     links: list[Link] | UnsetType = UNSET
 
 
-_ROUGH: Final[dict[str, Any]] = {
+_TYPE_BY_ROUGH_TYPE: Final[dict[str, Any]] = {
     "int": Int,
     "number": Number,
     "text": Text,
@@ -129,7 +133,7 @@ _ONE_LINE_FIELDS: Final = (
     "method",
     "mode",
 )
-_EXACT: Final[dict[tuple[str, str], Any]] = {
+_STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
     **{("text", name): Word for name in _ONE_LINE_FIELDS},
     ("text", "path"): Path,
     ("int", "ts"): Time,
@@ -145,23 +149,23 @@ _EXACT: Final[dict[tuple[str, str], Any]] = {
 """Stricter types for some fields, keyed by (rough type, field name)."""
 
 
-def _struct(kind: str) -> type[Struct]:
+def _struct_for(kind: str) -> type[Struct]:
     required, optional = KINDS[kind].required, {**COMMON, **KINDS[kind].optional}
-    fields: list[Any] = [(name, _exact(required[name], name)) for name in required]
+    fields: list[Any] = [(name, _exact_type(required[name], name)) for name in required]
     fields += [
-        (name, _exact(rough, name) | UnsetType, UNSET)
+        (name, _exact_type(rough, name) | UnsetType, UNSET)
         for name, rough in optional.items()
         if name not in required
     ]
     return msgspec.defstruct(kind.replace(".", "_"), fields, kw_only=True)
 
 
-def _exact(rough: str, name: str) -> Any:
-    return _EXACT.get((rough, name), _ROUGH[rough])
+def _exact_type(rough: str, name: str) -> Any:
+    return _STRICTER_TYPES.get((rough, name), _TYPE_BY_ROUGH_TYPE[rough])
 
 
 assert set(NODE_STATUS) == set(Status.__struct_fields__)
-EVENTS: Final[dict[str, type[Struct]]] = {kind: _struct(kind) for kind in KINDS}
+EVENTS: Final[dict[str, type[Struct]]] = {kind: _struct_for(kind) for kind in KINDS}
 
 
 def inexact(event: dict[str, Any]) -> list[str]:
@@ -178,7 +182,8 @@ def mismatch(value: Any, schema: Any) -> list[str]:
         msgspec.convert(value, schema)
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
-        for pattern, words in _DESCRIPTIONS.items():
-            text = text.replace(f"matching regex {pattern!r}", words)
-        return [f"{place.strip('`.') or 'it'}: {text[:1].lower()}{text[1:]}"]
+        for pattern, description in _DESCRIPTIONS.items():
+            text = text.replace(f"matching regex {pattern!r}", description)
+        field_path = place.strip("`.") or "it"  # "it" stands for the value as a whole
+        return [f"{field_path}: {text[:1].lower()}{text[1:]}"]
     return []

@@ -60,7 +60,7 @@ class Node(Struct):
 
 
 class Messages(Struct):
-    """The messages of one link in one window."""
+    """The messages of one link in one time window; ``m`` counts them by type."""
 
     m: Counts
     window: Number
@@ -146,7 +146,7 @@ class Slot(Struct):
 
 
 class View(Struct):
-    """The election for one ballot."""
+    """The election for one ballot. ``led`` is the time at which candidate ``n`` became leader, or 0."""
 
     b: Ballot
     n: Int
@@ -163,6 +163,8 @@ class View(Struct):
 
 
 class Message(Struct):
+    """A message between nodes. ``sent`` and ``got`` are times, or 0; ``lost`` is why it was dropped."""
+
     mid: Word
     m: Word
     n: Int
@@ -196,6 +198,8 @@ class Paxos(Struct):
 
 
 class Plan(Struct):
+    """A migration plan's progress. ``flips`` counts the batches that were handed over to a new owner."""
+
     plan: Word
     state: Word
     batch: Int
@@ -216,6 +220,8 @@ class Batch(Struct):
 
 
 class Heat(Struct):
+    """The accesses in one period: ``uses`` by range of accounts, and ``top`` for the busiest accounts."""
+
     ts: Time
     uses: Bins
     top: Bins

@@ -7,7 +7,7 @@ same slots. Other slots cost nothing.
 
 A *watcher* is a subscriber to the node's trace. Each watcher asks for a level of detail, and receives the
 events whose minimum level is at or below that level. A *watermark* is the slot up to which the log is chosen.
-``mid`` is a message's id.
+``mid`` is a message's id. An event's field ``by`` is the number of the event that caused it.
 """
 
 from __future__ import annotations
@@ -64,6 +64,7 @@ class Frame(NamedTuple):
 
 
 def _is_slot_message(message: Message | bytes) -> bool:
+    # Byte 1 of an encoded message is its type tag.
     return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
 
 
@@ -74,13 +75,16 @@ class Open:
 
     def __init__(self, least: int, until_s: float) -> None:
         self.least = least
+        """The minimum level that a watcher needs in order to receive this slot's events."""
         self.until_s = until_s
         self.got = 0
         """The number of the event in which the Accept was received."""
         self.chosen_by = 0
         """The number of the last receive event that contributed to the slot being chosen."""
         self.accepted = 0
+        """The number of the event in which this node accepted the slot."""
         self.chosen = 0
+        """The number of the event in which this node learned that the slot is chosen."""
         self.applied = False
         self.owed: set[tuple[str, NodeId]] = set()
         """The messages that a leader has yet to receive, ("accepted", peer), or to send, ("commit", peer)."""
@@ -123,12 +127,12 @@ class SlotTrace:
         """The ids of recently recorded messages, with the numbers of their events."""
         self._peer_watermark: dict[NodeId, Slot] = dict.fromkeys(others, 0)
         """By peer: the highest watermark in a message from or to it."""
-        self._last_open: Slot = 0
-        self._chosen: Slot = 0
+        self._highest_opened: Slot = 0
+        self._recorded_watermark: Slot = 0
         """The highest watermark in a recorded event."""
         self._second = 0
-        self._slots = 0
-        self._events = 0
+        self._slots_this_second = 0
+        self._events_this_second = 0
         self.light_traffic = True
         """Whether traffic is light, so that every slot is recorded."""
         self._last_expiry_s = 0.0
@@ -145,7 +149,7 @@ class SlotTrace:
         self._last_frame = None
         self._mids.clear()
         self._peer_watermark = dict.fromkeys(self._others, 0)
-        self._last_open = self._chosen = 0
+        self._highest_opened = self._recorded_watermark = 0
 
     # --- messages ------------------------------------------------------------------------
 
@@ -168,12 +172,14 @@ class SlotTrace:
 
     def _is_relevant(self, head: Head, peer: NodeId) -> bool:
         """Whether a message is about an open slot, or is the first on this link to report one as chosen."""
-        before = self._peer_watermark[peer]
-        is_first = False
-        if head.watermark > before:
+        previous = self._peer_watermark[peer]
+        reports_open_slot_chosen = False
+        if head.watermark > previous:
             self._peer_watermark[peer] = head.watermark
-            is_first = self._last_open > before and any(before < slot <= head.watermark for slot in self.open)
-        return is_first or head.slot in self.open
+            reports_open_slot_chosen = self._highest_opened > previous and any(
+                previous < slot <= head.watermark for slot in self.open
+            )
+        return reports_open_slot_chosen or head.slot in self.open
 
     def lost(self, to: NodeId, message: bytes, why: str) -> bool:
         """Record a message that a fault dropped. Returns False if it is not about an open slot."""
@@ -195,19 +201,21 @@ class SlotTrace:
 
     def _record_message(self, frame: Frame, index: int, head: Head) -> None:
         sent = frame.sent
-        ends = (self._me, frame.peer) if sent else (frame.peer, self._me)
-        mid = f"{frame.connection}.{ends[0]}.{ends[1]}.{frame.first + index}"
+        sender, receiver = (self._me, frame.peer) if sent else (frame.peer, self._me)
+        mid = f"{frame.connection}.{sender}.{receiver}.{frame.first + index}"
         chosen_slots = [entry for slot, entry in self.open.items() if slot <= head.watermark]
         number = self._mids.get(mid)
         if number is None:
             message = frame.messages[index]
             size = len(message) if isinstance(message, bytes) else len(codec.encode(message))
-            fields = {"mid": mid, "n": ends[0], "to": ends[1], "m": head.name, "bytes": size, **head.fields()}
+            fields = {"mid": mid, "n": sender, "to": receiver, "m": head.name, "bytes": size, **head.fields()}
             if sent:
                 fields["by"] = self._cause_of_sending(head, chosen_slots)
             own_slot = self.open.get(head.slot)
-            least = min((entry.least for entry in [own_slot, *chosen_slots] if entry is not None), default=1)
-            number = self._record_limited("msg.send" if sent else "msg.recv", least, fields, frame.ts)
+            min_level = min(
+                (entry.least for entry in [own_slot, *chosen_slots] if entry is not None), default=1
+            )
+            number = self._record_limited("msg.send" if sent else "msg.recv", min_level, fields, frame.ts)
             self._mids[mid] = number
             if len(self._mids) > MIDS_MAX:
                 del self._mids[next(iter(self._mids))]
@@ -251,7 +259,7 @@ class SlotTrace:
 
     def passed(self, slots: int) -> None:
         """Count ``slots`` accepted or applied slots towards the traffic rate."""
-        self._slots += slots
+        self._slots_this_second += slots
         self._advance_second()
 
     def on_event(self, kind: str, fields: Mapping[str, Any], everything: bool) -> None:
@@ -263,9 +271,9 @@ class SlotTrace:
         slot: Slot = fields["s"]
         if kind == "paxos.accepted":
             if fields.get("keep"):
-                self._open_slot(slot, 0)
+                self._open_slot(slot, min_level=0)
             elif self.level > 0 and (fields.get("traced") or (everything and self.light_traffic)):
-                self._open_slot(slot, 1)
+                self._open_slot(slot, min_level=1)
         if self.light_traffic or self.open:
             self._record_event(kind, fields)
 
@@ -278,17 +286,17 @@ class SlotTrace:
             entry.least = min(entry.least, least)
             entry.until_s = self._clock.steady_s() + AFTER_S
 
-    def _open_slot(self, slot: Slot, least: int) -> None:
+    def _open_slot(self, slot: Slot, min_level: int) -> None:
         """Open ``slot``, and record any messages about it (such as its Accept) in the last frame received."""
         entry = self.open.get(slot)
         if entry is not None:
-            entry.least = min(entry.least, least)
+            entry.least = min(entry.least, min_level)
             return
         self._close_expired()
         if len(self.open) >= OPEN_MAX:
             del self.open[next(iter(self.open))]
-        self.open[slot] = Open(least, self._clock.steady_s() + OPEN_S)
-        self._last_open = max(self._last_open, slot)
+        self.open[slot] = Open(min_level, self._clock.steady_s() + OPEN_S)
+        self._highest_opened = max(self._highest_opened, slot)
         if self._last_frame is not None and self._last_frame[0] in self._others:
             frame = Frame(self._wall_us(), False, *self._last_frame)
             for index, head in frame.heads():
@@ -304,10 +312,10 @@ class SlotTrace:
         entry = self.open.get(slot)
         if entry is None and not self.light_traffic:
             return
-        by = None
+        cause = None
         if entry is not None:
-            by = (entry.got if kind == "paxos.accepted" else entry.chosen) or None
-        event = {**fields, "by": by, "traced": None}
+            cause = (entry.got if kind == "paxos.accepted" else entry.chosen) or None
+        event = {**fields, "by": cause, "traced": None}
         number = self._record_limited(kind, entry.least if entry else 1, event, self._wall_us())
         if entry is not None and kind == "paxos.accepted":
             entry.accepted = number
@@ -317,34 +325,34 @@ class SlotTrace:
             self._close_if_done(slot)
 
     def _record_chosen(self, slot: Slot, fields: Mapping[str, Any]) -> None:
-        if slot <= self._chosen:
+        if slot <= self._recorded_watermark:
             return
-        chosen_slots = [entry for number, entry in self.open.items() if self._chosen < number <= slot]
+        chosen_slots = [entry for s, entry in self.open.items() if self._recorded_watermark < s <= slot]
         if not chosen_slots and not self.light_traffic:
             return
-        self._chosen = slot
-        by = max((entry.chosen_by for entry in chosen_slots), default=0) or None
-        least = min((entry.least for entry in chosen_slots), default=1)
-        number = self._record_limited("paxos.chosen", least, {**fields, "by": by}, self._wall_us())
+        self._recorded_watermark = slot
+        cause = max((entry.chosen_by for entry in chosen_slots), default=0) or None
+        min_level = min((entry.least for entry in chosen_slots), default=1)
+        number = self._record_limited("paxos.chosen", min_level, {**fields, "by": cause}, self._wall_us())
         for entry in chosen_slots:
             entry.chosen = number
 
     # --- limits ------------------------------------------------------------------------------
 
-    def _record_limited(self, kind: str, least: int, fields: Mapping[str, Any], ts: int) -> int:
+    def _record_limited(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int) -> int:
         self._advance_second()
-        self._events += 1
-        if self._events > EVENTS_PER_S:
-            self._drop(least)
+        self._events_this_second += 1
+        if self._events_this_second > EVENTS_PER_S:
+            self._drop(min_level)
             return 0
-        return self._report_event(kind, least, fields, ts)
+        return self._report_event(kind, min_level, fields, ts)
 
     def _advance_second(self) -> None:
         """When a new second has begun, reassess whether traffic is light, and reset the counters."""
         second = int(self._clock.steady_s())
         if second != self._second:
-            self.light_traffic = self._slots <= SLOTS_PER_S * max(1, second - self._second)
-            self._slots = self._events = 0
+            self.light_traffic = self._slots_this_second <= SLOTS_PER_S * max(1, second - self._second)
+            self._slots_this_second = self._events_this_second = 0
             self._second = second
 
     def _close_expired(self) -> None:

@@ -28,6 +28,8 @@ class Row:
     Attributes:
         about: the row's JSON fields. ``ts`` and ``q`` come from the event with the earliest time, which may
             not be the first one reported. ``ms`` is the latency that the leader measured, or None.
+            ``kept`` marks a transaction that every node traces in full, and ``ambient`` one of the site's
+            background transfers.
         accounts: the accounts of the transaction that its events mention.
         first_event: the order number of the first reported event.
     """
@@ -56,18 +58,19 @@ class Row:
 
     def add(self, event: TraceEvent) -> None:
         """Add another event of the same transaction; its kind must be in :data:`KINDS`."""
-        about, kind = self.about, event["k"]
-        if event["ts"] < about["ts"]:
-            about["ts"], about["q"] = event["ts"], event["q"]
+        fields, kind = self.about, event["k"]
+        if event["ts"] < fields["ts"]:
+            fields["ts"], fields["q"] = event["ts"], event["q"]
         if "from" in event:
-            about["from"], about["to"], about["amt"] = event["from"], event["to"], event["amt"]
+            fields["from"], fields["to"], fields["amt"] = event["from"], event["to"], event["amt"]
             self.accounts.update((event["from"], event["to"]))
+        # `legs` is a flat list of (account, amount) pairs.
         listed = [*event.get("legs", ())[::2], *event.get("accounts", ())]
         self.accounts.update(account for account in listed if type(account) is int)
         if "outcome" in event:
-            about["outcome"], about["why"] = event["outcome"], event.get("why", about["why"])
+            fields["outcome"], fields["why"] = event["outcome"], event.get("why", fields["why"])
         if kind == "tx.reply":
-            about["ms"] = event.get("ms")
+            fields["ms"] = event.get("ms")
         cluster = self._clusters.get(event.get("n", 0), 0)
         if cluster and kind == "tx.submit":
             self._received_by.append(cluster)
@@ -87,8 +90,9 @@ class Row:
         if not self._processed_by:
             return self._received_by[-1:]
         receivers = [cluster for cluster in self._received_by if cluster in self._processed_by]
-        first = self._coordinator or (receivers[-1] if receivers else min(self._processed_by))
-        return [first, *sorted(self._processed_by - {first})]
+        fallback = receivers[-1] if receivers else min(self._processed_by)
+        coordinator = self._coordinator or fallback
+        return [coordinator, *sorted(self._processed_by - {coordinator})]
 
     def to_json(self) -> dict[str, Any]:
         """The complete row."""

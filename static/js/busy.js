@@ -15,21 +15,21 @@ export const RECENT_S = (RECENT_ROWS * ROW_US) / 1e6;
 /** How many accounts `hottestAt` returns. */
 const HOTTEST_MAX = 10;
 
-const binsOf = (accounts) => Math.min(BINS, accounts);
+const binCount = (accounts) => Math.min(BINS, accounts);
 
 /** The number of accounts per bin, or 0 if every account has a bin to itself. */
-export const nearOf = (accounts) => (accounts > BINS ? Math.ceil(accounts / BINS) : 0);
+export const accountsPerBin = (accounts) => (accounts > BINS ? Math.ceil(accounts / BINS) : 0);
 
 /** The start time of the row that contains `state.ts`. When it changes, cached results of this module are stale. */
-export const startOf = (state) => state.ts - (state.ts % ROW_US);
+export const currentRowStart = (state) => state.ts - (state.ts % ROW_US);
 
 /** Access counts by row (newest first) and bin, as `drawHistory` needs them. Returns null if there is no data. */
 export function historyAt(state, accounts) {
   if (!state.heat?.length) return null;
-  const bins = binsOf(accounts);
+  const bins = binCount(accounts);
   const rows = Array.from({ length: ROWS_MAX }, () => new Array(bins).fill(0));
   for (const { ts, uses } of state.heat) {
-    const row = rows[(startOf(state) - ts) / ROW_US];
+    const row = rows[(currentRowStart(state) - ts) / ROW_US];
     if (row) for (const [bin, count] of Object.entries(uses)) row[bin] += count;
   }
   return { bucket_s: ROW_US / 1e6, bins, rows };
@@ -47,16 +47,18 @@ export function heatAt(state, { accounts, per_cell: perCell, cells }) {
   const { bins, rows } = history;
   const recent = new Array(bins).fill(0);
   for (const row of rows.slice(0, RECENT_ROWS)) row.forEach((count, bin) => (recent[bin] += count));
-  return Array.from({ length: cells }, (_, cell) => recent[Math.floor((cell * perCell * bins) / accounts)]);
+  const binOfCell = (cell) => Math.floor((cell * perCell * bins) / accounts);
+  return Array.from({ length: cells }, (_, cell) => recent[binOfCell(cell)]);
 }
 
 /** The accounts used most in the last `RECENT_S` seconds, most used first: `[[account, count], …]`. */
 export function hottestAt(state) {
-  const since = startOf(state) - RECENT_ROWS * ROW_US;
+  const since = currentRowStart(state) - RECENT_ROWS * ROW_US;
   const sums = new Map();
   for (const { ts, top } of state.heat ?? []) {
     if (ts <= since) continue;
     for (const [account, count] of Object.entries(top)) sums.set(Number(account), (sums.get(Number(account)) ?? 0) + count);
   }
-  return [...sums].sort(([a, x], [b, y]) => y - x || a - b).slice(0, HOTTEST_MAX);
+  const busiestFirst = ([accountA, countA], [accountB, countB]) => countB - countA || accountA - accountB;
+  return [...sums].sort(busiestFirst).slice(0, HOTTEST_MAX);
 }

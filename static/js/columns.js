@@ -6,11 +6,12 @@
 
 export function fromColumns({ tables, order }) {
   const columns = tables.map((table) => Object.entries(table));
-  const rows = tables.map(() => 0);
+  const nextRow = tables.map(() => 0);
   let previous = { q: 0, ts: 0 };
-  return order.map((table) => {
-    const event = Object.fromEntries(columns[table].map(([name, values]) => [name, values[rows[table]]]));
-    rows[table] += 1;
+  return order.map((tableIndex) => {
+    const row = nextRow[tableIndex];
+    const event = Object.fromEntries(columns[tableIndex].map(([name, values]) => [name, values[row]]));
+    nextRow[tableIndex] += 1;
     event.q += previous.q;
     event.ts += previous.ts;
     previous = event;

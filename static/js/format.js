@@ -1,32 +1,34 @@
 /** Formats numbers, times and ballots for display. */
 
-const grouped = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
-const clock = new Intl.DateTimeFormat("en-GB", {
+const wholeNumberFormat = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const timeFormat = new Intl.DateTimeFormat("en-GB", {
   hour: "2-digit", minute: "2-digit", second: "2-digit", hour12: false,
 });
-const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short", year: "numeric" });
+const dateFormat = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short", year: "numeric" });
 
 /** 12345 → "12,345" */
-export const count = (value) => grouped.format(value);
+export const count = (value) => wholeNumberFormat.format(value);
+
+// Thresholds such as 9.95 are the values at which rounding would reach the next power of ten.
 
 /** Format a rate with one decimal below ten and as a whole number above. Null gives a dash. */
 export function rate(value) {
   if (value === null) return "–";
-  return value > 0 && value < 9.95 ? value.toFixed(1) : grouped.format(value);
+  return value > 0 && value < 9.95 ? value.toFixed(1) : wholeNumberFormat.format(value);
 }
 
 /** Format milliseconds to about three significant digits. A missing value gives a dash. */
 export function millis(value) {
   if (value === null || value === undefined) return "–";
   if (value < 9.995) return value.toFixed(2);
-  return value < 99.95 ? value.toFixed(1) : grouped.format(value);
+  return value < 99.95 ? value.toFixed(1) : wholeNumberFormat.format(value);
 }
 
 /** [2, 5] → "(2,5)"; a dash for no ballot yet. */
 export const ballot = ([round, node]) => (round === 0 ? "–" : `(${round},${node})`);
 
 /** UTC microseconds → local time of day. */
-export const timeOfDay = (micros) => clock.format(new Date(micros / 1000));
+export const timeOfDay = (micros) => timeFormat.format(new Date(micros / 1000));
 
 /**
  * Format a timestamp as the time of day, to the millisecond. Two sources get the seconds since `start` instead: "sim"
@@ -55,5 +57,5 @@ const DAY_S = 86_400;
 /** How long ago a time (UTC microseconds) was: "12 s ago". After a day, the result is the date: "18 Dec 2026". */
 export function ago(micros, now = Date.now()) {
   const seconds = now / 1e3 - micros / 1e6;
-  return seconds < DAY_S ? `${age(seconds)} ago` : day.format(new Date(micros / 1e3));
+  return seconds < DAY_S ? `${age(seconds)} ago` : dateFormat.format(new Date(micros / 1e3));
 }

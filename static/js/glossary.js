@@ -7,6 +7,7 @@
  *   into pieces; the pieces that are glossary terms have `term` set
  */
 export function termFinder({ marked }) {
+  // Longest first, so that a phrase wins over a word that it begins with.
   const words = Object.keys(marked).sort((a, b) => b.length - a.length);
   const escaped = words.map((word) => word.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"));
   const pattern = new RegExp(`(?<![\\w-])(${escaped.join("|")})(?![\\w-])`, "gi");

@@ -7,9 +7,9 @@ import { findAll } from "./dom.js";
 import { LEVELS } from "./narrate.js";
 
 const STORAGE_KEY = "told";
-let currentLevel = read();
+let currentLevel = storedLevel();
 
-function read() {
+function storedLevel() {
   try {
     const stored = localStorage.getItem(STORAGE_KEY);
     return LEVELS.includes(stored) ? stored : LEVELS[0];
@@ -26,20 +26,20 @@ export const leveled = (narrate) => (event, level = currentLevel) => narrate(eve
 
 /** Connect every `[data-level]` control to the level. `changed` is called whenever the visitor picks one. */
 export function startLevels(changed) {
-  const show = () => findAll("[data-level]").forEach((choice) => {
-    choice.value = currentLevel;
+  const updateControls = () => findAll("[data-level]").forEach((control) => {
+    control.value = currentLevel;
   });
   document.addEventListener("change", (event) => {
-    const choice = event.target.closest?.("[data-level]");
-    if (!choice) return;
-    currentLevel = choice.value;
+    const control = event.target.closest?.("[data-level]");
+    if (!control) return;
+    currentLevel = control.value;
     try {
       localStorage.setItem(STORAGE_KEY, currentLevel);
     } catch {
       // Storage may be blocked; the choice then lasts as long as the page.
     }
-    show();
+    updateControls();
     changed();
   });
-  show();
+  updateControls();
 }

@@ -35,20 +35,20 @@ export class Live {
     this.later = parts.later ?? ((callback, ms) => setTimeout(callback, ms));
     /** The connection's state: "waiting" (for a key frame), "live" or "signed-out". */
     this.link = "waiting";
-    this.lastAt = null;
+    this.lastMessageAt = null;
     this.retryMs = RETRY_MS_MIN;
     this.lastFrame = 0;
   }
 
   /** Seconds since the last message arrived, or null before the first one. */
   ageSeconds() {
-    return this.lastAt === null ? null : (this.now() - this.lastAt) / 1000;
+    return this.lastMessageAt === null ? null : (this.now() - this.lastMessageAt) / 1000;
   }
 
   /** "live", "stale", "waiting" or "signed-out". */
   status() {
     if (this.link !== "live") return this.link;
-    return this.now() - this.lastAt > STALE_MS ? "stale" : "live";
+    return this.now() - this.lastMessageAt > STALE_MS ? "stale" : "live";
   }
 
   connect() {
@@ -80,7 +80,7 @@ export class Live {
       this.restart();
       return;
     }
-    this.lastAt = this.now();
+    this.lastMessageAt = this.now();
     if (frame.type === "key") {
       this.link = "live";
       this.retryMs = RETRY_MS_MIN;
@@ -108,10 +108,10 @@ export class Live {
       return;
     }
     this.link = "waiting";
-    const pause = this.retryMs;
+    const delayMs = this.retryMs;
     this.retryMs = Math.min(2 * this.retryMs, RETRY_MS_MAX);
     this.later(() => {
       if (this.socket === null && this.link === "waiting") this.connect();
-    }, pause);
+    }, delayMs);
   }
 }

@@ -28,7 +28,8 @@ export const MARK_WORDS = {
 export function markOf(event) {
   const cls = CLASS_OF[event.k] ?? "";
   if (cls !== "election") return cls;
-  return (event.k === "paxos.ballot" ? event.b[1] : event.leader) === event.n ? cls : "";
+  const candidate = event.k === "paxos.ballot" ? event.b[1] : event.leader;
+  return candidate === event.n ? cls : "";
 }
 
 /** The class of marks that the previous/next buttons jump to: elections, or notes in a judged recording. */
@@ -44,7 +45,7 @@ export function landmarkWord(state) {
 }
 
 /** Older marks of one class are merged if they are this close, because a ten-minute bar cannot separate them. */
-const MERGED_US = 5_000_000;
+const MERGE_WITHIN_US = 5_000_000;
 /** How many marks are kept when a finished recording is played. It may be hours long. */
 export const RECORDED_MAX = 5_000;
 
@@ -70,6 +71,7 @@ export class Marks {
     this.older = older;
     /** In the order of `q`. @type {Mark[]} */
     this.marks = [];
+    /** Once there are more marks than this, older ones are merged. */
     this.limit = 2 * newest;
     /** Incremented on each change, so that callers can tell when to redraw. */
     this.version = 0;
@@ -84,8 +86,10 @@ export class Marks {
     }
     if (fresh.length === 0) return;
     this.version += 1;
-    const latest = this.marks.reduce((most, { last }) => Math.max(most, last.q), -1);
-    if (fresh.every(({ first: { q } }, index) => q > (index ? fresh[index - 1].first.q : latest))) {
+    const highestQ = this.marks.reduce((highest, { last }) => Math.max(highest, last.q), -1);
+    const previousQ = (index) => (index === 0 ? highestQ : fresh[index - 1].first.q);
+    const allNewAndInOrder = fresh.every((mark, index) => mark.first.q > previousQ(index));
+    if (allNewAndInOrder) {
       this.marks = [...this.marks, ...fresh];
     } else {
       const seen = new Set();
@@ -123,7 +127,7 @@ export class Marks {
       if (first.ts < from || first.ts > to) continue;
       const key = `${cls} ${Math.floor((first.ts - from) / width)}`;
       const mark = combined.get(key);
-      if (mark) mark[2] += stands;
+      if (mark) mark[2] += stands; // the event count
       else combined.set(key, [cls, first, stands]);
     }
     return [...combined.values()];
@@ -133,27 +137,29 @@ export class Marks {
   next(q, direction, cls) {
     if (direction > 0) {
       const mark = this.marks.find((one) => one.cls === cls && one.last.q > q);
-      return mark ? (mark.first.q > q ? mark.first : mark.last) : null;
+      if (!mark) return null;
+      return mark.first.q > q ? mark.first : mark.last;
     }
     const mark = this.marks.findLast((one) => one.cls === cls && one.first.q < q);
-    return mark ? (mark.last.q < q ? mark.last : mark.first) : null;
+    if (!mark) return null;
+    return mark.last.q < q ? mark.last : mark.first;
   }
 
   /** Merge older marks that are close together, and drop the oldest. */
   #thin() {
-    const older = [];
-    const latest = {};
+    const merged = [];
+    const latestByClass = {};
     for (const mark of this.marks.slice(0, -this.newest)) {
-      const before = latest[mark.cls];
-      if (before && mark.last.ts - before.first.ts < MERGED_US) {
-        before.last = mark.last;
-        before.stands += mark.stands;
+      const previous = latestByClass[mark.cls];
+      if (previous && mark.last.ts - previous.first.ts < MERGE_WITHIN_US) {
+        previous.last = mark.last;
+        previous.stands += mark.stands;
       } else {
-        latest[mark.cls] = { ...mark };
-        older.push(latest[mark.cls]);
+        latestByClass[mark.cls] = { ...mark };
+        merged.push(latestByClass[mark.cls]);
       }
     }
-    this.marks = [...older.slice(-this.older), ...this.marks.slice(-this.newest)];
+    this.marks = [...merged.slice(-this.older), ...this.marks.slice(-this.newest)];
     this.limit = this.marks.length + this.newest;
   }
 }

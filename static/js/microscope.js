@@ -32,21 +32,25 @@ const EQUAL_SHARE = 0.7;
  */
 export function pace(chart) {
   const travel = chart.span * CLIENT_TRAVEL;
-  const answered = chart.arrows.find((arrow) => arrow.m === "reply");
+  const reply = chart.arrows.find((arrow) => arrow.m === "reply");
   const start = -travel;
-  const answer = answered ? answered.sent + travel : 0;
+  const answer = reply ? reply.sent + travel : 0;
   const end = Math.max(chart.span, answer);
   const times = [start, 0, answer, end, ...chart.marks.map(({ at }) => at), ...chart.rows.map(({ at }) => at)];
   for (const arrow of chart.arrows) times.push(arrow.sent, arrow.got);
   const moments = [...new Set(times)].filter((at) => at >= start && at <= end).sort((a, b) => a - b);
-  const share = 1 / (moments.length - 1);
+  const equalFraction = 1 / (moments.length - 1);
   let play = 0;
   const points = moments.map((at, index) => {
-    if (index > 0) play += EQUAL_SHARE * share + (1 - EQUAL_SHARE) * ((at - moments[index - 1]) / (end - start));
+    if (index > 0) {
+      const realFraction = (at - moments[index - 1]) / (end - start);
+      play += EQUAL_SHARE * equalFraction + (1 - EQUAL_SHARE) * realFraction;
+    }
     return { at, play };
   });
   points.at(-1).play = 1;
-  return { start, answer, end, seconds: Math.min(PLAYBACK_MAX_S, Math.max(PLAYBACK_MIN_S, moments.length * STEP_S)), points };
+  const seconds = Math.min(PLAYBACK_MAX_S, Math.max(PLAYBACK_MIN_S, moments.length * STEP_S));
+  return { start, answer, end, seconds, points };
 }
 
 /** The real time, in milliseconds, that is shown at a playback position (0 to 1). */
@@ -55,12 +59,13 @@ export const momentOf = (paced, play) => interpolate(paced.points, "play", "at",
 /** The playback position (0 to 1) at which a real time is shown. */
 export const playOf = (paced, at) => interpolate(paced.points, "at", "play", at);
 
-function interpolate(points, from, to, value) {
-  const next = points.findIndex((point) => point[from] >= value);
-  if (next === -1) return points.at(-1)[to];
-  if (next === 0) return points[0][to];
+function interpolate(points, inputKey, outputKey, value) {
+  const next = points.findIndex((point) => point[inputKey] >= value);
+  if (next === -1) return points.at(-1)[outputKey];
+  if (next === 0) return points[0][outputKey];
   const [a, b] = [points[next - 1], points[next]];
-  return a[to] + ((value - a[from]) / (b[from] - a[from])) * (b[to] - a[to]);
+  const fraction = (value - a[inputKey]) / (b[inputKey] - a[inputKey]);
+  return a[outputKey] + fraction * (b[outputKey] - a[outputKey]);
 }
 
 /**
@@ -78,8 +83,9 @@ function interpolate(points, from, to, value) {
 export function sceneAt(chart, paced, at) {
   const lanes = chart.lanes.map(() => ({ mark: "", no: false, locked: false, phase: "" }));
   for (const { lane, at: reportedAt, mark, no } of chart.marks) {
-    const then = mark === "reply" ? paced.answer : reportedAt;
-    if (then <= at && STEP_ORDER.indexOf(mark) > STEP_ORDER.indexOf(lanes[lane].mark)) Object.assign(lanes[lane], { mark, no });
+    const shownAt = mark === "reply" ? paced.answer : reportedAt;
+    const isFurther = STEP_ORDER.indexOf(mark) > STEP_ORDER.indexOf(lanes[lane].mark);
+    if (shownAt <= at && isFurther) Object.assign(lanes[lane], { mark, no });
   }
   for (const { lane, phase, from, to } of chart.bars) {
     if (from > at || at >= to) continue;
@@ -98,6 +104,7 @@ function flightOf(arrow, paced, at) {
   const sent = arrow.m === "submit" ? paced.start : arrow.sent;
   const got = arrow.m === "reply" ? paced.answer : Math.max(arrow.got, sent);
   if (at < sent || at >= got) return [];
-  const [from, now, to] = [sent, at, got].map((moment) => playOf(paced, moment));
-  return [{ from: arrow.from, to: arrow.to, m: arrow.m, part: (now - from) / (to - from), guessed }];
+  const [playSent, playNow, playGot] = [sent, at, got].map((moment) => playOf(paced, moment));
+  const part = (playNow - playSent) / (playGot - playSent);
+  return [{ from: arrow.from, to: arrow.to, m: arrow.m, part, guessed }];
 }

@@ -10,7 +10,7 @@ import { speedOf } from "./player.js";
 /** The position of the speed slider (0 to 100) that is nearest to real time. */
 export const NORMAL_POSITION = 77;
 /** Debounce delay for URL updates, which browsers rate-limit. */
-const ADDRESS_MS = 250;
+const URL_DEBOUNCE_MS = 250;
 const PARAMETERS = ["recording", "t", "q", "speed", "play"];
 
 /** A numeric query parameter; null when there is none. */
@@ -31,10 +31,10 @@ export class Moves {
     this.replays = replays;
     this.say = say;
     this.marks = new Marks();
-    this.timer = 0;
-    this.running = false;
-    const asked = numberOf(new URLSearchParams(location.search), "speed");
-    this.#useSpeed(asked !== null && asked <= 100 ? asked : NORMAL_POSITION);
+    this.addressTimer = 0;
+    this.animating = false;
+    const positionInUrl = numberOf(new URLSearchParams(location.search), "speed");
+    this.#useSpeed(positionInUrl !== null && positionInUrl <= 100 ? positionInUrl : NORMAL_POSITION);
     this.acts = {
       play: () => this.play(store.paused),
       back: () => this.#move(store.step(-1), "Nothing older is recorded."),
@@ -81,20 +81,20 @@ export class Moves {
     if (on && !this.store.live && timeline.clock >= timeline.end) timeline.seek(timeline.start);
     this.store.play(on);
     if (!on) this.keepAddress();
-    if (!on || this.running) return;
-    this.running = true;
-    let before = performance.now();
-    const next = (now) => {
-      this.running = this.store.timeline?.playing ?? false;
-      if (!this.running) return;
-      const reachedEnd = this.store.timeline.tick(now - before);
-      before = now;
-      requestAnimationFrame(next);
+    if (!on || this.animating) return;
+    this.animating = true;
+    let previousFrameAt = performance.now();
+    const onFrame = (now) => {
+      this.animating = this.store.timeline?.playing ?? false;
+      if (!this.animating) return;
+      const reachedEnd = this.store.timeline.tick(now - previousFrameAt);
+      previousFrameAt = now;
+      requestAnimationFrame(onFrame);
       if (!reachedEnd) return;
       if (this.store.live) this.resume();
       else this.play(false);
     };
-    requestAnimationFrame(next);
+    requestAnimationFrame(onFrame);
   }
 
   async seek(time) {
@@ -139,11 +139,11 @@ export class Moves {
 
   /** Store the view in the URL, so that a reload restores it. */
   keepAddress() {
-    clearTimeout(this.timer);
-    this.timer = setTimeout(() => this.#keepAddress(), ADDRESS_MS);
+    clearTimeout(this.addressTimer);
+    this.addressTimer = setTimeout(() => this.#writeAddress(), URL_DEBOUNCE_MS);
   }
 
-  #keepAddress() {
+  #writeAddress() {
     const { timeline, view, live, source } = this.store;
     const address = new URL(location.href);
     const parameters = address.searchParams;

@@ -3,11 +3,12 @@
  * to three levels of detail (`LEVELS`). consensus/trace/narrate.py is the same code in Python.
  */
 
-const FIELD = /\{(\w+)\}/g;
+const PLACEHOLDER = /\{(\w+)\}/g;
 const NODE = /\bn(\d+)\b/g;
 /** The event fields that hold lists, each with the prefix to print before an element. Any other array is a ballot. */
-const LISTS = { accounts: "", again: "", has: "", quorum: "n" };
+const LIST_PREFIXES = { accounts: "", again: "", has: "", quorum: "n" };
 const LIST_MAX = 8;
+/** A plan's id is shortened to this many characters. */
 const PLAN_CHARS = 8;
 export const LEVELS = ["plain", "course", "paper"];
 /** Templates of the other levels include the plain sentence through this placeholder. */
@@ -20,19 +21,19 @@ const ONE_DECIMAL = new Set(["ms", "since_ms"]);
  */
 export function narrator(sentences) {
   return (event, level = "plain") => {
-    const kind = sentences.kinds[event.k];
-    if (!kind) return null;
-    const fields = derived(event);
+    const templates = sentences.kinds[event.k];
+    if (!templates) return null;
+    const fields = templateFields(event);
     const render = (variants) => {
-      const variant = variants.find((candidate) => fits(candidate, fields));
+      const variant = variants.find((candidate) => applies(candidate, fields));
       return variant
-        ? variant.text.replace(FIELD, (_, name) => textOf(sentences.words, name, fields[name]))
+        ? variant.text.replace(PLACEHOLDER, (_, name) => formatField(sentences.words, name, fields[name]))
         : null;
     };
-    const plain = render(kind.plain);
+    const plain = render(templates.plain);
     if (level === "plain" || plain === null) return plain;
     fields[PLAIN] = plain;
-    return render(kind[level] ?? []) ?? plain;
+    return render(templates[level] ?? []) ?? plain;
   };
 }
 
@@ -49,14 +50,14 @@ export function named(text, view) {
 }
 
 /** A copy of the event with the extra fields that some templates need. */
-function derived(event) {
+function templateFields(event) {
   if (event.k === "paxos.ballot") return { ...event, own: event.b[1] === event.n };
   if (event.k === "ctl") return { ...event, target: event.args?.node, scenario: event.args?.scenario };
   return { ...event };
 }
 
 /** Whether a template variant applies: the fields in its `if` match, and those in its `has` are not empty. */
-function fits(variant, fields) {
+function applies(variant, fields) {
   for (const [name, value] of Object.entries(variant.if ?? {})) {
     if (fields[name] !== value) return false;
   }
@@ -67,11 +68,11 @@ function isEmpty(value) {
   return value === undefined || value === null || value === "" || value === 0 || value?.length === 0;
 }
 
-function textOf(words, name, value) {
+function formatField(words, name, value) {
   if (ONE_DECIMAL.has(name)) return value.toFixed(1);
-  if (name in LISTS) {
+  if (name in LIST_PREFIXES) {
     const more = value.length > LIST_MAX ? ` and ${value.length - LIST_MAX} more` : "";
-    return value.slice(0, LIST_MAX).map((part) => `${LISTS[name]}${part}`).join(", ") + more;
+    return value.slice(0, LIST_MAX).map((part) => `${LIST_PREFIXES[name]}${part}`).join(", ") + more;
   }
   if (name === "plan") return value.slice(0, PLAN_CHARS);
   if (name === PLAIN) return value;

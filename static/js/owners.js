@@ -6,7 +6,7 @@
  * server's map of the running bank follows the same rule.
  */
 
-import { heatAt, nearOf, RECENT_S, startOf } from "./busy.js";
+import { accountsPerBin, currentRowStart, heatAt, RECENT_S } from "./busy.js";
 import { OWNERS_MAX } from "./fold/moves.js";
 
 const CELLS_MAX = 9_000;
@@ -21,7 +21,7 @@ export class OwnersMap {
   /** The map of a state. The same object is returned while owners, moves and access counts are unchanged. */
   at(state) {
     // Access counts (`heat`) age as time passes, even without new events.
-    const inputs = [state.run, state.owners, state.moves, state.heat, state.heat?.length ? startOf(state) : 0];
+    const inputs = [state.run, state.owners, state.moves, state.heat, state.heat?.length ? currentRowStart(state) : 0];
     if (inputs.some((part, index) => part !== this.inputs[index])) this.map = ownersAt(state);
     this.inputs = inputs;
     return this.map;
@@ -46,29 +46,32 @@ export function ownersAt(state, maxCells = CELLS_MAX) {
   const perCell = Math.max(1, Math.ceil(accounts / maxCells));
   const homes = new Array(Math.ceil(accounts / perCell)).fill(0);
   for (const { id, first, last } of clusters) {
-    homes.fill(id, Math.ceil((first - 1) / perCell), Math.floor((last - 1) / perCell) + 1);
+    // Accounts are numbered from 1, and cells from 0.
+    const firstCell = Math.ceil((first - 1) / perCell);
+    const lastCell = Math.floor((last - 1) / perCell);
+    homes.fill(id, firstCell, lastCell + 1);
   }
   const cells = [...homes];
   const away = [];
   const byId = new Map(clusters.map((cluster) => [cluster.id, cluster]));
-  for (const [key, [id]] of Object.entries(state.owners ?? {})) {
+  for (const [key, [ownerId]] of Object.entries(state.owners ?? {})) {
     const account = Number(key);
     const home = homeOf(account);
-    const owner = byId.get(id);
+    const owner = byId.get(ownerId);
     if (!home || !owner || home === owner) continue;
-    away.push({ account, home: home.id, cluster: id });
+    away.push({ account, home: home.id, cluster: ownerId });
     owner.accounts += 1;
     owner.came += 1;
     home.accounts -= 1;
     home.left += 1;
-    if ((account - 1) % perCell === 0) cells[(account - 1) / perCell] = id;
+    if ((account - 1) % perCell === 0) cells[(account - 1) / perCell] = ownerId;
   }
   const moving = (state.moves ?? []).filter(({ is }) => is === "moving")
     .flatMap(({ accounts: batch, from, to }) => batch.map((account) => ({ account, from, to })));
   return {
     accounts, clusters, per_cell: perCell, cells, homes, moving, away,
     heat: heatAt(state, { accounts, per_cell: perCell, cells: cells.length }), recent_s: RECENT_S,
-    near: nearOf(accounts),
+    near: accountsPerBin(accounts),
     full: Object.keys(state.owners ?? {}).length >= OWNERS_MAX,
   };
 }

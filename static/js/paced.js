@@ -13,7 +13,7 @@ export class Paced {
     this.later = parts.later ?? ((callback, ms) => setTimeout(callback, ms));
     this.drawnAt = -Infinity;
     this.view = null;
-    this.due = false;
+    this.scheduled = false;
   }
 
   /** @param {boolean} [atOnce] draw now, ignoring the throttle */
@@ -22,10 +22,10 @@ export class Paced {
     const wait = this.drawnAt + this.everyMs - this.now();
     if (atOnce || wait <= 0) {
       this.#draw();
-    } else if (!this.due) {
-      this.due = true;
+    } else if (!this.scheduled) {
+      this.scheduled = true;
       this.later(() => {
-        this.due = false;
+        this.scheduled = false;
         // An update with `atOnce` may have drawn the newest view while the timer was running.
         if (this.view) this.#draw();
       }, wait);

@@ -11,17 +11,17 @@ INSUFFICIENT = "insufficient_funds"
 def check(history: History) -> list[Anomaly]:
     """Find wrong audit totals, contradictory answers, log positions used twice, and unjustified aborts."""
     anomalies: list[Anomaly] = []
-    total = sum(seen.balance for seen in history.genesis.values())
+    initial_total = sum(account.balance for account in history.genesis.values())
     by_position: dict[tuple[int, int, int], Operation] = {}
     for operation in history.operations:
-        for again in operation.contradictions:
-            second = f"the second answer, at {again.t_ns} ns: {again.type}, {again.accounts}"
+        for answer in operation.contradictions:
+            second = f"the second answer, at {answer.t_ns} ns: {answer.type}, {answer.accounts}"
             text = f"{operation.id} was answered twice, differently"
             anomalies.append(Anomaly("doubled_acknowledgement", text, (operation.words(), second)))
         if operation.answer is None:
             continue
         if operation.invoke.op == AUDIT:
-            anomalies += _audit(operation, history, total)
+            anomalies += _check_audit(operation, history, initial_total)
         elif operation.invoke.op == TRANSFER and operation.outcome == "ok":
             if sum(operation.deltas.values()):
                 text = f"the legs of committed {operation.id} do not sum to zero"
@@ -30,22 +30,24 @@ def check(history: History) -> list[Anomaly]:
                 key = (position.cluster, position.slot, position.index)
                 other = by_position.setdefault(key, operation)
                 if other is not operation:
-                    text = f"cluster {key[0]}, slot {key[1]}, index {key[2]} holds two transfers"
+                    cluster, slot, index = key
+                    text = f"cluster {cluster}, slot {slot}, index {index} holds two transfers"
                     anomalies.append(Anomaly("shared_position", text, (other.words(), operation.words())))
         elif operation.invoke.op == TRANSFER and operation.answer.reason == INSUFFICIENT and operation.seen:
             deltas = operation.deltas
-            if all(seen.balance + deltas.get(a, 0) >= 0 for a, seen in operation.seen.items()):
+            balances_after = (seen.balance + deltas.get(a, 0) for a, seen in operation.seen.items())
+            if all(balance >= 0 for balance in balances_after):
                 text = f"{operation.id} was aborted for insufficient funds, but its answer shows enough"
                 anomalies.append(Anomaly("wrong_abort", text, (operation.words(),)))
     return anomalies
 
 
-def _audit(audit: Operation, history: History, total: int) -> list[Anomaly]:
+def _check_audit(audit: Operation, history: History, initial_total: int) -> list[Anomaly]:
     assert audit.answer is not None
     counted = audit.answer.total
     if counted is None and len(audit.seen) == len(history.genesis):
         counted = sum(seen.balance for seen in audit.seen.values())
-    if audit.outcome != "ok" or counted is None or counted == total:
+    if audit.outcome != "ok" or counted is None or counted == initial_total:
         return []
-    kind = "money_created" if counted > total else "money_lost"
-    return [Anomaly(kind, f"audit {audit.id} counted {counted}; the accounts began with {total}")]
+    kind = "money_created" if counted > initial_total else "money_lost"
+    return [Anomaly(kind, f"audit {audit.id} counted {counted}; the accounts began with {initial_total}")]

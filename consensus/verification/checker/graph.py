@@ -18,6 +18,7 @@ Item = TypeVar("Item", bound=Timed)
 STARTS_EACH_END: Final = 20
 """The search for a short cycle tries this many of the earliest candidates, and as many of the latest."""
 CYCLE_MIN: Final = 2
+"""No cycle has fewer operations, so the search stops at a cycle of this length."""
 
 
 class Graph(Generic[Item]):
@@ -45,21 +46,22 @@ class Graph(Generic[Item]):
         ends = sorted(
             (item.end_ns, index) for index, item in enumerate(self.operations) if item.end_ns < FOREVER_NS
         )
-        last, ended_count = -1, 0
-        for index in sorted(range(len(self.operations)), key=lambda item: self.operations[item].begin_ns):
+        # An instant is a helper that follows all operations answered so far, and precedes all later ones.
+        previous_instant, ended_count = -1, 0
+        for index in sorted(range(len(self.operations)), key=lambda i: self.operations[i].begin_ns):
             begin = self.operations[index].begin_ns
-            first = ended_count
+            ended_before = ended_count
             while ended_count < len(ends) and ends[ended_count][0] < begin:
                 ended_count += 1
-            if ended_count > first:
+            if ended_count > ended_before:
                 instant = self.helper("real time")
-                if last >= 0:
-                    self.edge(last, instant)
-                for _, ended in ends[first:ended_count]:
+                if previous_instant >= 0:
+                    self.edge(previous_instant, instant)
+                for _, ended in ends[ended_before:ended_count]:
                     self.edge(ended, instant)
-                last = instant
-            if last >= 0:
-                self.edge(last, index)
+                previous_instant = instant
+            if previous_instant >= 0:
+                self.edge(previous_instant, index)
 
     def smallest_cycle(self) -> list[tuple[Item, str]]:
         """A short cycle of operations, each with the reason why it precedes the next; empty if none."""
@@ -104,7 +106,7 @@ class Graph(Generic[Item]):
         previous: dict[int, int] = {}
         cost = {start: 0}
         queue = deque([(0, start)])
-        count = len(self.operations)
+        operation_count = len(self.operations)
         while queue:
             distance, node = queue.popleft()
             if node == start and node in previous:
@@ -114,15 +116,19 @@ class Graph(Generic[Item]):
             for target in self._successors[node]:
                 if not candidates[target]:
                     continue
-                new_distance = distance + (target < count)
+                is_operation = target < operation_count
+                new_distance = distance + is_operation
                 if target == start:
                     if start not in previous:
                         previous[start] = node
                         queue.append((new_distance, start))
-                elif new_distance < cost.get(target, new_distance + 1):
+                elif target not in cost or new_distance < cost[target]:
                     cost[target] = new_distance
                     previous[target] = node
-                    (queue.append if target < count else queue.appendleft)((new_distance, target))
+                    if is_operation:
+                        queue.append((new_distance, target))
+                    else:
+                        queue.appendleft((new_distance, target))
         if start not in previous:
             return []
         path, node = [start], previous[start]
@@ -132,14 +138,14 @@ class Graph(Generic[Item]):
         return [path[0], *reversed(path[1:])]
 
     def _operation_count(self, path: list[int]) -> int:
-        return sum(at < len(self.operations) for at in path)
+        return sum(node < len(self.operations) for node in path)
 
     def _with_reasons(self, path: list[int]) -> list[tuple[Item, str]]:
-        count = len(self.operations)
+        first_helper = len(self.operations)
         links: list[tuple[Item, str]] = []
         for index, node in enumerate(path):
-            if node < count:
-                after = path[(index + 1) % len(path)]
+            if node < first_helper:
+                next_helper = path[(index + 1) % len(path)]
                 # There is always a helper between two operations.
-                links.append((self.operations[node], self._reasons[after - count]))
+                links.append((self.operations[node], self._reasons[next_helper - first_helper]))
         return links

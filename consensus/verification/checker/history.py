@@ -49,10 +49,11 @@ class Position(msgspec.Struct, frozen=True):
 class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     """One line of a history.
 
-    ``t_ns`` is the time on one monotonic clock for the whole file. ``total`` is the sum that an audit
-    counted. ``via`` is "rest" for a transfer that used the REST API instead of the client library. A transfer
-    that ends with ``info`` and the reason ``committed`` was acknowledged, but without its new account
-    versions.
+    ``t_ns`` is the time on one monotonic clock for the whole file. ``legs`` are a transfer's (account,
+    change of balance) pairs. ``total`` is the sum that an audit counted.
+
+    ``via`` is "rest" for a transfer that used the REST API instead of the client library. A transfer that
+    ends with ``info`` and the reason ``committed`` was acknowledged, but without its new account versions.
     """
 
     process: str
@@ -100,6 +101,7 @@ class Operation(msgspec.Struct):
 
     @property
     def seen(self) -> dict[int, Seen]:
+        """The version and balance of each account in the answer; empty if there is no answer."""
         return {} if self.answer is None else self.answer.accounts
 
     def words(self) -> str:
@@ -147,7 +149,7 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
     genesis: dict[int, Seen] | None = None
     operations: dict[str, Operation] = {}
     # The id of each process's unanswered operation.
-    busy: dict[str, str] = {}
+    pending: dict[str, str] = {}
     for line, event in events:
         if event.op == GENESIS:
             if genesis is not None or event.type != "ok" or not event.accounts:
@@ -158,13 +160,14 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
             continue
         if genesis is None:
             raise HistoryError(f"line {line}: the first event must be the genesis")
-        unknown = [a for a in (*event.accounts, *(a for a, _ in event.legs)) if a not in genesis]
+        mentioned = (*event.accounts, *(account for account, _ in event.legs))
+        unknown = [account for account in mentioned if account not in genesis]
         if unknown:
             raise HistoryError(f"line {line}: account {unknown[0]} is not in the genesis")
         if event.type == "invoke":
-            _invoke(line, event, operations, busy)
+            _add_invocation(line, event, operations, pending)
         else:
-            _answer(line, event, operations, busy)
+            _add_answer(line, event, operations, pending)
     if genesis is None:
         raise HistoryError("line 1: the history is empty")
     return History(genesis, sorted(operations.values(), key=lambda operation: operation.invoke.t_ns))
@@ -184,27 +187,30 @@ def _decode(lines: Iterable[bytes | str]) -> Iterator[tuple[int, Event]]:
         yield line, event
 
 
-def _invoke(line: int, event: Event, operations: dict[str, Operation], busy: dict[str, str]) -> None:
+def _add_invocation(
+    line: int, event: Event, operations: dict[str, Operation], pending: dict[str, str]
+) -> None:
     if event.id in operations:
         raise HistoryError(f"line {line}: {event.id} was invoked before")
-    if event.process in busy:
+    if event.process in pending:
+        other = pending[event.process]
         raise HistoryError(
-            f"line {line}: process {event.process} has an operation without an answer, {busy[event.process]}"
+            f"line {line}: process {event.process} has an operation without an answer, {other}"
         )
     if event.op == TRANSFER and not event.legs:
         raise HistoryError(f"line {line}: a transfer needs legs")
     operations[event.id] = Operation(event)
-    busy[event.process] = event.id
+    pending[event.process] = event.id
 
 
-def _answer(line: int, event: Event, operations: dict[str, Operation], busy: dict[str, str]) -> None:
+def _add_answer(line: int, event: Event, operations: dict[str, Operation], pending: dict[str, str]) -> None:
     operation = operations.get(event.id)
     if operation is None or operation.invoke.op != event.op:
         raise HistoryError(f"line {line}: {event.id} was not invoked as {event.op}")
     if event.t_ns < operation.invoke.t_ns:
         raise HistoryError(f"line {line}: {event.id} has an answer that is earlier than its invocation")
-    if busy.get(event.process) == event.id:
-        del busy[event.process]
+    if pending.get(event.process) == event.id:
+        del pending[event.process]
     if event.type == "info":
         if event.reason == ACKNOWLEDGED:
             operation.acknowledged_ns = event.t_ns

@@ -23,15 +23,24 @@ def linearizable(history: History) -> bool:
     operations = history.operations
     if len(operations) > OPERATIONS_MAX:
         raise ValueError(f"{len(operations)} operations; at most {OPERATIONS_MAX} can be searched")
-    begin = {account: (seen.version, seen.balance) for account, seen in history.genesis.items()}
-    # Versions and balances are sums: the state after a set of operations does not depend on their order.
-    return (
-        explained(operations, lambda one: one.answer is not None, begin, _apply, lambda state: None) is True
+    initial = {account: (seen.version, seen.balance) for account, seen in history.genesis.items()}
+    order_exists = explained(
+        operations,
+        needed=lambda operation: operation.answer is not None,
+        begin=initial,
+        apply=_apply,
+        # Versions and balances are sums, so the state after a set of operations does not depend on their
+        # order, and all states can share one memoization key.
+        memory=lambda state: None,
     )
+    return order_exists is True
 
 
 def _apply(operation: Operation, state: dict[int, tuple[int, int]]) -> dict[int, tuple[int, int]] | None:
-    """The state after an operation, or None when its answer contradicts ``state``."""
+    """The state after an operation, or None when its answer contradicts ``state``.
+
+    A state maps each account to (version, balance).
+    """
     if operation.invoke.op == TRANSFER and operation.outcome != "fail":
         state = dict(state)
         for account, delta in operation.deltas.items():
@@ -39,8 +48,8 @@ def _apply(operation: Operation, state: dict[int, tuple[int, int]]) -> dict[int,
             if balance + delta < 0:
                 return None
             state[account] = (version + 1, balance + delta)
-    fits = all(
+    matches_answer = all(
         state[a][1] == seen.balance and seen.version in (state[a][0], UNVERSIONED)
         for a, seen in operation.seen.items()
     )
-    return state if fits else None
+    return state if matches_answer else None

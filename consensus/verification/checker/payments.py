@@ -21,7 +21,8 @@ SUSPECTS_MAX: Final = 15
 
 def check(history: History) -> list[Anomaly]:
     """Find payments that were done twice, lost, or done although they were reported as not done."""
-    accounts = {a for payment in history.operations if payment.invoke.via for a in payment.deltas}
+    rest_payments = [operation for operation in history.operations if operation.invoke.via]
+    accounts = {account for payment in rest_payments for account in payment.deltas}
     if not accounts:
         return []
     payments: dict[int, list[Operation]] = {account: [] for account in accounts}
@@ -47,13 +48,12 @@ def check(history: History) -> list[Anomaly]:
 
 def _explaining_payments(gap: VersionGap, account: int, payments: list[Operation]) -> tuple[Operation, ...]:
     """Find payments that explain ``gap`` if they ran, or ran twice. Refused payments are tried first."""
-    seen_ns = FOREVER_NS if gap.source is None else gap.source.end_ns
-    before = [payment for payment in payments if payment.invoke.t_ns < seen_ns]
+    gap_observed_ns = FOREVER_NS if gap.source is None else gap.source.end_ns
+    earlier = [payment for payment in payments if payment.invoke.t_ns < gap_observed_ns]
     # An abort whose answer has account versions was decided by the bank, so it is not a suspect.
-    refused = [payment for payment in before if payment.outcome == "fail" and not payment.seen][
-        -SUSPECTS_MAX:
-    ]
-    others = [payment for payment in before if payment.outcome != "fail"][-SUSPECTS_MAX:]
+    refused = [payment for payment in earlier if payment.outcome == "fail" and not payment.seen]
+    others = [payment for payment in earlier if payment.outcome != "fail"]
+    refused, others = refused[-SUSPECTS_MAX:], others[-SUSPECTS_MAX:]
     for suspects in (refused, others + refused):
         for subset in combinations(reversed(suspects), gap.high - gap.low):
             if sum(payment.deltas[account] for payment in subset) == gap.change:
@@ -80,16 +80,16 @@ def _anomaly_of(operation: Operation, gap: VersionGap, payments: list[Operation]
 
 def _lost_payments(chain: Chain, last_read: Operation, payments: list[Operation]) -> list[Operation]:
     """Find payments that were acknowledged before the last read and are missing in its balance."""
-    version, begin_ns = last_read.seen[chain.account].version, last_read.invoke.t_ns
+    read_version, read_begin_ns = last_read.seen[chain.account].version, last_read.invoke.t_ns
     lost = []
     for payment in payments:
-        if payment.outcome == "ok" and payment.end_ns < begin_ns:
+        if payment.outcome == "ok" and payment.end_ns < read_begin_ns:
             written_version = payment.seen[chain.account].version
-            if written_version > version or chain.writers[written_version] is not payment:
+            if written_version > read_version or chain.writers[written_version] is not payment:
                 lost.append(payment)
         elif (
             payment.outcome == "info"
-            and (payment.acknowledged_ns or FOREVER_NS) < begin_ns
+            and (payment.acknowledged_ns or FOREVER_NS) < read_begin_ns
             and payment in chain.unknown
         ):
             lost.append(payment)

@@ -45,12 +45,13 @@ def explained(
         states_max: the search gives up after this many states and returns None.
     """
     operations = sorted(operations, key=lambda item: item.begin_ns)
+    # `required` and `done` are bit sets: bit i stands for operations[i].
     required = sum(1 << index for index, operation in enumerate(operations) if needed(operation))
     visited: set[tuple[int, Hashable]] = set()
     stack = [(0, begin)]
     while stack:
         done, state = stack.pop()
-        if done & required == required:
+        if (done & required) == required:
             return True
         key = done, memory(state)
         if key in visited:
@@ -59,25 +60,26 @@ def explained(
             return None
         visited.add(key)
         # The operation that ends first is tried first: it is pushed last.
-        for index in sorted(_next(operations, done), key=lambda item: -operations[item].end_ns):
+        for index in sorted(_next_candidates(operations, done), key=lambda i: -operations[i].end_ns):
             after = apply(operations[index], state)
             if after is not None:
-                stack.append((done | 1 << index, after))
+                stack.append((done | (1 << index), after))
     return False
 
 
-def _next(operations: Sequence[Timed], done: int) -> list[int]:
+def _next_candidates(operations: Sequence[Timed], done: int) -> list[int]:
     """The operations that may come next, because no remaining operation ended before they began.
 
     ``done`` is a bit set of the operations that are already ordered.
     """
     candidates: list[int] = []
-    index = (~done & done + 1).bit_length() - 1  # the first remaining operation
-    first_end: int | None = None
-    while index < len(operations) and (first_end is None or operations[index].begin_ns <= first_end):
-        if not done >> index & 1:
+    lowest_unset_bit = ~done & (done + 1)
+    index = lowest_unset_bit.bit_length() - 1  # the first remaining operation
+    earliest_end: int | None = None
+    while index < len(operations) and (earliest_end is None or operations[index].begin_ns <= earliest_end):
+        if not (done >> index) & 1:
             candidates.append(index)
             end = operations[index].end_ns
-            first_end = end if first_end is None else min(first_end, end)
+            earliest_end = end if earliest_end is None else min(earliest_end, end)
         index += 1
     return candidates

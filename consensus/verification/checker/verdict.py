@@ -40,7 +40,7 @@ class Verdict(msgspec.Struct, frozen=True):
         """The verdict as text; the smallest counterexample comes first."""
         counts = ", ".join(f"{count} {name}" for name, count in sorted(self.outcomes.items()))
         lines = [f"{'ok' if self.ok else 'violation'}: {self.operations} operations ({counts})"]
-        for anomaly in sorted(self.anomalies, key=lambda found: len(found.evidence)):
+        for anomaly in sorted(self.anomalies, key=lambda anomaly: len(anomaly.evidence)):
             lines.append(f"{anomaly.kind}: {anomaly.text}")
             lines += [f"  {line}" for line in anomaly.evidence]
         return lines

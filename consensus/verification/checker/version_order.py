@@ -46,6 +46,7 @@ class Chain:
         self.writers: dict[int, Operation] = {}
         self.readers: dict[int, list[Operation]] = {}
         self.balances: dict[int, tuple[int, Operation | None]] = {version: (balance, None)}
+        """By version: the balance, and the operation that revealed it (None for the initial balance)."""
         self.unknown: list[Operation] = []
         """Transfers without an answer. :meth:`fill` removes those to which it attributes a version."""
         self.unexplained: list[VersionGap] = []
@@ -58,14 +59,14 @@ class Chain:
             text = f"two committed transfers made version {version} of account {self.account}"
             self.anomalies.append(Anomaly("lost_update", text, (other.words(), operation.words())))
             return
-        self._balance(operation, version, balance)
-        self._balance(operation, version - 1, balance - operation.deltas[self.account])
+        self._record_balance(operation, version, balance)
+        self._record_balance(operation, version - 1, balance - operation.deltas[self.account])
 
     def read(self, operation: Operation, version: int, balance: int) -> None:
         self.readers.setdefault(version, []).append(operation)
-        self._balance(operation, version, balance)
+        self._record_balance(operation, version, balance)
 
-    def _balance(self, operation: Operation, version: int, balance: int) -> None:
+    def _record_balance(self, operation: Operation, version: int, balance: int) -> None:
         if version < self.first or balance < 0:
             text = f"account {self.account} has version {version} with balance {balance}"
             self.anomalies.append(Anomaly("impossible_value", text, (operation.words(),)))
@@ -82,24 +83,28 @@ class Chain:
         for low, high in pairwise(versions):
             if high in self.writers:
                 continue
-            change, steps = self.balances[high][0] - self.balances[low][0], high - low
+            change, version_count = self.balances[high][0] - self.balances[low][0], high - low
             unanswered = self.unknown
-            if steps == 1:
+            if version_count == 1:
                 fitting = [transfer for transfer in unanswered if transfer.deltas[self.account] == change]
                 if len(fitting) == 1:
                     self.writers[high] = fitting[0]
                     unanswered.remove(fitting[0])
                 possible = bool(fitting)
             elif len(unanswered) <= SUBSET_MAX:
-                sums = (subset for subset in combinations(unanswered, steps) if self._sum(subset) == change)
-                fitting_sets = list(islice(sums, 2))
+                matching_subsets = (
+                    subset
+                    for subset in combinations(unanswered, version_count)
+                    if self._total_change(subset) == change
+                )
+                fitting_sets = list(islice(matching_subsets, 2))
                 if len(fitting_sets) == 1:
                     self.unknown = unanswered = [
                         transfer for transfer in unanswered if transfer not in fitting_sets[0]
                     ]
                 possible = bool(fitting_sets)
             else:
-                possible = len(unanswered) >= steps
+                possible = len(unanswered) >= version_count
             if not possible:
                 text = (
                     f"account {self.account} went from version {low} to {high} with {change:+d}, and no "
@@ -111,7 +116,7 @@ class Chain:
                     Anomaly("aborted_read", text, () if source is None else (source.words(),))
                 )
 
-    def _sum(self, operations: tuple[Operation, ...]) -> int:
+    def _total_change(self, operations: tuple[Operation, ...]) -> int:
         return sum(operation.deltas[self.account] for operation in operations)
 
 
@@ -119,14 +124,14 @@ def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
     """Build the chain of each account."""
     chains = {a: Chain(a, history.genesis[a].version, history.genesis[a].balance) for a in accounts}
     for operation in history.operations:
-        writes = operation.invoke.op == TRANSFER
-        if writes and operation.answer is None:
+        is_transfer = operation.invoke.op == TRANSFER
+        if is_transfer and operation.answer is None:
             for account in operation.deltas.keys() & chains.keys():
                 chains[account].unknown.append(operation)
         for account, seen in operation.seen.items():
             if account not in chains:
                 continue
-            if writes and operation.outcome == "ok":
+            if is_transfer and operation.outcome == "ok":
                 chains[account].write(operation, seen.version, seen.balance)
             else:
                 chains[account].read(operation, seen.version, seen.balance)
@@ -154,22 +159,23 @@ def check(history: History) -> list[Anomaly]:
 def _graph(history: History, chains: dict[int, Chain]) -> Graph[Operation]:
     graph = Graph(history.operations)
     for chain in chains.values():
-        last = -1
+        previous_end = -1
         why = f"the versions of account {chain.account}"
         for version in sorted(chain.readers.keys() | chain.writers.keys()):
+            # The version's writer precedes `begin`, and its readers lie between `begin` and `end`.
             begin, end = graph.helper(why), graph.helper(why)
             graph.edge(begin, end)
             writer = chain.writers.get(version)
-            if last >= 0:
-                graph.edge(last, begin)
+            if previous_end >= 0:
+                graph.edge(previous_end, begin)
             if writer is not None:
                 graph.edge(graph.node(writer), begin)
-                if last >= 0:
-                    graph.edge(last, graph.node(writer))
+                if previous_end >= 0:
+                    graph.edge(previous_end, graph.node(writer))
             for reader in chain.readers.get(version, ()):
                 if reader is not writer:
                     graph.edge(begin, graph.node(reader))
                     graph.edge(graph.node(reader), end)
-            last = end
+            previous_end = end
     graph.real_time()
     return graph

@@ -23,19 +23,22 @@ SITE_KINDS: Final = faults.names(faults.VERIFY, faults.SITE)
 NODE_KINDS: Final = tuple(kind for kind in ALL_KINDS if kind not in (*SITE_KINDS, NETWORK))
 KINDS: Final = (*NODE_KINDS, *SITE_KINDS)
 """The default faults of a run. They work on every machine."""
-CUTS: Final = {
+CUT_DESCRIPTIONS: Final = {
     "cut": "no message passes between n{} and the others",
     "in": "no message reaches n{}",
     "out": "no message from n{} arrives",
 }
-"""Directions in which a node is cut off."""
-PARTITIONS: Final = (*CUTS, *(argument.name for argument in LINK_ARGUMENTS if argument.name not in CUTS))
+"""The fault's description for each direction in which a node can be cut off."""
+PARTITION_VARIANTS: Final = (
+    *CUT_DESCRIPTIONS,
+    *(argument.name for argument in LINK_ARGUMENTS if argument.name not in CUT_DESCRIPTIONS),
+)
 SKEWS_MS: Final = (-5_000.0, -300.0, 300.0, 5_000.0)
-DISKS: Final = ("stall", "fail", "full")
-CALL_S: Final = 2.0
-VOTING: Final = ("leader", "follower")
+DISK_VARIANTS: Final = ("stall", "fail", "full")
+CALL_TIMEOUT_S: Final = 2.0
+VOTING_ROLES: Final = ("leader", "follower")
 """Roles in which a node takes part in its cluster."""
-BACK_S: Final = 20.0
+REJOIN_TIMEOUT_S: Final = 20.0
 """Timeout for a node to rejoin its cluster after its fault was reverted."""
 
 
@@ -79,21 +82,21 @@ class Injector:
         Raises:
             TimeoutError: the node did not rejoin in time.
         """
-        until_s = time.monotonic() + BACK_S
+        until_s = time.monotonic() + REJOIN_TIMEOUT_S
         while True:
-            status = await self._call(node, "status")
-            if status is not None and status["state"] == "up" and status["role"] in VOTING:
+            status = await self._try_call(node, "status")
+            if status is not None and status["state"] == "up" and status["role"] in VOTING_ROLES:
                 return
             if time.monotonic() > until_s:
                 raise TimeoutError(
-                    f"n{node} has not rejoined {BACK_S:g} s after its fault; its status is {status}"
+                    f"n{node} has not rejoined {REJOIN_TIMEOUT_S:g} s after its fault; its status is {status}"
                 )
             await asyncio.sleep(0.05)
 
-    async def _call(self, node: NodeId, name: str, **arguments: Any) -> Any:
+    async def _try_call(self, node: NodeId, name: str, **arguments: Any) -> Any:
         """Send an admin command to a node. Returns None if the call fails."""
         try:
-            return await self._admin.call(node, name, timeout_s=CALL_S, **arguments)
+            return await self._admin.call(node, name, timeout_s=CALL_TIMEOUT_S, **arguments)
         except (TimeoutError, ConnectionError, OperatorError):
             return None
 
@@ -116,17 +119,17 @@ class Injector:
         return f"SIGSTOP of n{node}", undo
 
     async def _fail(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
-        await self._admin.call(node, "fail", timeout_s=CALL_S)
+        await self._admin.call(node, "fail", timeout_s=CALL_TIMEOUT_S)
 
         async def undo() -> None:
-            await self._admin.call(node, "recover", timeout_s=CALL_S)
+            await self._admin.call(node, "recover", timeout_s=CALL_TIMEOUT_S)
 
         return f"n{node} acts disconnected", undo
 
     async def _partition(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
         """Cut the node off in one direction or both, or cause another link fault in both directions."""
-        variant = self._random.choice(PARTITIONS)
-        fault = LinkFault(cut=True) if variant in CUTS else LinkFault.usual(variant)
+        variant = self._random.choice(PARTITION_VARIANTS)
+        fault = LinkFault(cut=True) if variant in CUT_DESCRIPTIONS else LinkFault.usual(variant)
         links: list[tuple[NodeId, NodeId]] = []
         for other in self._bank.topology.nodes:
             if other != node and variant != "in":
@@ -134,26 +137,29 @@ class Injector:
             if other != node and variant != "out":
                 links.append((other, node))
         for source, target in links:
-            await self._call(source, "link", to=target, **fault.arguments())
+            await self._try_call(source, "link", to=target, **fault.arguments())
 
         async def undo() -> None:
             for source, target in links:
-                await self._call(source, "link", to=target)
+                await self._try_call(source, "link", to=target)  # no fault arguments: heal the link
 
-        return CUTS.get(variant, "links of n{} are faulty: {}").format(node, fault), undo
+        template = CUT_DESCRIPTIONS.get(variant, "links of n{} are faulty: {}")
+        return template.format(node, fault), undo
 
     async def _clock(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
         skew_ms = self._random.choice(SKEWS_MS)
-        await self._admin.call(node, "nemesis", timeout_s=CALL_S, skew_ms=skew_ms)
+        await self._admin.call(node, "nemesis", timeout_s=CALL_TIMEOUT_S, skew_ms=skew_ms)
 
         async def undo() -> None:
-            await self._admin.call(node, "nemesis", timeout_s=CALL_S, skew_ms=0.0)
+            await self._admin.call(node, "nemesis", timeout_s=CALL_TIMEOUT_S, skew_ms=0.0)
 
         return f"clock of n{node} wrong by {skew_ms / 1_000:+g} s", undo
 
     async def _disk(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
-        variant = self._random.choice(DISKS)
-        await self._admin.call(node, "nemesis", timeout_s=CALL_S, disk=variant, span_ms=span_s * 1_000)
+        variant = self._random.choice(DISK_VARIANTS)
+        await self._admin.call(
+            node, "nemesis", timeout_s=CALL_TIMEOUT_S, disk=variant, span_ms=span_s * 1_000
+        )
 
         async def undo() -> None:
             if variant != "stall":

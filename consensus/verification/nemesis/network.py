@@ -17,7 +17,7 @@ _CLONE_NEWNET: Final = 0x40000000
 _DROP_ALL: Final = "1,6 0 0 2"
 """A classic BPF program (bpf(4)) that drops every packet by returning TC_ACT_SHOT."""
 _OPTION: Final = "--faults network"
-_INSTEAD: Final = "or leave network out of --faults"
+_ALTERNATIVE: Final = "or leave network out of --faults"
 
 
 class NetworkError(RuntimeError):
@@ -35,14 +35,14 @@ def enter_own_network() -> None:
         NetworkError: the namespace or the filter cannot be set up.
     """
     if not sys.platform.startswith("linux"):
-        raise NetworkError(f"{_OPTION}: only Linux has network namespaces; run it there, {_INSTEAD}")
+        raise NetworkError(f"{_OPTION}: only Linux has network namespaces; run it there, {_ALTERNATIVE}")
     for program in ("ip", "tc"):
         if shutil.which(program) is None:
-            raise NetworkError(f"{_OPTION}: {program} was not found; install iproute2, {_INSTEAD}")
+            raise NetworkError(f"{_OPTION}: {program} was not found; install iproute2, {_ALTERNATIVE}")
     _unshare()
     _run("ip", "link", "set", "lo", "up")
     _run("tc", "qdisc", "add", "dev", "lo", "clsact")
-    drop(())
+    drop(())  # a trial filter that matches no port
     restore()
 
 
@@ -70,18 +70,19 @@ def _program(ports: Collection[int]) -> str:
 
     Each instruction is "opcode jump-if-true jump-if-false constant". Offsets refer to the Ethernet frame.
     """
-    compared = len(ports)
-    after = 2 * compared + 1  # instructions between the load of the source port and the first return
+    port_count = len(ports)
+    # The number of instructions between the load of the source port and the first return.
+    comparison_steps = 2 * port_count + 1
     lines = [
         "40 0 0 12",  # the frame's protocol
-        f"21 0 {after + 4} 2048",  # IPv4, or pass
+        f"21 0 {comparison_steps + 4} 2048",  # IPv4, or pass
         "48 0 0 23",  # the packet's protocol
-        f"21 0 {after + 2} 6",  # TCP, or pass
+        f"21 0 {comparison_steps + 2} 6",  # TCP, or pass
         "177 0 0 14",  # X: length of the IP header
         "72 0 0 14",  # source port
-        *(f"21 {after - at} 0 {port}" for at, port in enumerate(ports)),
+        *(f"21 {comparison_steps - i} 0 {port}" for i, port in enumerate(ports)),  # if equal, drop
         "72 0 0 16",  # destination port
-        *(f"21 {compared - at} 0 {port}" for at, port in enumerate(ports)),
+        *(f"21 {port_count - i} 0 {port}" for i, port in enumerate(ports)),  # if equal, drop
         "6 0 0 0",  # return TC_ACT_OK: pass
         "6 0 0 2",  # return TC_ACT_SHOT: drop
     ]
@@ -96,23 +97,25 @@ def _unshare() -> None:
     user, group = os.geteuid(), os.getegid()
     flags = _CLONE_NEWNET if user == 0 else _CLONE_NEWNET | _CLONE_NEWUSER
     if ctypes.CDLL(None, use_errno=True).unshare(flags):
-        number = ctypes.get_errno()
-        why = "this process has threads already" if number == errno.EINVAL else os.strerror(number)
+        error_number = ctypes.get_errno()
+        why = (
+            "this process has threads already" if error_number == errno.EINVAL else os.strerror(error_number)
+        )
         raise NetworkError(
             f"{_OPTION}: no network namespace for this user ({why}); run it as root, in a container with "
-            f"--cap-add=SYS_ADMIN --cap-add=NET_ADMIN, {_INSTEAD}"
+            f"--cap-add=SYS_ADMIN --cap-add=NET_ADMIN, {_ALTERNATIVE}"
         )
-    if user:
+    if user != 0:
         Path("/proc/self/setgroups").write_text("deny", encoding="ascii")
         Path("/proc/self/uid_map").write_text(f"0 {user} 1", encoding="ascii")
         Path("/proc/self/gid_map").write_text(f"0 {group} 1", encoding="ascii")
 
 
 def _run(*command: str) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        reason = " ".join(done.stderr.split()) or f"status {done.returncode}"
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode:
+        reason = " ".join(result.stderr.split()) or f"status {result.returncode}"
         raise NetworkError(
             f"{_OPTION}: `{' '.join(command[:7])}` failed: {reason}; run it as root on a kernel that has "
-            f"sch_ingress and cls_bpf, {_INSTEAD}"
+            f"sch_ingress and cls_bpf, {_ALTERNATIVE}"
         )

@@ -16,7 +16,10 @@ EVERYWHERE = 0
 
 
 class Period(msgspec.Struct, frozen=True):
-    """A fault, from its start until its target worked again, in monotonic seconds."""
+    """A fault, from its start until its target worked again, in monotonic seconds.
+
+    ``what`` describes the fault. ``leader`` is true if it was aimed at the cluster's leader.
+    """
 
     kind: str
     what: str
@@ -76,14 +79,14 @@ class Outcome(msgspec.Struct):
         worst: dict[str, float] = {}
         for cluster, gaps in self.gaps.items():
             cluster_faults = [
-                f for f in self.faults if f.cluster == cluster or (f.kind == NETWORK and not f.cluster)
+                f
+                for f in self.faults
+                if f.cluster == cluster or (f.kind == NETWORK and f.cluster == EVERYWHERE)
             ]
             outages = [outage for outage in self.outages if cluster in outage.clusters]
             for gap in (part for full_gap in gaps for part in _outside(full_gap, outages)):
-                kinds = {
-                    f.kind for f in cluster_faults if f.begin_s <= gap.end_s and f.end_s >= gap.begin_s
-                } or {"none"}
-                for kind in kinds:
+                overlapping = [f for f in cluster_faults if f.begin_s <= gap.end_s and f.end_s >= gap.begin_s]
+                for kind in {fault.kind for fault in overlapping} or {"none"}:
                     worst[kind] = max(worst.get(kind, 0.0), round(gap.ms, 1))
         return dict(sorted(worst.items()))
 

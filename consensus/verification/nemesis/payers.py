@@ -35,13 +35,14 @@ AMOUNT_MAX: Final = 150
 PAUSE_S: Final = 0.05
 TIMEOUTS_S: Final = (4.0, 15.0)
 """The request timeouts of the clients: a short one, and one that exceeds the site's database timeout."""
-AGAIN_SHARE: Final = 0.1
+REPEAT_SHARE: Final = 0.1
 """Probability of following a request with a repeat of an earlier, finished one, under its old key."""
-EARLIER_MAX: Final = 20
-FINISH_S: Final = 60.0
+FINISHED_REQUESTS_MAX: Final = 20
+FINISH_TIMEOUT_S: Final = 60.0
 """How long after the last fault an answer may take to become final."""
 
-OK, ACCEPTED, CONFLICT, FAILED, UNAVAILABLE = 200, 202, 409, 500, 503
+NO_RESPONSE = 0
+OK, ACCEPTED, CONFLICT, SERVER_ERROR, UNAVAILABLE = 200, 202, 409, 500, 503
 
 
 class Request(NamedTuple):
@@ -68,14 +69,16 @@ def payers(topology: Topology, rest: RestClient, recorder: Recorder, random: Ran
     A client uses idempotency keys or not, sends single payments or batches, and pays within one cluster or
     across two.
     """
-    homes = [iter(range(c.first_account + SHARED, c.last_account + 1)) for c in topology.clusters]
+    # One iterator per cluster, shared by the clients, so that no account is handed out twice.
+    free_accounts = [iter(range(c.first_account + SHARED, c.last_account + 1)) for c in topology.clusters]
     clients = []
     for number in range(PAYERS):
-        home = homes[number % len(homes)]
-        away = home if number < PAYERS // 2 else homes[(number + 1) % len(homes)]
+        crosses_clusters = number >= PAYERS // 2
+        home = free_accounts[number % len(free_accounts)]
+        away = free_accounts[(number + 1) % len(free_accounts)] if crosses_clusters else home
         payer = Payer(number, zip(home, away, strict=False), rest, recorder, random)
         payer.has_keys, payer.is_batch = number % 2 == 0, number % 4 > 1
-        payer.timeout_s = TIMEOUTS_S[number // (PAYERS // 2)]
+        payer.timeout_s = TIMEOUTS_S[1 if crosses_clusters else 0]
         clients.append(payer)
     return clients
 
@@ -105,7 +108,7 @@ class Payer:
         self._recorder = recorder
         self._random = Random(f"{random.random()}/{number}")
         self._amounts = deque(self._random.sample(range(1, AMOUNT_MAX + 1), AMOUNT_MAX))
-        self._earlier: deque[Request] = deque(maxlen=EARLIER_MAX)
+        self._finished_requests: deque[Request] = deque(maxlen=FINISHED_REQUESTS_MAX)
         self._deadline_s = float("inf")
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -113,20 +116,20 @@ class Payer:
         stopping = asyncio.create_task(self._set_deadline_on_stop(stop))
         try:
             while not stop.is_set():
-                await self._send(self._request())
-                if self._earlier and self._random.random() < AGAIN_SHARE:
-                    await self._ask_again(self._random.choice(self._earlier))
+                await self._send(self._new_request())
+                if self._finished_requests and self._random.random() < REPEAT_SHARE:
+                    await self._repeat_finished(self._random.choice(self._finished_requests))
                 await asyncio.sleep(PAUSE_S)
         finally:
             stopping.cancel()
 
     async def _set_deadline_on_stop(self, stop: asyncio.Event) -> None:
         await stop.wait()
-        self._deadline_s = time.monotonic() + FINISH_S
+        self._deadline_s = time.monotonic() + FINISH_TIMEOUT_S
 
     # --- requests ----------------------------------------------------------------------
 
-    def _request(self) -> Request:
+    def _new_request(self) -> Request:
         count = BATCH if self.is_batch else 1
         legs = []
         for _ in range(count):
@@ -149,11 +152,11 @@ class Payer:
             if answer.status in (OK, ACCEPTED):
                 await self._record_outcomes(request, answer)
                 return
-            if answer.status not in (0, CONFLICT, FAILED, UNAVAILABLE):
+            if answer.status not in (NO_RESPONSE, CONFLICT, SERVER_ERROR, UNAVAILABLE):
                 self._give_up(request, f"{answer.status} {answer.body}")
                 return
             if not request.key and answer.sent and answer.status != UNAVAILABLE:
-                self._leave_open(request)
+                self._record_unknown(request)
                 return
             if time.monotonic() > self._deadline_s:
                 self._give_up(request, f"the last answer was {answer.status} {answer.body}")
@@ -167,7 +170,7 @@ class Payer:
                     self._recorder.paid(name, body)
                 request = self._record_request(request.legs)
 
-    async def _ask_again(self, request: Request) -> None:
+    async def _repeat_finished(self, request: Request) -> None:
         """Repeat a request after its final answer: the same key must give the same answer."""
         answer = await self._rest.post(request.path, request.body, self.timeout_s, request.key)
         self.repeated += 1
@@ -186,7 +189,7 @@ class Payer:
             if body is not None:
                 self._recorder.paid(name, body)
         if request.key:
-            self._earlier.append(request)
+            self._finished_requests.append(request)
 
     async def _poll_outcome(self, name: str, location: str) -> Any:
         """Poll a transaction until its outcome is final. Returns None if the deadline passes first."""
@@ -200,7 +203,7 @@ class Payer:
                 return None
             await asyncio.sleep(answer.retry_after_s)
 
-    def _leave_open(self, request: Request) -> None:
+    def _record_unknown(self, request: Request) -> None:
         """Record an unknown outcome for a keyless request without a usable answer, and switch accounts."""
         for name in request.names:
             self._recorder.paid(name, {"outcome": UNKNOWN, "reason": "no answer", "positions": []})

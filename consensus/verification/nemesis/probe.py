@@ -45,11 +45,11 @@ class Probe:
             result = await self._recorder.transfer(sender, receiver, 1)
             sender, receiver = receiver, sender
             if result.outcome == COMMITTED:
-                self._acknowledged()
+                self._end_gap()
             await asyncio.sleep(PAUSE_S)
-        self._acknowledged()
+        self._end_gap()
 
-    def _acknowledged(self) -> None:
+    def _end_gap(self) -> None:
         now_s = time.monotonic()
         self.gaps.append(Gap(self.last_s, now_s))
         self.last_s = now_s

@@ -26,6 +26,7 @@ KINDS: Final[dict[str, Literal["ok", "fail", "info"]]] = {
     REFUSED: "fail",
     UNKNOWN: "info",
 }
+"""The type of the history event for each outcome of a transfer."""
 REST: Final = "rest"
 
 
@@ -40,8 +41,8 @@ class Recorder:
     """
 
     def __init__(self, client: BankClient, genesis: dict[AccountId, int]) -> None:
-        first = {account: Seen(0, balance) for account, balance in genesis.items()}
-        self.events = [Event("bank", "ok", GENESIS, GENESIS, time.monotonic_ns(), accounts=first)]
+        initial = {account: Seen(0, balance) for account, balance in genesis.items()}
+        self.events = [Event("bank", "ok", GENESIS, GENESIS, time.monotonic_ns(), accounts=initial)]
         self.operations = 0
         """Number of transfers and reads that were sent."""
         self._client = client
@@ -58,13 +59,14 @@ class Recorder:
         """Read accounts of one cluster linearizably; returns whether the read was answered."""
         self.operations += 1
         name = f"read-{self.operations}"
+        # Each operation counts as a separate process, so `name` is both the process and the id.
         self.events.append(Event(name, "invoke", READ, name, time.monotonic_ns()))
-        values = await self._client.read(accounts)
-        answered = values.outcome == "ok"
-        seen = {account: Seen(*value) for account, value in values.values.items()} if answered else {}
+        result = await self._client.read(accounts)
+        answered = result.outcome == "ok"
+        seen = {account: Seen(*value) for account, value in result.values.items()} if answered else {}
         kind: Literal["ok", "fail"] = "ok" if answered else "fail"
         self.events.append(
-            Event(name, kind, READ, name, time.monotonic_ns(), accounts=seen, reason=values.reason)
+            Event(name, kind, READ, name, time.monotonic_ns(), accounts=seen, reason=result.reason)
         )
         return answered
 

@@ -46,17 +46,19 @@ class RestClient:
     async def post(self, path: str, body: Any, timeout_s: float, key: str = "") -> Answer:
         """Send a JSON body, with ``key`` as its Idempotency-Key if given."""
         headers = {"Content-Type": "application/json"} | ({"Idempotency-Key": key} if key else {})
-        return await self._ask("POST", path, json.dumps(body), headers, timeout_s)
+        return await self._request_in_thread("POST", path, json.dumps(body), headers, timeout_s)
 
     async def get(self, path: str, timeout_s: float) -> Answer:
-        return await self._ask("GET", path, None, {}, timeout_s)
+        return await self._request_in_thread("GET", path, None, {}, timeout_s)
 
-    async def _ask(self, *request: Any) -> Answer:
-        answer = await asyncio.get_running_loop().run_in_executor(self._threads, self._request, *request)
+    async def _request_in_thread(self, *request: Any) -> Answer:
+        answer = await asyncio.get_running_loop().run_in_executor(
+            self._threads, self._request_blocking, *request
+        )
         self.answers[answer.status] += 1
         return answer
 
-    def _request(
+    def _request_blocking(
         self, method: str, path: str, body: str | None, headers: Mapping[str, str], timeout_s: float
     ) -> Answer:
         connection = HTTPConnection(HOST, self._site.port, timeout=timeout_s)

@@ -28,11 +28,12 @@ __all__ = ["CALM_S", "LEADER_SHARE", "SPAN_S", "Outage", "Outcome", "Paid", "Per
 
 READ_SHARE: Final = 0.3
 """Share of the load's operations that are reads."""
-AUDIT_S: Final = 5.0
+AUDIT_INTERVAL_S: Final = 5.0
 """Interval between audits, which sum all balances."""
 AMOUNT_MAX: Final = 300
 SETTLE_S: Final = 30.0
-READS_MAX: Final = 10
+"""Timeout for the bank to become ready, and for the final read of one account."""
+READ_ATTEMPTS_MAX: Final = 10
 
 OnFault = Callable[[dict[str, Any]], None]
 
@@ -114,13 +115,13 @@ class _Run:
             async with asyncio.TaskGroup() as group:
                 for number in range(self._clients):
                     group.create_task(
-                        self._load(recorder, shared, Random(f"{self._random.random()}/{number}"))
+                        self._send_load(recorder, shared, Random(f"{self._random.random()}/{number}"))
                     )
                 for probe in probes:
                     group.create_task(probe.run(self._stop))
                 for payer in rest_payers:
                     group.create_task(payer.run(self._stop))
-                group.create_task(self._audits(recorder, admin))
+                group.create_task(self._audit_periodically(recorder, admin))
                 await schedule.run(duration_s)
                 self._stop.set()
             await bank.wait_ready(SETTLE_S)
@@ -128,26 +129,27 @@ class _Run:
                 await self._read(recorder, account)
             conserved = await self._audit(recorder, admin)
         gaps = {probe.cluster: probe.gaps for probe in probes}
-        paid = _paid(rest_payers, rest) if rest_payers else Paid()
+        paid = _rest_counters(rest_payers, rest) if rest_payers else Paid()
         return Outcome(recorder.events, schedule.faults, gaps, conserved, schedule.outages, paid)
 
     def _shared_accounts(self) -> list[AccountId]:
         """Accounts that are reserved for neither probes nor REST clients."""
         accounts: list[AccountId] = []
         for cluster in self._bank.topology.clusters:
-            first, last = cluster.first_account, cluster.last_account
-            accounts += range(first + 2, (last if self._site is None else first + SHARED - 1) + 1)
+            first = cluster.first_account + 2  # the probe has the first two accounts
+            last = cluster.last_account if self._site is None else cluster.first_account + SHARED - 1
+            accounts += range(first, last + 1)
         return accounts
 
     async def _read(self, recorder: Recorder, account: AccountId) -> None:
         """Read an account, retrying on failure; the client library waits for leaders itself."""
         async with asyncio.timeout(SETTLE_S):
-            for _ in range(READS_MAX):
+            for _ in range(READ_ATTEMPTS_MAX):
                 if await recorder.read([account]):
                     return
         raise TimeoutError(f"account {account} cannot be read")
 
-    async def _load(self, recorder: Recorder, accounts: list[AccountId], random: Random) -> None:
+    async def _send_load(self, recorder: Recorder, accounts: list[AccountId], random: Random) -> None:
         while not self._stop.is_set():
             if random.random() < READ_SHARE:
                 await recorder.read([random.choice(accounts)])
@@ -157,9 +159,9 @@ class _Run:
 
     # --- audits ------------------------------------------------------------------------
 
-    async def _audits(self, recorder: Recorder, admin: AdminClient) -> None:
+    async def _audit_periodically(self, recorder: Recorder, admin: AdminClient) -> None:
         while not self._stop.is_set():
-            await asyncio.sleep(AUDIT_S)
+            await asyncio.sleep(AUDIT_INTERVAL_S)
             await self._audit(recorder, admin)
 
     async def _audit(self, recorder: Recorder, admin: AdminClient) -> bool:
@@ -187,7 +189,7 @@ class _Run:
         self._on_fault({**fault, "operations": operations})
 
 
-def _paid(rest_payers: list[Payer], rest: RestClient) -> Paid:
+def _rest_counters(rest_payers: list[Payer], rest: RestClient) -> Paid:
     return Paid(
         payments=sum(payer.payments for payer in rest_payers),
         repeated=sum(payer.repeated for payer in rest_payers),

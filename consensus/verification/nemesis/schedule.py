@@ -24,10 +24,10 @@ from consensus.protocol.types import NodeId
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.nemesis import network
 from consensus.verification.nemesis.faults import (
-    BACK_S,
     DATABASE,
     NETWORK,
     NODE_KINDS,
+    REJOIN_TIMEOUT_S,
     SITE_KINDS,
     Injected,
     Injector,
@@ -41,6 +41,7 @@ SPAN_S: Final = (0.4, 1.5)
 CALM_S: Final = (0.2, 0.8)
 """The shortest and longest pause after a node has rejoined, before the next fault in its cluster."""
 LEADER_SHARE: Final = 0.4
+"""Probability that a node's fault is aimed at the leader."""
 SITE_SPAN_S: Final = (0.5, 4.0)
 SITE_CALM_S: Final = (1.0, 6.0)
 """The range of the pause between two faults of the site, long enough for clients to use it."""
@@ -53,17 +54,17 @@ OnFault = Callable[[str, str, NodeId, str], None]
 """Called with kind, description, node and ``begin`` or ``end`` of each fault."""
 
 
-class Turns:
-    """Returns all kinds in random order, then reshuffles, so that all are equally frequent."""
+class ShuffledCycle:
+    """Returns all values in random order, then reshuffles, so that all are equally frequent."""
 
-    def __init__(self, kinds: Sequence[Any], random: Random) -> None:
-        self._kinds = kinds
+    def __init__(self, values: Sequence[Any], random: Random) -> None:
+        self._values = values
         self._random = random
         self._queue: list[Any] = []
 
     def next(self) -> Any:
         if not self._queue:
-            self._queue = self._random.sample(self._kinds, len(self._kinds))
+            self._queue = self._random.sample(self._values, len(self._values))
         return self._queue.pop()
 
 
@@ -74,7 +75,7 @@ class Schedule:
         self,
         bank: LocalBank,
         site: SiteProcess | None,
-        fleet: AdminClient,
+        admin: AdminClient,
         probes: list[Probe],
         kinds: tuple[str, ...],
         random: Random,
@@ -84,13 +85,13 @@ class Schedule:
         self.outages: list[Outage] = []
         self._topology = bank.topology
         self._site = site
-        self._admin = fleet
+        self._admin = admin
         self._probes = {probe.cluster: probe for probe in probes}
         self._random = random
         self._on_fault = on_fault
-        self._injector = Injector(bank, fleet, random)
+        self._injector = Injector(bank, admin, random)
         self._kinds = kinds
-        self._node_kinds = Turns([kind for kind in kinds if kind in NODE_KINDS], random)
+        self._node_kinds = ShuffledCycle([kind for kind in kinds if kind in NODE_KINDS], random)
         self._fault_locks = {cluster.id: asyncio.Lock() for cluster in bank.topology.clusters}
         """Held while a cluster has an active fault."""
         self._stop = asyncio.Event()
@@ -104,7 +105,7 @@ class Schedule:
         async with asyncio.TaskGroup() as group:
             if any(kind in NODE_KINDS for kind in self._kinds):
                 for cluster in self._topology.clusters:
-                    if len(cluster.members) >= 3:
+                    if len(cluster.members) >= 3:  # a smaller cluster has no node to spare
                         group.create_task(self._break_nodes(cluster))
             if self._site is not None and any(kind in SITE_KINDS for kind in self._kinds):
                 group.create_task(self._break_site(self._site))
@@ -113,7 +114,7 @@ class Schedule:
             await asyncio.sleep(duration_s)
             self._stop.set()
 
-    async def _pause(self, seconds: float) -> None:
+    async def _sleep(self, seconds: float) -> None:
         """Sleep, or return earlier when the run ends."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._stop.wait(), seconds)
@@ -122,7 +123,7 @@ class Schedule:
 
     async def _break_nodes(self, cluster: Cluster) -> None:
         while not self._stop.is_set():
-            await self._pause(self._random.uniform(*CALM_S))
+            await self._sleep(self._random.uniform(*CALM_S))
             async with self._fault_locks[cluster.id]:
                 if self._stop.is_set():
                     return
@@ -132,7 +133,7 @@ class Schedule:
                 node = leader if targets_leader else self._random.choice(followers)
                 await self._break_node(cluster, node, targets_leader)
 
-    async def _break_node(self, cluster: Cluster, node: NodeId, leader: bool) -> None:
+    async def _break_node(self, cluster: Cluster, node: NodeId, is_leader: bool) -> None:
         kind, span_s = self._node_kinds.next(), self._random.uniform(*SPAN_S)
         begin_s = time.monotonic()
         try:
@@ -144,30 +145,30 @@ class Schedule:
         await asyncio.sleep(span_s)
         await injected.undo()
         await self._injector.back(node)
-        self._record_end(injected, cluster.id, leader, begin_s)
+        self._record_end(injected, cluster.id, is_leader, begin_s)
 
-    def _record_end(self, injected: Injected, cluster: int, leader: bool, begin_s: float) -> None:
+    def _record_end(self, injected: Injected, cluster: int, is_leader: bool, begin_s: float) -> None:
         kind, what, node, _ = injected
         self._on_fault(kind, what, node, "end")
-        self.faults.append(Period(kind, what, cluster, node, leader, begin_s, time.monotonic()))
+        self.faults.append(Period(kind, what, cluster, node, is_leader, begin_s, time.monotonic()))
 
     # --- the site ----------------------------------------------------------------------
 
     async def _break_site(self, site: SiteProcess) -> None:
-        turns = Turns([kind for kind in self._kinds if kind in SITE_KINDS], self._random)
-        spans = Turns(DATABASE_SPANS_S, self._random)
+        site_kinds = ShuffledCycle([kind for kind in self._kinds if kind in SITE_KINDS], self._random)
+        spans = ShuffledCycle(DATABASE_SPANS_S, self._random)
         while not self._stop.is_set():
-            await self._pause(self._random.uniform(*SITE_CALM_S))
+            await self._sleep(self._random.uniform(*SITE_CALM_S))
             if self._stop.is_set():
                 return
-            kind, begin_s = turns.next(), time.monotonic()
+            kind, begin_s = site_kinds.next(), time.monotonic()
             try:
                 injected = await site.inject(kind, self._random)
             except sqlite3.OperationalError:
                 # The site holds the lock at the moment; try again later.
                 continue
             self._on_fault(kind, injected.what, 0, "begin")
-            await self._pause(spans.next() if kind == DATABASE else self._random.uniform(*SITE_SPAN_S))
+            await self._sleep(spans.next() if kind == DATABASE else self._random.uniform(*SITE_SPAN_S))
             await injected.undo()
             await site.answering()
             self._record_end(injected, EVERYWHERE, False, begin_s)
@@ -176,8 +177,8 @@ class Schedule:
 
     async def _break_network(self) -> None:
         """Repeatedly drop the packets of the whole bank, of one cluster, or of one node."""
-        scopes = Turns(("everything", "cluster", "node"), self._random)
-        await self._pause(self._random.uniform(*CALM_S))
+        scopes = ShuffledCycle(("everything", "cluster", "node"), self._random)
+        await self._sleep(self._random.uniform(*CALM_S))
         while not self._stop.is_set():
             scope = scopes.next()
             affected = list(self._topology.clusters)
@@ -188,7 +189,7 @@ class Schedule:
                     await locks.enter_async_context(self._fault_locks[cluster.id])
                 if not self._stop.is_set():
                     await self._cut(scope, affected)
-            await self._pause(self._random.uniform(*NETWORK_CALM_S))
+            await self._sleep(self._random.uniform(*NETWORK_CALM_S))
 
     async def _cut(self, scope: str, affected: list[Cluster]) -> None:
         cluster, node, ports, what = EVERYWHERE, 0, None, "every packet is dropped"
@@ -204,23 +205,24 @@ class Schedule:
         await asyncio.to_thread(network.drop, ports)
         self._on_fault(NETWORK, what, node, "begin")
         try:
-            await self._pause(self._random.uniform(*NETWORK_SPAN_S))
+            await self._sleep(self._random.uniform(*NETWORK_SPAN_S))
         finally:
             network.restore()
         end_s = time.monotonic()
         if scope != "node":
             self.outages.append(Outage(tuple(target.id for target in affected), begin_s, end_s))
         await self._wait_for_commits([target.id for target in affected], end_s)
-        for member in (member for target in affected for member in target.members):
-            await self._injector.back(member)
+        for target in affected:
+            for member in target.members:
+                await self._injector.back(member)  # wait until it has rejoined
         self._record_end(Injected(NETWORK, what, node, _nothing), cluster, False, begin_s)
 
     async def _wait_for_commits(self, clusters: list[int], since_s: float) -> None:
-        """Wait until each cluster has committed something after ``since_s``, for at most ``BACK_S``.
+        """Wait until each cluster has a commit after ``since_s``, for at most ``REJOIN_TIMEOUT_S``.
 
         A timeout is not an error here: the time without commits is checked after the run.
         """
-        until_s = since_s + BACK_S
+        until_s = since_s + REJOIN_TIMEOUT_S
         while any(self._probes[cluster].last_s <= since_s for cluster in clusters):
             if time.monotonic() > until_s:
                 return

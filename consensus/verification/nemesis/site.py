@@ -20,13 +20,13 @@ from consensus.verification.nemesis.faults import DATABASE, SITE, Injected
 
 HOST: Final = "127.0.0.1"
 HEALTH_PATH: Final = "/api/health/live/"
-START_S: Final = 120.0
+START_TIMEOUT_S: Final = 120.0
 """Longest wait for the site to answer; a busy machine takes half a minute to import it."""
-STOP_S: Final = 5.0
+STOP_TIMEOUT_S: Final = 5.0
 KILLED, PAUSED = "SIGKILL of the site", "SIGSTOP of the site"
 LOCKED, FULL = "the site's database is locked", "the site cannot write to its disk"
 DATABASE_FAULTS: Final = (LOCKED, FULL) if hasattr(resource, "prlimit") else (LOCKED,)
-DIES_SHARE: Final = 0.4
+KILL_SHARE: Final = 0.4
 """Share of database faults that end with killing the site."""
 _SETTINGS_PREFIX: Final = "PAXOS_BANK_"
 _POLL_S: Final = 0.1
@@ -77,12 +77,14 @@ class SiteProcess:
         Raises:
             StartError: the site exited, or did not answer in time.
         """
-        deadline_s = time.monotonic() + START_S
+        deadline_s = time.monotonic() + START_TIMEOUT_S
         while not await asyncio.to_thread(self._is_healthy):
             if not self._child.running:
                 raise StartError(f"the site {self._child.describe_end()}:\n{self._child.tail()}")
             if time.monotonic() > deadline_s:
-                raise StartError(f"the site does not answer after {START_S:g} s:\n{self._child.tail()}")
+                raise StartError(
+                    f"the site does not answer after {START_TIMEOUT_S:g} s:\n{self._child.tail()}"
+                )
             await asyncio.sleep(_POLL_S)
 
     def _is_healthy(self) -> bool:
@@ -96,7 +98,7 @@ class SiteProcess:
             connection.close()
 
     async def stop(self) -> None:
-        await self._child.stop(STOP_S)
+        await self._child.stop(STOP_TIMEOUT_S)
 
     # --- faults ------------------------------------------------------------------------
 
@@ -108,17 +110,16 @@ class SiteProcess:
         """
         assert kind in (SITE, DATABASE)
         what = random.choice((KILLED, PAUSED) if kind == SITE else DATABASE_FAULTS)
-        undo = await {KILLED: self._kill, PAUSED: self._pause, LOCKED: self._lock, FULL: self._fill_disk}[
-            what
-        ]()
-        if kind == DATABASE and random.random() < DIES_SHARE:
+        injectors = {KILLED: self._kill, PAUSED: self._pause, LOCKED: self._lock, FULL: self._fill_disk}
+        undo = await injectors[what]()
+        if kind == DATABASE and random.random() < KILL_SHARE:
             return Injected(
                 kind, f"{what}, and the site is killed during the fault", 0, self._with_kill(undo)
             )
         return Injected(kind, what, 0, undo)
 
     def _with_kill(self, heal: Undo) -> Undo:
-        """Kill the process before its database recovers, so that unsaved answers are lost."""
+        """Return an undo that kills the site before it heals the database, so unsaved answers are lost."""
 
         async def undo() -> None:
             self._child.kill()
@@ -145,7 +146,7 @@ class SiteProcess:
 
     async def _lock(self) -> Undo:
         """Hold the database's write lock from a second connection."""
-        connection = await asyncio.to_thread(self._locked)
+        connection = await asyncio.to_thread(self._connect_and_lock)
 
         async def undo() -> None:
             connection.execute("ROLLBACK")
@@ -153,7 +154,7 @@ class SiteProcess:
 
         return undo
 
-    def _locked(self) -> sqlite3.Connection:
+    def _connect_and_lock(self) -> sqlite3.Connection:
         connection = sqlite3.connect(
             self.database, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
         )

@@ -29,19 +29,19 @@ export class Draft {
   }
 
   /**
-   * Return the writable row with time `fresh.ts` from the list `state[name]`, which is sorted by time.
+   * Return the writable row with time `newRow.ts` from the list `state[name]`, which is sorted by time.
    *
-   * If that time is newer than every row, `fresh` is appended and the list is trimmed to `limit` rows. Otherwise only
-   * the last `back` rows are searched, and the result is undefined if none matches.
+   * If that time is newer than every row, `newRow` is appended and the list is trimmed to `limit` rows. Otherwise
+   * only the last `searchDepth` rows are searched, and the result is undefined if none matches.
    */
-  row(name, fresh, limit, back) {
+  row(name, newRow, limit, searchDepth) {
     const rows = this.state[name];
-    if (rows.length === 0 || rows.at(-1).ts < fresh.ts) {
-      this.push(name, fresh, limit);
+    if (rows.length === 0 || rows.at(-1).ts < newRow.ts) {
+      this.push(name, newRow, limit);
       return this.own(this.part(name), this.state[name].length - 1);
     }
-    for (let index = rows.length - 1; index >= Math.max(0, rows.length - back); index -= 1) {
-      if (rows[index].ts === fresh.ts) return this.own(this.part(name), index);
+    for (let index = rows.length - 1; index >= Math.max(0, rows.length - searchDepth); index -= 1) {
+      if (rows[index].ts === newRow.ts) return this.own(this.part(name), index);
     }
     return undefined;
   }

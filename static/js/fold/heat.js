@@ -20,11 +20,11 @@ export function used(draft, event) {
   const row = draft.row("heat", { ts: event.ts - (event.ts % ROW_US), uses: {}, top: {} }, ROWS_MAX, ROWS_BACK);
   if (!row) return;
   const uses = draft.own(row, "uses");
-  for (const [number, count] of Object.entries(event.heat)) uses[number] = (uses[number] ?? 0) + count;
+  for (const [bin, count] of Object.entries(event.heat)) uses[bin] = (uses[bin] ?? 0) + count;
   const top = draft.own(row, "top");
   for (const [account, count] of event.topk ?? []) top[account] = (top[account] ?? 0) + count;
   const entries = Object.entries(top);
   if (entries.length <= TOP_MAX) return;
-  entries.sort(([a, x], [b, y]) => y - x || Number(a) - Number(b));
+  entries.sort(([accountA, countA], [accountB, countB]) => countB - countA || Number(accountA) - Number(accountB));
   row.top = Object.fromEntries(entries.slice(0, TOP_MAX));
 }

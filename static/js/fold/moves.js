@@ -33,7 +33,7 @@ export function timer(draft, event) {
 /** Handle `map.epoch`: record the highest epoch so far, and the new owner of the accounts that the event lists. */
 export function epoch(draft, event) {
   draft.state.epoch = Math.max(draft.state.epoch, event.epoch);
-  if ("accounts" in event) claim(draft, event, event.cl ?? 0);
+  if ("accounts" in event) setOwner(draft, event, event.cl ?? 0);
 }
 
 /**
@@ -41,12 +41,13 @@ export function epoch(draft, event) {
  * cluster, epoch.
  */
 export function moved(draft, { rows }) {
-  own(draft, Array.from({ length: Math.floor(rows.length / 3) }, (_, index) => rows.slice(3 * index, 3 * index + 3)));
+  const tripleAt = (index) => rows.slice(3 * index, 3 * index + 3);
+  applyClaims(draft, Array.from({ length: Math.floor(rows.length / 3) }, (_, index) => tripleAt(index)));
 }
 
 /** Record `cluster` as the owner of the accounts that an event lists. */
-function claim(draft, { accounts, epochs = [] }, cluster) {
-  own(draft, accounts.map((account, index) => [account, cluster, epochs[index] ?? 0]));
+function setOwner(draft, { accounts, epochs = [] }, cluster) {
+  applyClaims(draft, accounts.map((account, index) => [account, cluster, epochs[index] ?? 0]));
 }
 
 /**
@@ -56,7 +57,7 @@ function claim(draft, { accounts, epochs = [] }, cluster) {
  * recordings, are applied in order. An account that has returned to its first cluster keeps its entry. Otherwise a late
  * report of an earlier move would be accepted.
  */
-function own(draft, claims) {
+function applyClaims(draft, claims) {
   const owners = draft.part("owners");
   let room = OWNERS_MAX - Object.keys(owners).length;
   for (const [account, cluster, epoch] of claims) {
@@ -64,8 +65,11 @@ function own(draft, claims) {
     if (known === undefined) {
       if (room > 0) owners[account] = [cluster, epoch || 1];
       room -= 1;
-    } else if (epoch > known[1] || (epoch === 0 && cluster !== known[0])) {
-      owners[account] = [cluster, epoch || known[1] + 1];
+      continue;
+    }
+    const [knownCluster, knownEpoch] = known;
+    if (epoch > knownEpoch || (epoch === 0 && cluster !== knownCluster)) {
+      owners[account] = [cluster, epoch || knownEpoch + 1];
     }
   }
 }
@@ -76,8 +80,8 @@ export const whole = (event) => !("batch" in event);
 /** Update a plan's progress from a `mig.*` event. The states "done" and "aborted" are final. */
 export function migration(draft, event) {
   if ("accounts" in event && !whole(event)) {
-    batchOf(draft, event);
-    if (event.k === "mig.flip") claim(draft, event, event.to ?? 0);
+    recordBatch(draft, event);
+    if (event.k === "mig.flip") setOwner(draft, event, event.to ?? 0);
   }
   const plans = draft.part("plans");
   let index = plans.findIndex((plan) => plan.plan === event.plan);
@@ -96,10 +100,10 @@ export function migration(draft, event) {
 }
 
 /** Record the accounts of a migrating batch. */
-function batchOf(draft, event) {
+function recordBatch(draft, event) {
   const batches = draft.part("moves");
   const source = event.cl ?? 0;
-  let index = batches.findLastIndex((one) => one.from === source && one.batch === event.batch);
+  let index = batches.findLastIndex((entry) => entry.from === source && entry.batch === event.batch);
   if (index < 0) {
     const fresh = {
       plan: event.plan, batch: event.batch, from: source, to: event.to ?? 0,
@@ -116,13 +120,13 @@ function batchOf(draft, event) {
  * that spans k clusters adds k − 1.
  */
 export function partitioner(draft, event) {
-  let known = draft.state.hg;
-  if (known.plan !== event.plan || event.k === "hg.snapshot") {
-    known = { plan: event.plan, level: 0, moved: 0, km1: 0, imbalance: 0, ts: 0 };
+  let progress = draft.state.hg;
+  if (progress.plan !== event.plan || event.k === "hg.snapshot") {
+    progress = { plan: event.plan, level: 0, moved: 0, km1: 0, imbalance: 0, ts: 0 };
   }
   const moves = event.k === "hg.moves" ? (event.count ?? event.moves.length) : 0;
-  const latest = { is: event.k.slice(3), trial: event.trial ?? false, ts: event.ts };
+  const latest = { is: event.k.slice("hg.".length), trial: event.trial ?? false, ts: event.ts };
   const reported = ["level", "vertices", "km1", "imbalance"].filter((name) => name in event);
   const figures = Object.fromEntries(reported.map((name) => [name, event[name]]));
-  draft.state.hg = { ...known, ...figures, ...latest, moved: known.moved + moves };
+  draft.state.hg = { ...progress, ...figures, ...latest, moved: progress.moved + moves };
 }

@@ -62,7 +62,7 @@ function slotOf(draft, group, event) {
   return findOrInsert(draft, draft.own(group, "slots"), (entry) => entry.s - event.s, make, SLOTS_MAX);
 }
 
-function cellOf(draft, entry, node) {
+function slotAtNode(draft, entry, node) {
   const at = draft.own(entry, "at");
   at[node] ??= { b: [0, 0], accepted: 0, chosen: 0, applied: 0 };
   return draft.own(at, node);
@@ -72,7 +72,7 @@ export function accepted(draft, event) {
   const group = groupOf(draft, event.n);
   const entry = group && slotOf(draft, group, event);
   if (!entry) return;
-  const cell = cellOf(draft, entry, event.n);
+  const cell = slotAtNode(draft, entry, event.n);
   if (cell.accepted === 0 || compareBallots(event.b, cell.b) > 0) {
     cell.b = [...event.b];
     cell.accepted = event.ts;
@@ -87,11 +87,11 @@ export function reached(draft, node, slot, field, ts) {
   let { slots } = group;
   for (let index = slots.length - 1; index >= 0; index -= 1) {
     if (slots[index].s > slot) continue;
-    if (slots[index].at[node]?.[field]) return;
+    if (slots[index].at[node]?.[field]) return; // All lower slots are marked already.
     slots = draft.own(group, "slots");
-    const cell = cellOf(draft, draft.own(slots, index), node);
+    const cell = slotAtNode(draft, draft.own(slots, index), node);
     cell[field] = ts;
-    cell.chosen ||= ts;
+    cell.chosen ||= ts; // An applied slot is also chosen.
   }
 }
 
@@ -148,7 +148,7 @@ export function leader(draft, event) {
 // --- messages ---------------------------------------------------------------------------------------
 
 /** Whether a node belongs to an external program under test rather than to this bank. Only such nodes have names. */
-function isNamed({ state }, node) {
+function isExternal({ state }, node) {
   const known = state.nodes[node];
   return known !== undefined && "names" in state.clusters[known.cluster];
 }
@@ -156,16 +156,18 @@ function isNamed({ state }, node) {
 /** Record a message within a cluster. For the bank's own nodes, only slot and election messages are kept. */
 export function message(draft, event) {
   const isElection = ELECTION_MESSAGES.has(event.m);
-  if (!isElection && !("s" in event && SLOT_MESSAGES.has(event.m)) && !isNamed(draft, event.n)) return;
+  const isAboutSlot = "s" in event && SLOT_MESSAGES.has(event.m);
+  if (!isElection && !isAboutSlot && !isExternal(draft, event.n)) return;
   const group = groupOf(draft, event.n);
   if (!group) return;
   const messages = draft.own(group, isElection ? "elections" : "messages");
   let index = find(messages, event.mid);
   if (index < 0) {
-    const more = Object.fromEntries(OPTIONAL_FIELDS.filter((name) => name in event).map((name) => [name, event[name]]));
+    const present = OPTIONAL_FIELDS.filter((name) => name in event);
+    const optional = Object.fromEntries(present.map((name) => [name, event[name]]));
     messages.push({
       mid: event.mid, m: event.m, n: event.n, to: event.to, s: event.s ?? 0,
-      b: [...(event.b ?? [0, 0])], sent: 0, got: 0, lost: "", ...more,
+      b: [...(event.b ?? [0, 0])], sent: 0, got: 0, lost: "", ...optional,
     });
     if (messages.length > MESSAGES_MAX) messages.shift();
     index = messages.length - 1;
@@ -177,8 +179,8 @@ export function message(draft, event) {
 
 /** The index of the recent message with the id `mid`, or -1. */
 function find(messages, mid) {
-  const last = Math.max(0, messages.length - MESSAGES_BACK);
-  for (let index = messages.length - 1; mid !== "" && index >= last; index -= 1) {
+  const oldestSearched = Math.max(0, messages.length - MESSAGES_BACK);
+  for (let index = messages.length - 1; mid !== "" && index >= oldestSearched; index -= 1) {
     if (messages[index].mid === mid) return index;
   }
   return -1;
@@ -199,5 +201,6 @@ export function status(draft, node, ts) {
     if (pace.length > PACE_MAX) pace.shift();
   }
   if (pace.at(-1).ts !== start) return;
-  draft.own(draft.own(pace, pace.length - 1), "at")[node.id] = [node.watermark, node.applied];
+  const byNode = draft.own(draft.own(pace, pace.length - 1), "at");
+  byNode[node.id] = [node.watermark, node.applied];
 }

@@ -3,7 +3,7 @@
  * the site generates itself. consensus/trace/fold_tx.py is the same code in Python.
  */
 
-import { holds } from "./paxos.js";
+import { holds as addToSlot } from "./paxos.js";
 
 export const TRANSACTIONS_MAX = 100;
 /** How many of the stored transactions may be ambient. The limit stops them from pushing out those of visitors. */
@@ -21,11 +21,11 @@ function transaction(draft, event) {
   let index = draft.state.tx.findLastIndex((entry) => entry.id === event.tx);
   if (index < 0) {
     if (isAmbient(event.tx)) makeRoom(draft);
-    const fresh = {
+    const newEntry = {
       id: event.tx, ts: event.ts, from: 0, to: 0, amt: 0, cl: 0, s: 0, b: [0, 0],
       outcome: "", why: "", ms: 0, n: 0, applied: [], q: 0,
     };
-    draft.push("tx", fresh, TRANSACTIONS_MAX);
+    draft.push("tx", newEntry, TRANSACTIONS_MAX);
     index = draft.state.tx.length - 1;
   }
   return draft.entry("tx", index);
@@ -37,21 +37,21 @@ function makeRoom(draft) {
   if (indices.length >= AMBIENT_MAX) draft.part("tx").splice(indices[0], 1);
 }
 
-/** Copy sender, receiver and amount if the event has them. */
-function setParties(entry, event) {
+/** Copy sender, receiver, amount and ballot if the event has them. */
+function copyDetails(entry, event) {
   if ("from" in event) Object.assign(entry, { from: event.from, to: event.to, amt: event.amt });
   if ("b" in event) entry.b = [...event.b];
 }
 
 export function submit(draft, event) {
   const entry = transaction(draft, event);
-  setParties(entry, event);
+  copyDetails(entry, event);
   Object.assign(entry, { ts: event.ts, n: event.n ?? 0, q: event.q ?? 0, cl: clusterOf(draft, event) });
 }
 
 export function apply(draft, event) {
   const entry = transaction(draft, event);
-  setParties(entry, event);
+  copyDetails(entry, event);
   entry.s = event.s;
   entry.outcome = event.outcome;
   entry.why = event.why ?? "";
@@ -60,12 +60,12 @@ export function apply(draft, event) {
     entry.applied = [...entry.applied, event.n];
   }
   if (entry.q === 0) entry.q = event.q ?? 0;
-  holds(draft, event);
+  addToSlot(draft, event);
 }
 
 export function reply(draft, event) {
   const entry = transaction(draft, event);
-  setParties(entry, event);
+  copyDetails(entry, event);
   entry.outcome = event.outcome;
   entry.why = event.why ?? "";
   entry.ms = event.ms ?? 0;

@@ -20,13 +20,14 @@ const CHARTS = {
 
 /** @param {{onTheme: (listener: () => void) => void}} shell */
 export function start({ onTheme }) {
-  const { benchmark: key, name } = find("[data-benchmark]").dataset;
+  const { benchmark: key, name: benchmarkName } = find("[data-benchmark]").dataset;
   const charts = Object.fromEntries(
     Object.entries(CHARTS).map(([name, spec]) => [name, new TimeChart(find(`[data-course=${name}]`), spec)]),
   );
   onTheme(() => Object.values(charts).forEach((chart) => chart.draw()));
   for (const button of findAll("[data-picture]")) {
-    button.addEventListener("click", () => charts[button.dataset.picture].save(`benchmark-${key}-${button.dataset.picture}.png`, name));
+    const chartName = button.dataset.picture;
+    button.addEventListener("click", () => charts[chartName].save(`benchmark-${key}-${chartName}.png`, benchmarkName));
   }
   // Drop the rows that the server rendered for browsers without JavaScript, because they are only a sample.
   find("[data-course-rows]").replaceChildren();
@@ -34,6 +35,7 @@ export function start({ onTheme }) {
     const benchmark = await read(`benchmarks/${key}/`);
     for (const chart of Object.values(charts)) chart.show(benchmark.course);
     fillTable(find("[data-course-rows]"), benchmark.course, [(at) => `${at}`, count, millis, millis]);
-    return !["done", "failed", "cancelled"].includes(benchmark.status);
+    const keepPolling = !["done", "failed", "cancelled"].includes(benchmark.status);
+    return keepPolling;
   }, POLL_MS, () => {});
 }

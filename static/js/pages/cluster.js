@@ -25,7 +25,7 @@ const SAMPLE_EVENTS = 3_000;
 /** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves,
  *   onTheme: Function, onLevel: Function}} shell */
 export function start({ store, narrate, moves, onTheme, onLevel }) {
-  // Links cannot be changed in a recording.
+  // The page has no dialog if links cannot be changed: in a recording, or for a read-only user.
   const dialog = find("#link-picker");
   const picker = dialog && new LinkPicker(dialog);
   const stage = new Stage(find("#stage"), picker && ((a, b) => picker.open(a, b)));
@@ -33,14 +33,14 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
   const charts = startCharts();
   const feed = new Feed(narrate);
   onLevel(() => feed.redrawText());
-  const rates = startRates();
-  const transfer = startTransfer();
-  const hosts = startHosts();
+  const updateRates = startRates();
+  const updateTransferForm = startTransfer();
+  const updateHosts = startHosts();
   const nodes = new Paced((view) => {
     stage.update(view);
     picker?.update(view);
-    transfer(view);
-    hosts(view);
+    updateTransferForm(view);
+    updateHosts(view);
   }, NODES_MS);
   const metrics = new Paced((view) => {
     showFigures(figures(view));
@@ -62,7 +62,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
     particles.update(view, store.paused, store.timeline?.speed);
     charts.update(view);
     feed.update(view);
-    rates(view);
+    updateRates(view);
     if (store.live) showAmbient(view);
   });
 }

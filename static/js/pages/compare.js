@@ -28,6 +28,9 @@ function layout(title, x, y) {
   };
 }
 
+/** Map a percentile to 1 / (share of slower operations), so that p90, p99 and p99.9 are evenly spaced on a log axis. */
+const axisPosition = (percentile) => 1 / Math.max(1e-4, 1 - Math.min(percentile, 99.99) / 100);
+
 /** Whether median latencies differ so much that, on a linear scale, the fastest run would lie flat on the axis. */
 function needsLogScale(runs) {
   const medians = runs.map((run) => run.result.latency_ms.p50).filter(Boolean);
@@ -41,7 +44,7 @@ export async function start({ onTheme }) {
   if (!keys.length) return;
   const titles = JSON.parse(box.dataset.titles);
   const runs = await Promise.all(keys.map((key) => read(`benchmarks/${key}/`)));
-  const library = await loadPlotly(box.dataset.plotly);
+  const plotly = await loadPlotly(box.dataset.plotly);
   const settings = { responsive: true, displaylogo: false, showSendToCloud: false, toImageButtonOptions: { format: "png" } };
 
   function style(index) {
@@ -53,23 +56,23 @@ export async function start({ onTheme }) {
 
   function draw() {
     const curves = runs.map((run, index) => ({
-      x: run.result.distribution.map(([at]) => 1 / Math.max(1e-4, 1 - Math.min(at, 99.99) / 100)),
+      x: run.result.distribution.map(([percentile]) => axisPosition(percentile)),
       y: run.result.distribution.map(([, ms]) => ms),
-      text: run.result.distribution.map(([at]) => `p${at}`),
+      text: run.result.distribution.map(([percentile]) => `p${percentile}`),
       hovertemplate: "%{text}: %{y} ms", name: titles[index], mode: "lines", ...style(index),
     }));
-    library.react(find("[data-plot=distribution]"), curves, layout(
+    plotly.react(find("[data-plot=distribution]"), curves, layout(
       "Waiting time by share of operations",
       { type: "log", title: { text: "% of the operations took at most this long" }, tickvals: [1, 2, 10, 100, 1000, 10000],
         ticktext: ["0", "50", "90", "99", "99.9", "99.99"] },
       needsLogScale(runs) ? { title: { text: "waiting time, ms (log scale)" }, type: "log" }
         : { title: { text: "waiting time, ms" }, rangemode: "tozero" },
     ), settings);
-    const swept = runs.map((run, index) => ({ run, index })).filter(({ run }) => run.result.sweep?.length);
-    show(find("[data-plot=sweep]"), swept.length > 0);
-    show(find("[data-plot-text]"), swept.length === 0);
-    if (!swept.length) return;
-    library.react(find("[data-plot=sweep]"), swept.map(({ run, index }) => ({
+    const sweepRuns = runs.map((run, index) => ({ run, index })).filter(({ run }) => run.result.sweep?.length);
+    show(find("[data-plot=sweep]"), sweepRuns.length > 0);
+    show(find("[data-plot-text]"), sweepRuns.length === 0);
+    if (!sweepRuns.length) return;
+    plotly.react(find("[data-plot=sweep]"), sweepRuns.map(({ run, index }) => ({
       x: run.result.sweep.map((row) => row.throughput_tps), y: run.result.sweep.map((row) => row.p99),
       name: titles[index], mode: "lines+markers", hovertemplate: "%{x:.0f}/s: p99 %{y} ms", ...style(index),
     })), layout(

@@ -84,10 +84,10 @@ class ConsensusPage {
     const nodes = replicasOf(view, this.cluster);
     const group = groupOf(view, this.cluster);
     this.#follow(group, nodes);
-    this.#head(view, nodes);
+    this.#showHeading(view, nodes);
     this.grid.update(view, this.cluster, this.store.paused);
-    this.#slot(group, nodes);
-    this.#messages(group, nodes);
+    this.#showSlot(group, nodes);
+    this.#showMessages(group, nodes);
     this.ballots.update(group, this.cluster, this.selected.ballot);
     this.log?.update(view.clusters[this.cluster]?.ballot);
     this.root.dataset.ready = "";
@@ -103,21 +103,21 @@ class ConsensusPage {
     followed.newer = newest ? Math.max(0, lastChosenSlot(nodes) - newest) : 0;
   }
 
-  #head(view, nodes) {
-    this.#tabs();
-    const known = view.clusters[this.cluster];
-    text(find("[data-head=leader]"), known ? leaderSentence(view, known) : "there is no such cluster here");
+  #showHeading(view, nodes) {
+    this.#updateTabLinks();
+    const cluster = view.clusters[this.cluster];
+    text(find("[data-head=leader]"), cluster ? leaderSentence(view, cluster) : "there is no such cluster here");
     text(find("[data-head=rate]"), `${rate(slotRate(view, this.cluster))} slots/s, chosen up to slot ${count(lastChosenSlot(nodes))}`);
   }
 
   /** While the view is paused or replaying, make the tabs of the other clusters link to the same point in time. */
-  #tabs() {
+  #updateTabLinks() {
     const search = this.store.held ? new URL(this.moves.link()).search : "";
     for (const tab of findAll("[data-tab]")) attribute(tab, "href", `${tab.dataset.tab}${search}`);
   }
 
   /** Show the details of the selected slot, or else of the slot that the diagram follows. */
-  #slot({ slots }, nodes) {
+  #showSlot({ slots }, nodes) {
     const number = this.selected.slot || this.followed.slot;
     const found = slots.find(({ s }) => s === number) ?? null;
     if (found && this.selected.slot) this.remembered = found;
@@ -126,15 +126,17 @@ class ConsensusPage {
     });
   }
 
-  #messages(group, nodes) {
-    const { slot, ballot: chosen, last } = this.selected;
+  #showMessages(group, nodes) {
+    const { slot, ballot: selectedBallot, last } = this.selected;
     for (const button of findAll("[data-show]")) {
-      attribute(button, "aria-pressed", String(!slot && !chosen && (button.dataset.show === "last") === last));
+      const isLastButton = button.dataset.show === "last";
+      attribute(button, "aria-pressed", String(!slot && !selectedBallot && isLastButton === last));
     }
-    const [what, name] = this.#selection();
+    const [filter, name] = this.#selection();
     text(find("[data-spacetime=title]"), name === RECENT_NAME ? "The last messages" : `Messages of ${name}`);
+    const showsSlotOrBallot = filter.most === undefined;
     // The live state may drop a slot's messages while the slot is still shown. `grows` keeps them in the diagram.
-    this.diagram.update(group, nodes, what, { name, grows: !this.store.held && what.most === undefined });
+    this.diagram.update(group, nodes, filter, { name, grows: !this.store.held && showsSlotOrBallot });
   }
 
   /** What the diagram shows, and its name. */
