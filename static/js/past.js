@@ -24,10 +24,10 @@ export class Past {
   }
 
   /** Save the progress for the next page. */
-  remember(what) {
-    if (!what.run) return;
+  remember(progress) {
+    if (!progress.run) return;
     try {
-      this.storage().setItem(this.key, JSON.stringify(what));
+      this.storage().setItem(this.key, JSON.stringify(progress));
     } catch (error) {
       console.info(`the bank's progress could not be saved: ${error.message}`);
     }

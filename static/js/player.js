@@ -22,13 +22,13 @@ export class Player {
     this.events = events;
     this.keyframes = [state];
     this.times = [];
-    let now = state.ts;
+    let latest = state.ts;
     for (const event of events) {
-      now = Math.max(now, event.ts);
-      this.times.push(now);
+      latest = Math.max(latest, event.ts);
+      this.times.push(latest);
     }
     this.start = state.ts;
-    this.end = now;
+    this.end = latest;
     this.index = 0;
     this.state = state;
   }
@@ -93,10 +93,10 @@ export class Player {
     return this.index === 0 ? this.start : this.times[this.index - 1];
   }
 
-  /** Go to the next (1) or previous (-1) event that `wanted` accepts; false when there is none. */
-  step(direction, wanted = isVisible) {
+  /** Go to the next (1) or previous (-1) event that `isWanted` accepts; false when there is none. */
+  step(direction, isWanted = isVisible) {
     let index = (direction < 0 ? this.#visibleIndex() : this.index) + direction;
-    while (index > 0 && index <= this.events.length && !wanted(this.events[index - 1])) index += direction;
+    while (index > 0 && index <= this.events.length && !isWanted(this.events[index - 1])) index += direction;
     if (index < 1 || index > this.events.length) return false;
     this.goto(index);
     return true;
@@ -107,8 +107,8 @@ export class Player {
    * program instead. Returns false if there is none.
    */
   round(direction) {
-    const wanted = landmarkOf(this.state);
-    return this.step(direction, (event) => markOf(event) === wanted);
+    const markClass = landmarkOf(this.state);
+    return this.step(direction, (event) => markOf(event) === markClass);
   }
 
   /** Go to the event with the sequence number `q`. Returns false if this player does not have it. */
@@ -119,15 +119,18 @@ export class Player {
   }
 
   /** The last events up to the state, oldest first. */
-  recent(most) {
-    return this.events.slice(Math.max(0, this.index - most), this.index);
+  recent(limit) {
+    return this.events.slice(Math.max(0, this.index - limit), this.index);
   }
 }
 
 /** Stepping skips the frequent `agg` events. */
 const isVisible = (event) => event.k !== "agg";
 
+const SPEED_MIN_LOG10 = -4;
+const SPEED_MAX_LOG10 = Math.log10(16);
+
 /** The playback speed for a slider position from 0 to `steps`. It ranges from 1/10,000 to 16, on a log scale. */
 export function speedOf(position, steps = 100) {
-  return 10 ** (-4 + (position / steps) * (4 + Math.log10(16)));
+  return 10 ** (SPEED_MIN_LOG10 + (position / steps) * (SPEED_MAX_LOG10 - SPEED_MIN_LOG10));
 }

@@ -16,10 +16,10 @@ const EVENTS_MAX = 60_000;
 const UNWRITTEN_US = 300_000;
 const MARKS_MAX = 5_000;
 
-async function fetchJson(address) {
-  const answer = await fetch(address, { headers: { accept: "application/json" } });
-  const body = await answer.json();
-  if (!answer.ok) throw new Error(body.detail ?? `the site answered ${answer.status}`);
+async function fetchJson(url) {
+  const response = await fetch(url, { headers: { accept: "application/json" } });
+  const body = await response.json();
+  if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
   return body;
 }
 
@@ -35,27 +35,29 @@ export class Recorded {
     this.grows = grows;
   }
 
-  /** Fetch a recording's metadata. Returns it as `told`, with a reader for the recording as `recorded`. */
+  /** Fetch a recording's metadata. Returns it as `metadata`, with a reader for the recording as `recorded`. */
   static async open(base, options = {}) {
-    const told = await fetchJson(base);
-    return { told, recorded: new Recorded(base, { ...told, ...options }) };
+    const metadata = await fetchJson(base);
+    return { metadata, recorded: new Recorded(base, { ...metadata, ...options }) };
   }
 
   /** The stretch around `time`; `end` is the run's current end. */
   async stretch(time, end) {
     const from = Math.max(this.start, Math.floor(time - BEFORE_US));
-    const last = Math.min(end, Math.ceil(time + AFTER_US));
+    const until = Math.min(end, Math.ceil(time + AFTER_US));
     const { state, q } = await fetchJson(`${this.base}state?t=${from}`);
     const events = [];
-    let after = q;
-    while (after !== null && events.length < EVENTS_MAX) {
-      const page = await fetchJson(`${this.base}events?to=${last}&after=${after}&limit=${PAGE_EVENTS}`);
+    let cursor = q;
+    while (cursor !== null && events.length < EVENTS_MAX) {
+      const page = await fetchJson(`${this.base}events?to=${until}&after=${cursor}&limit=${PAGE_EVENTS}`);
       events.push(...page.events);
-      after = page.next;
+      cursor = page.next;
     }
     const player = new Player(state, events);
-    if (after !== null) return { player, from, to: player.end };
-    return { player, from, to: this.grows && last >= end ? Math.max(player.end, end - UNWRITTEN_US) : last };
+    const isTruncated = cursor !== null;
+    if (isTruncated) return { player, from, to: player.end };
+    const reachesLiveEnd = this.grows && until >= end;
+    return { player, from, to: reachesLiveEnd ? Math.max(player.end, end - UNWRITTEN_US) : until };
   }
 
   /** Fetch the events that get a mark on the time bar, starting at the time `from`. */

@@ -42,16 +42,16 @@ export function playableUntil(steps, index, shownMs, speed) {
  * - null: continue.
  * - `{next}`: skip the wait and go to the step with that index.
  * - `{stop}`: stop at that time. It is the end of the step that is played alone, and always before the next step.
- * @param {number} alone index of the step that is played alone; -1 while all are played
+ * @param {number} soloStep index of the step that is played alone; -1 while all are played
  */
-export function onward(steps, time, alone) {
-  const index = alone < 0 ? stepAt(steps, time) : alone;
+export function onward(steps, time, soloStep) {
+  const index = soloStep < 0 ? stepAt(steps, time) : soloStep;
   if (index < 0) return null;
-  const next = steps[index + 1];
-  const rested = steps[index].over + REST_US;
-  if (alone >= 0) {
-    const stop = next ? Math.min(rested, next.ts - 1) : rested;
+  const nextStep = steps[index + 1];
+  const skipAt = steps[index].over + REST_US;
+  if (soloStep >= 0) {
+    const stop = nextStep ? Math.min(skipAt, nextStep.ts - 1) : skipAt;
     return time < stop ? null : { stop };
   }
-  return next && time >= rested ? { next: index + 1 } : null;
+  return nextStep && time >= skipAt ? { next: index + 1 } : null;
 }

@@ -26,7 +26,7 @@ export const SERIES_MAX = 180;
 /** Width of a bucket of `series`, in microseconds. */
 export const SERIES_US = 1_000_000;
 /** Counts that arrive late are still added if their bucket is among this many newest buckets. */
-const SERIES_BACK = 5;
+const LATE_BUCKETS_MAX = 5;
 const COUNTS = ["committed", "aborted", "reads", "refused"];
 const STATUS_FIELDS = [
   "ballot", "leader", "watermark", "applied", "proposed", "checkpoint", "lag", "queue", "in_flight",
@@ -48,10 +48,10 @@ export function begin(header) {
   state.run = header.run;
   state.src = header.src;
   state.ts = header.t0;
-  for (const plain of header.topology.clusters) {
-    state.clusters[plain.id] = freshCluster(plain);
-    state.paxos[plain.id] = paxos.fresh();
-    for (const node of plain.nodes) state.nodes[node] = freshNode(node, plain.id);
+  for (const definition of header.topology.clusters) {
+    state.clusters[definition.id] = freshCluster(definition);
+    state.paxos[definition.id] = paxos.fresh();
+    for (const node of definition.nodes) state.nodes[node] = freshNode(node, definition.id);
   }
   return state;
 }
@@ -63,18 +63,18 @@ export function fold(state, event) {
 
 /** The state after all of `events`, in order. */
 export function foldAll(state, events) {
-  // A keyframe of an earlier version may lack some fields.
+  // A keyframe of an earlier version may lack some fields, such as `heat`.
   const draft = new Draft("heat" in state ? state : { ...empty(), ...state });
   for (const event of events) step(draft, event);
   return draft.state;
 }
 
-function freshCluster(plain) {
-  const fresh = {
-    id: plain.id, nodes: [...plain.nodes], first: plain.first, last: plain.last,
+function freshCluster(definition) {
+  const cluster = {
+    id: definition.id, nodes: [...definition.nodes], first: definition.first, last: definition.last,
     leader: 0, ballot: [0, 0], watermark: 0, elections: 0, election: null,
   };
-  return "names" in plain ? { ...fresh, names: plain.names } : fresh;
+  return "names" in definition ? { ...cluster, names: definition.names } : cluster;
 }
 
 function freshNode(id, cluster) {
@@ -124,7 +124,8 @@ function onBallot(draft, event) {
   const ballot = [...event.b];
   if (compareBallots(ballot, node.ballot) >= 0) node.ballot = ballot;
   const cluster = draft.entry("clusters", node.cluster);
-  if (!cluster || ballot[1] !== event.n || compareBallots(ballot, cluster.ballot) < 0) return;
+  const isCandidate = ballot[1] === event.n;
+  if (!cluster || !isCandidate || compareBallots(ballot, cluster.ballot) < 0) return;
   // A follower may have reported the winner first; the candidacy is still an event to show.
   if (compareBallots(ballot, cluster.ballot) > 0) cluster.election = { n: event.n, b: ballot, ts: event.ts };
   addToFeed(draft, event);
@@ -160,8 +161,8 @@ function preferLeadersReport(draft, event) {
 }
 
 /** Set the leader of a cluster, unless this ballot or a higher one is already known. Returns true if it was set. */
-function setLeader(draft, number, leader, ballot) {
-  const cluster = draft.entry("clusters", number);
+function setLeader(draft, clusterId, leader, ballot) {
+  const cluster = draft.entry("clusters", clusterId);
   if (!cluster || leader === 0 || compareBallots(ballot, cluster.ballot) <= 0) return false;
   if (compareBallots(cluster.ballot, [0, 0]) !== 0) cluster.elections += 1;
   cluster.leader = leader;
@@ -185,9 +186,9 @@ function onChosen(draft, event) {
   paxos.reached(draft, event.n, event.s, "chosen", event.ts);
 }
 
-function raiseWatermark(draft, number, slot) {
-  const cluster = draft.state.clusters[number];
-  if (cluster && slot > cluster.watermark) draft.entry("clusters", number).watermark = slot;
+function raiseWatermark(draft, clusterId, slot) {
+  const cluster = draft.state.clusters[clusterId];
+  if (cluster && slot > cluster.watermark) draft.entry("clusters", clusterId).watermark = slot;
 }
 
 /** The value of `node.up` after each kind of event. */
@@ -211,7 +212,7 @@ function onAgg(draft, event) {
   for (const [link, counts] of Object.entries(event.links ?? {})) {
     draft.part("links")[link] = { m: counts, window: event.window, ts: event.ts };
   }
-  for (const [key, status] of Object.entries(event.nodes ?? {})) onStatus(draft, key, status, event.ts);
+  for (const [nodeId, status] of Object.entries(event.nodes ?? {})) onStatus(draft, nodeId, status, event.ts);
   if (hasKeys(event.tx) || hasKeys(event.hist)) addCounts(draft, event);
   if (hasKeys(event.heat)) heat.used(draft, event);
 }
@@ -220,8 +221,8 @@ function hasKeys(map) {
   return map !== undefined && Object.keys(map).length > 0;
 }
 
-function onStatus(draft, key, status, ts) {
-  const node = draft.entry("nodes", key);
+function onStatus(draft, nodeId, status, ts) {
+  const node = draft.entry("nodes", nodeId);
   if (!node) return;
   for (const name of STATUS_FIELDS) {
     const value = status[name] ?? null;
@@ -239,8 +240,8 @@ function onStatus(draft, key, status, ts) {
 
 function addCounts(draft, event) {
   const start = event.ts - (event.ts % SERIES_US);
-  const fresh = { ts: start, committed: 0, aborted: 0, reads: 0, refused: 0, hist: {} };
-  const bucket = draft.row("series", fresh, SERIES_MAX, SERIES_BACK);
+  const emptyBucket = { ts: start, committed: 0, aborted: 0, reads: 0, refused: 0, hist: {} };
+  const bucket = draft.row("series", emptyBucket, SERIES_MAX, LATE_BUCKETS_MAX);
   if (!bucket) return;
   for (const name of COUNTS) bucket[name] += event.tx?.[name] ?? 0;
   const hist = { ...bucket.hist };
@@ -283,7 +284,7 @@ function onMigration(draft, event) {
 
 function onExperiment(draft, event) {
   const before = draft.state.experiments ?? []; // a state of an earlier version has none
-  let running = before.filter((one) => one.path !== event.path);
+  let running = before.filter((experiment) => experiment.path !== event.path);
   if (event.phase === "begin") {
     const { what, title, path, ts } = event;
     running = [...running, { what, title, path, ts }].slice(-EXPERIMENTS_MAX);

@@ -8,7 +8,7 @@ import { find } from "./dom.js";
 import { Player } from "./player.js";
 
 /** Decode the gzipped JSON that bankweb/observatory/saved_page.py has embedded in `#saved` as Base64. */
-async function unpacked() {
+async function unpack() {
   const packed = Uint8Array.from(atob(find("#saved").textContent), (letter) => letter.charCodeAt(0));
   const stream = new Blob([packed]).stream().pipeThrough(new DecompressionStream("gzip"));
   return new Response(stream).json();
@@ -30,24 +30,26 @@ class SavedSite {
       const state = this.player.seek(Number(searchParams.get("t")));
       return { t: state.ts, q: state.q, state };
     }
-    return name === "events" ? this.#between(searchParams) : this.files[name];
+    return name === "events" ? this.#eventsPage(searchParams) : this.files[name];
   }
 
-  #between(parameters) {
-    const number = (name, otherwise) => Number(parameters.get(name) ?? otherwise);
-    const [first, last, after] = [number("from", 0), number("to", Infinity), number("after", 0)];
+  #eventsPage(parameters) {
+    const numberParameter = (name, fallback) => Number(parameters.get(name) ?? fallback);
+    const fromTime = numberParameter("from", 0);
+    const toTime = numberParameter("to", Infinity);
+    const afterSequence = numberParameter("after", 0);
     const kinds = parameters.get("kinds")?.split(",");
     const { times } = this.player;
     const events = this.events.filter((event, index) => (
-      event.q > after && times[index] >= first && times[index] <= last && (!kinds || kinds.includes(event.k))));
+      event.q > afterSequence && times[index] >= fromTime && times[index] <= toTime && (!kinds || kinds.includes(event.k))));
     return { events, next: null };
   }
 }
 
-const site = unpacked().then((contents) => new SavedSite(contents));
+const site = unpack().then((contents) => new SavedSite(contents));
 
-globalThis.fetch = async (address) => {
-  const body = (await site).answer(new URL(address, "https://saved.invalid/"));
+globalThis.fetch = async (url) => {
+  const body = (await site).answer(new URL(url, "https://saved.invalid/"));
   return body === undefined
     ? Response.json({ detail: "not available in a saved page" }, { status: 404 })
     : { ok: true, status: 200, json: async () => body };

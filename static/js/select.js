@@ -12,9 +12,11 @@ const HIST_BASE_US = 100;
 const HIST_STEPS = 4;
 const SECOND_US = 1_000_000;
 /** A link counts as idle if its last message counts are older than this. */
-const SILENT_US = 1_500_000;
+const IDLE_LINK_US = 1_500_000;
+/** How long a candidacy counts as an election in progress. */
+const CANDIDACY_US = 3 * SECOND_US;
 /** Seconds that the current metrics are averaged over. */
-const NOW_SECONDS = 5;
+const AVERAGE_SECONDS = 5;
 
 /** The class of each message type `m`. Types that start with "tx." are "twopc", and all others are "repair". */
 const CLASS_OF = {
@@ -26,8 +28,8 @@ export const CLASSES = ["accept", "accepted", "repair", "election", "twopc", "he
 export const classOf = (name) => CLASS_OF[name] ?? (name.startsWith("tx.") ? "twopc" : "repair");
 
 /** The id of a cluster's leader if it is up and can reach a majority. Otherwise 0. */
-export function leaderOf(state, cluster) {
-  const leader = state.nodes[state.clusters[cluster]?.leader ?? 0];
+export function leaderOf(state, clusterId) {
+  const leader = state.nodes[state.clusters[clusterId]?.leader ?? 0];
   return leader?.up === "up" && reachesMajority(state, leader) ? leader.id : 0;
 }
 
@@ -57,8 +59,8 @@ function reachesMajority(state, node) {
 }
 
 /** Whether any node of a cluster can get a majority: without one, the cluster decides nothing. */
-export function hasMajority(state, cluster) {
-  return Object.values(state.nodes).some((node) => node.cluster === cluster && reachesMajority(state, node));
+export function hasMajority(state, clusterId) {
+  return Object.values(state.nodes).some((node) => node.cluster === clusterId && reachesMajority(state, node));
 }
 
 /** The sentence under a cluster's name. */
@@ -77,7 +79,7 @@ export function leaderSentence(state, cluster) {
 
 /** Whether a cluster is electing a leader. An unsuccessful candidacy expires. */
 export function isElecting(state, cluster) {
-  return cluster.election !== null && state.ts - cluster.election.ts < 3 * SECOND_US;
+  return cluster.election !== null && state.ts - cluster.election.ts < CANDIDACY_US;
 }
 
 const FAULT_WORDS = {
@@ -95,12 +97,12 @@ export function activeFaults(state) {
 
 /** What is wrong with the link from one node to another: "cut", "delayed by 200 ms"; "" for nothing. */
 export function faultOf(state, a, b) {
-  const cut = state.cuts[`${a}>${b}`];
-  if (!cut) return "";
-  if (cut.what) return cut.what;
-  if (cut.loss >= 1 || (!cut.delay && !cut.loss)) return "cut";
-  const parts = cut.delay ? [`delayed by ${cut.delay} ms`] : [];
-  if (cut.loss) parts.push(`loses ${Number((cut.loss * 100).toFixed(1))} %`);
+  const fault = state.cuts[`${a}>${b}`];
+  if (!fault) return "";
+  if (fault.what) return fault.what;
+  if (fault.loss >= 1 || (!fault.delay && !fault.loss)) return "cut";
+  const parts = fault.delay ? [`delayed by ${fault.delay} ms`] : [];
+  if (fault.loss) parts.push(`loses ${Number((fault.loss * 100).toFixed(1))} %`);
   return parts.join(", ");
 }
 
@@ -120,7 +122,7 @@ export function actionsFor(node) {
 export function linkRates(state) {
   const rates = {};
   for (const [key, link] of Object.entries(state.links)) {
-    if (state.ts - link.ts > SILENT_US) continue;
+    if (state.ts - link.ts > IDLE_LINK_US) continue;
     const row = Object.fromEntries(CLASSES.map((name) => [name, 0]));
     for (const [name, messages] of Object.entries(link.m)) {
       row[classOf(name)] += (messages * 1000) / link.window;
@@ -135,10 +137,10 @@ export function percentile(hist, share) {
   const buckets = Object.entries(hist).map(([key, value]) => [Number(key), value]);
   buckets.sort((a, b) => a[0] - b[0]);
   const total = buckets.reduce((sum, [, value]) => sum + value, 0);
-  let left = share * total;
+  let remaining = share * total;
   for (const [index, value] of buckets) {
-    left -= value;
-    if (left <= 1e-9) return (HIST_BASE_US * 2 ** (index / HIST_STEPS)) / 1000;
+    remaining -= value;
+    if (remaining <= 1e-9) return (HIST_BASE_US * 2 ** (index / HIST_STEPS)) / 1000;
   }
   return null;
 }
@@ -152,10 +154,10 @@ const committedIn = (bucket) => Math.max(0, bucket.committed + bucket.reads);
  */
 export function chartSeries(state, seconds) {
   const end = Math.floor(state.ts / SECOND_US) - 1;
-  const known = new Map(state.series.map((bucket) => [bucket.ts / SECOND_US, bucket]));
+  const bucketsBySecond = new Map(state.series.map((bucket) => [bucket.ts / SECOND_US, bucket]));
   const rows = { time: [], committed: [], aborted: [], p50: [], p99: [] };
   for (let second = end - seconds + 1; second <= end; second += 1) {
-    const bucket = known.get(second);
+    const bucket = bucketsBySecond.get(second);
     rows.time.push(second);
     rows.committed.push(bucket ? committedIn(bucket) : null);
     rows.aborted.push(bucket ? Math.max(0, bucket.aborted) : null);
@@ -168,7 +170,7 @@ export function chartSeries(state, seconds) {
 /** Current metrics: averages over the last whole seconds; null where there is no count. */
 export function figures(state) {
   const end = Math.floor(state.ts / SECOND_US) * SECOND_US;
-  const recent = state.series.filter((b) => b.ts < end && b.ts >= end - NOW_SECONDS * SECOND_US);
+  const recent = state.series.filter((bucket) => bucket.ts < end && bucket.ts >= end - AVERAGE_SECONDS * SECOND_US);
   const hist = {};
   let committed = 0;
   let aborted = 0;
@@ -191,8 +193,8 @@ export function figures(state) {
 
 /** The cluster that owns an account; undefined when there is no such account. */
 export function clusterOf(state, account) {
-  const moved = state.clusters[state.owners?.[account]?.[0]];
-  return moved ?? Object.values(state.clusters).find((c) => c.first <= account && account <= c.last);
+  const newOwner = state.clusters[state.owners?.[account]?.[0]];
+  return newOwner ?? Object.values(state.clusters).find((cluster) => cluster.first <= account && account <= cluster.last);
 }
 
 /** A cluster's initial range of accounts and the changes since: "accounts 1–3000, 40 moved out, 12 moved in". */
@@ -214,8 +216,8 @@ const NEWS_US = 30_000_000;
  * not the most recent leader.
  */
 export function silentBefore(views, view) {
-  const before = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);
-  return before && before.n !== view.silent ? 0 : (view.silent ?? 0);
+  const previousLeader = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);
+  return previousLeader && previousLeader.n !== view.silent ? 0 : (view.silent ?? 0);
 }
 
 /** Why a cluster has a new leader, in a few words; "" unless the change is recent. */
@@ -225,9 +227,9 @@ export function leaderNews(state, cluster) {
   if (!view?.led || state.ts - view.led > NEWS_US || leaderOf(state, cluster.id) !== view.n) return "";
   const silent = silentBefore(views, view);
   if (!silent) return "";
-  const since = `silent for ${count(view.since_ms)} ms`;
-  if (state.nodes[silent].up === "up") return `n${view.n} leads now: n${silent} was too slow, ${since}`;
-  return `n${view.n} leads now, because n${silent} was ${since}`;
+  const silence = `silent for ${count(view.since_ms)} ms`;
+  if (state.nodes[silent].up === "up") return `n${view.n} leads now: n${silent} was too slow, ${silence}`;
+  return `n${view.n} leads now, because n${silent} was ${silence}`;
 }
 
 /**

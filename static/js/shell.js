@@ -6,7 +6,7 @@
  * bank; a "moment" is a point in time within it.
  */
 
-import { keep } from "./address.js";
+import { keep as setQueryParameters } from "./address.js";
 import { find, findAll, show } from "./dom.js";
 import { leveled, startLevels } from "./level.js";
 import { Live } from "./live.js";
@@ -27,7 +27,7 @@ import { RANGE_US, TimeBar } from "./parts/timebar.js";
 import { startTerms } from "./parts/terms.js";
 import { startToasts, toast } from "./parts/toasts.js";
 import { Why } from "./parts/why.js";
-import { Past, seen } from "./past.js";
+import { Past, seen as progressOf } from "./past.js";
 import { Recorded } from "./recorded.js";
 import { Store } from "./store.js";
 import { Timeline } from "./timeline.js";
@@ -46,25 +46,25 @@ const PAGES = {
   recording: "bank/pages/recording.js",
   recordings: "bank/pages/recordings.js",
 };
-const AGE_EVERY_MS = 200;
+const BADGE_UPDATE_MS = 200;
 
 const themeListeners = [];
 const levelListeners = [];
 /** The live connection of the page, if it has one. @type {Live | null} */
 let live = null;
-const { page, live: livePath, replay: replayBase, recordings, moment } = document.body.dataset;
+const { page, live: livePath, replay: replayBase, recordings: recordingsUrl, moment: momentPageUrl } = document.body.dataset;
 const store = new Store();
 const moves = new Moves(store, {
-  page: moment ?? "/", replays: find("[data-replays]") !== null, say: (words) => toast(words),
+  page: momentPageUrl ?? "/", replays: find("[data-replays]") !== null, say: (words) => toast(words),
 });
 
 /** Load sentences.json. Returns `narrate`, and `isNotable`, which tests whether an event belongs in event lists. */
 async function loadNarrator() {
-  const answer = await fetch(new URL("./sentences.json", import.meta.url));
-  const sentences = await answer.json();
+  const response = await fetch(new URL("./sentences.json", import.meta.url));
+  const sentences = await response.json();
   useSentences(sentences);
   const narrate = leveled(narrator(sentences));
-  return { narrate: (...asked) => named(narrate(...asked), store.view), isNotable: notability(sentences) };
+  return { narrate: (...args) => named(narrate(...args), store.view), isNotable: notability(sentences) };
 }
 
 /**
@@ -74,7 +74,7 @@ async function useRecording(run) {
   store.source = null;
   moves.marks.clear();
   try {
-    const { recorded } = await Recorded.open(`${recordings}${run}/`, { id: run, grows: true });
+    const { recorded } = await Recorded.open(`${recordingsUrl}${run}/`, { id: run, grows: true });
     if (store.head.run !== run) return;
     store.source = recorded;
     if (store.timeline) store.timeline.source = recorded;
@@ -98,12 +98,14 @@ function startLive(path, narrate) {
         location.reload();
         return;
       }
-      const before = run === "" ? past.recall() : seen(store.head);
+      const earlierProgress = run === "" ? past.recall() : progressOf(store.head);
       store.key(frame);
       if (frame.run === run) return;
       // Send the site the progress that this tab saw before. If an older backup was restored since, the site replies
       // with a `history` message.
-      if (before && before.run !== frame.run) live.tell({ type: "seen", inc: before.inc, slots: before.slots });
+      if (earlierProgress && earlierProgress.run !== frame.run) {
+        live.tell({ type: "seen", inc: earlierProgress.inc, slots: earlierProgress.slots });
+      }
       const isFirst = run === "";
       run = frame.run;
       await useRecording(run);
@@ -122,22 +124,22 @@ function startLive(path, narrate) {
     if (!view.run) return;
     announce(view);
   });
-  setInterval(() => showBadge(store, live), AGE_EVERY_MS);
+  setInterval(() => showBadge(store, live), BADGE_UPDATE_MS);
   document.addEventListener("visibilitychange", () => {
     // The visitor may have signed in again in another tab.
     if (document.hidden || live.status() !== "signed-out") return;
     wasSignedOut = true;
     live.restart();
   });
-  addEventListener("pagehide", () => past.remember(seen(store.head)));
+  addEventListener("pagehide", () => past.remember(progressOf(store.head)));
   live.connect();
 }
 
 /** Go to the moment in the URL, if any. */
 function openMoment() {
-  const asked = new URLSearchParams(location.search);
-  const time = numberOf(asked, "t");
-  return time === null ? null : moves.goto(time, numberOf(asked, "q"));
+  const query = new URLSearchParams(location.search);
+  const time = numberOf(query, "t");
+  return time === null ? null : moves.goto(time, numberOf(query, "q"));
 }
 
 async function startReplay(base, narrate) {
@@ -145,12 +147,12 @@ async function startReplay(base, narrate) {
   find("[data-live=what]").textContent = "Recording";
   find("[data-live=where]").textContent = "Loading…";
   startExports(store);
-  const { told: metadata, recorded } = await Recorded.open(base);
+  const { metadata, recorded } = await Recorded.open(base);
   // Do not autoplay a recorded test of an external program: it opens at the first failure and often lasts under a
   // second.
-  const isToPlay = new URLSearchParams(location.search).get("play") === "1" && metadata.src !== "judged";
-  const asked = numberOf(new URLSearchParams(location.search), "t") ?? metadata.opens ?? metadata.start;
-  const time = Math.max(metadata.start, Math.min(metadata.end, asked));
+  const autoplays = new URLSearchParams(location.search).get("play") === "1" && metadata.src !== "judged";
+  const requestedTime = numberOf(new URLSearchParams(location.search), "t") ?? metadata.opens ?? metadata.start;
+  const time = Math.max(metadata.start, Math.min(metadata.end, requestedTime));
   const stretch = await recorded.stretch(time, metadata.end);
   store.replay(new Timeline(stretch, { source: recorded, end: metadata.end }));
   store.subscribe(() => {
@@ -162,9 +164,9 @@ async function startReplay(base, narrate) {
   moves.marks.add(await recorded.marks(metadata.start));
   store.wake();
   document.body.dataset.replayReady = "";
-  if (isToPlay) {
+  if (autoplays) {
     // A reload must not start playback again.
-    keep({ play: "" });
+    setQueryParameters({ play: "" });
     moves.play(true);
   }
 }
@@ -237,16 +239,16 @@ async function start() {
       onTheme: (listener) => themeListeners.push(listener), onLevel: (listener) => levelListeners.push(listener),
     });
   }
-  const why = new Why(store, narrate, moment ?? "/");
+  const why = new Why(store, narrate, momentPageUrl ?? "/");
   levelListeners.push(() => why.redrawText(), store.wake);
   startLevels(() => levelListeners.forEach((listener) => listener()));
   // The header and the time bar have room for only one line, so they always use the plain level of detail.
-  const briefly = (event) => narrate(event, "plain");
-  const root = find("#timebar");
-  const bar = root && new TimeBar(root, store, { narrate: briefly, moves });
+  const narrateBriefly = (event) => narrate(event, "plain");
+  const timeBarRoot = find("#timebar");
+  const timeBar = timeBarRoot && new TimeBar(timeBarRoot, store, { narrate: narrateBriefly, moves });
   find("#live").hidden = false;
   store.subscribe((view) => {
-    bar?.update();
+    timeBar?.update();
     if (!view.run) return;
     showFaults(view, store.live);
     showChecks(view);
@@ -254,11 +256,11 @@ async function start() {
     showExperiments(view, store.live);
   });
   if (livePath) {
-    startLive(livePath, briefly);
+    startLive(livePath, narrateBriefly);
     return;
   }
   try {
-    await startReplay(replayBase, briefly);
+    await startReplay(replayBase, narrateBriefly);
   } catch (error) {
     find("[data-live=where]").textContent = `It cannot be played: ${error.message}`;
   }

@@ -36,11 +36,11 @@ export function replicasOf(state, cluster) {
  * replica accepted the slot or, if it has not yet, the ballot that it has promised. `b` is null if unknown.
  */
 export function cellOf(slot, node) {
-  const known = slot.at[node.id];
-  const b = known && known.b[0] > 0 ? known.b : null;
-  if (known?.applied || slot.s <= node.applied) return { stage: "applied", b };
-  if (known?.chosen || slot.s <= node.watermark) return { stage: "chosen", b };
-  if (known?.accepted) return { stage: "accepted", b };
+  const replica = slot.at[node.id];
+  const b = replica && replica.b[0] > 0 ? replica.b : null;
+  if (replica?.applied || slot.s <= node.applied) return { stage: "applied", b };
+  if (replica?.chosen || slot.s <= node.watermark) return { stage: "chosen", b };
+  if (replica?.accepted) return { stage: "accepted", b };
   return node.ballot[0] > 0 ? { stage: "promised", b: node.ballot } : { stage: "", b: null };
 }
 
@@ -48,19 +48,19 @@ export function cellOf(slot, node) {
  * The last slots, oldest first, and the one that comes next.
  * @param {object} state
  * @param {number} cluster
- * @param {number} most maximum column count
+ * @param {number} maxColumns maximum column count
  * @returns {{nodes: object[], columns: object[]}} a column has the slot's fields, such as `has` (the kinds of entries
  *   in it) and `count` (its transactions). It also has `cells` (one per node), `missing` (how many slots just before it
  *   were not recorded) and `next` (true for the slot that is not proposed yet).
  */
-export function slotGrid(state, cluster, most) {
+export function slotGrid(state, cluster, maxColumns) {
   const nodes = replicasOf(state, cluster);
   const { slots } = groupOf(state, cluster);
-  const known = slots.slice(-Math.max(1, most - 1));
-  const top = Math.max(0, known.at(-1)?.s ?? 0, ...nodes.map((node) => node.watermark));
-  const next = { s: top + 1, b: [0, 0], has: [], count: 0, tx: [], at: {}, ts: 0 };
+  const recentSlots = slots.slice(-Math.max(1, maxColumns - 1));
+  const highestSlot = Math.max(0, recentSlots.at(-1)?.s ?? 0, ...nodes.map((node) => node.watermark));
+  const next = { s: highestSlot + 1, b: [0, 0], has: [], count: 0, tx: [], at: {}, ts: 0 };
   let before = null;
-  const columns = [...known, next].map((slot) => {
+  const columns = [...recentSlots, next].map((slot) => {
     const missing = before === null ? 0 : slot.s - before - 1;
     before = slot.s;
     return { ...slot, missing, next: slot === next, cells: nodes.map((node) => cellOf(slot, node)) };
@@ -81,22 +81,19 @@ export function ballotAges(columns) {
 export function slotRate(state, cluster) {
   const { pace } = groupOf(state, cluster);
   if (pace.length < 2 || state.ts - pace.at(-1).ts > QUIET_US) return 0;
-  const tops = [];
-  let top = 0;
+  const progress = [];
+  let highestSlot = 0;
   for (const { ts, at } of pace) {
-    top = Math.max(top, ...Object.values(at).map(([watermark]) => watermark));
-    tops.push([ts, top]);
+    highestSlot = Math.max(highestSlot, ...Object.values(at).map(([watermark]) => watermark));
+    progress.push([ts, highestSlot]);
   }
-  const [end, last] = tops.at(-1);
-  const [start, first] = tops.findLast(([ts]) => ts <= end - RATE_US) ?? tops[0];
-  return ((last - first) * 1e6) / (end - start);
+  const [end, lastSlot] = progress.at(-1);
+  const [start, firstSlot] = progress.findLast(([ts]) => ts <= end - RATE_US) ?? progress[0];
+  return ((lastSlot - firstSlot) * 1e6) / (end - start);
 }
 
-/**
- * Whether to show the strip instead of the grid. `was` is true if the strip is shown now. A paused view always gets the
- * grid.
- */
-export const wantsStrip = (rate, was, paused) => !paused && rate > (was ? GRID_BELOW : STRIP_ABOVE);
+/** Whether to show the strip instead of the grid. A paused view always gets the grid. */
+export const wantsStrip = (rate, isStripShown, paused) => !paused && rate > (isStripShown ? GRID_BELOW : STRIP_ABOVE);
 
 /**
  * Slots applied per second, by replica and quarter of a second.
@@ -114,9 +111,10 @@ export function paceStrip(state, cluster) {
   const rows = nodes.map((node) => {
     let before = null;
     return times.map((ts) => {
-      const now = reports.get(ts)?.[node.id]?.[1] ?? before;
-      const rate = before === null || now === null ? null : (Math.max(0, now - before) * 1e6) / PACE_US;
-      before = now;
+      // A node's report is [watermark, applied].
+      const applied = reports.get(ts)?.[node.id]?.[1] ?? before;
+      const rate = before === null || applied === null ? null : (Math.max(0, applied - before) * 1e6) / PACE_US;
+      before = applied;
       return rate;
     });
   });

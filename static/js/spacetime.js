@@ -45,8 +45,8 @@ function selectedMessages({ messages, elections, slots }, { slot, ballot, most =
 
 /** The last `most` messages, in the order in which they were sent. */
 export function lastMessages({ messages, elections }, most) {
-  const first = ({ sent, got }) => sent || got;
-  return [...elections, ...messages].sort((a, b) => first(a) - first(b)).slice(-most);
+  const timeOf = ({ sent, got }) => sent || got;
+  return [...elections, ...messages].sort((a, b) => timeOf(a) - timeOf(b)).slice(-most);
 }
 
 export const sameBallot = (a, b) => a[0] === b[0] && a[1] === b[1];
@@ -55,8 +55,8 @@ export const sameBallot = (a, b) => a[0] === b[0] && a[1] === b[1];
 function messagesOfSlot(messages, { s: slot, at }) {
   const firstNotices = new Map();
   for (const message of messages) {
-    const first = firstNotices.get(message.to);
-    if (isNotice(message, slot, at[message.to]) && (!first || message.got < first.got)) firstNotices.set(message.to, message);
+    const earliest = firstNotices.get(message.to);
+    if (isNotice(message, slot, at[message.to]) && (!earliest || message.got < earliest.got)) firstNotices.set(message.to, message);
   }
   const notices = new Set(firstNotices.values());
   return messages.filter((message) =>
@@ -76,24 +76,24 @@ function isNotice(message, slot, cell) {
 
 /** The replicas' local events for the slot, the election, or the period of the messages. */
 function localEvents({ slots, views }, { slot, ballot }, messages) {
-  const found = [];
-  const from = Math.min(...messages.flatMap(({ sent, got }) => [sent, got]).filter((ts) => ts > 0));
-  const inView = (ts) => slot !== undefined || ballot || ts >= from;
+  const events = [];
+  const firstTime = Math.min(...messages.flatMap(({ sent, got }) => [sent, got]).filter((ts) => ts > 0));
+  const isInRange = (ts) => slot !== undefined || ballot || ts >= firstTime;
   for (const { s, at } of ballot ? [] : slots) {
     if (slot !== undefined && s !== slot) continue;
     for (const [node, cell] of Object.entries(at)) {
       for (const what of ["accepted", "chosen", "applied"]) {
-        if (inView(cell[what])) found.push({ node: Number(node), ts: cell[what], what, label: `slot ${s}` });
+        if (isInRange(cell[what])) events.push({ node: Number(node), ts: cell[what], what, label: `slot ${s}` });
       }
     }
   }
   for (const view of slot === undefined ? views : []) {
     if (ballot && !sameBallot(view.b, ballot)) continue;
     const label = `(${view.b})`;
-    if (view.why && inView(view.ts)) found.push({ node: view.n, ts: view.ts, what: "stood", label });
-    if (inView(view.led)) found.push({ node: view.n, ts: view.led, what: "leads", label });
+    if (view.why && isInRange(view.ts)) events.push({ node: view.n, ts: view.ts, what: "stood", label });
+    if (isInRange(view.led)) events.push({ node: view.n, ts: view.led, what: "leads", label });
   }
-  return found;
+  return events;
 }
 
 // --- what led to what ----------------------------------------------------------------------------------
@@ -104,19 +104,19 @@ function localEvents({ slots, views }, { slot, ballot }, messages) {
  * @returns {{past: Set<number>, future: Set<number>}} indices of points. `past` has the sending and all that led to
  *   it. `future` has the arrival and all that it led to.
  */
-export function cone(diagram, message) {
-  const { start, end } = diagram.messages[message];
+export function cone(diagram, messageIndex) {
+  const { start, end } = diagram.messages[messageIndex];
   return {
-    past: reach([start < 0 ? end : start], backward(diagram)),
-    future: reach([end], forward(diagram)),
+    past: reachable([start < 0 ? end : start], directCauses(diagram)),
+    future: reachable([end], directEffects(diagram)),
   };
 }
 
-function reach(starts, next) {
+function reachable(starts, neighbours) {
   const seen = new Set(starts.filter((index) => index >= 0));
   const waiting = [...seen];
   while (waiting.length > 0) {
-    for (const index of next[waiting.pop()]) {
+    for (const index of neighbours[waiting.pop()]) {
       if (seen.has(index)) continue;
       seen.add(index);
       waiting.push(index);
@@ -126,26 +126,26 @@ function reach(starts, next) {
 }
 
 /** For each point its direct causes. */
-function backward({ points, messages }) {
-  const last = new Map();
+function directCauses({ points, messages }) {
+  const lastOnNode = new Map();
   return points.map((point, index) => {
-    const causes = last.has(point.node) ? [last.get(point.node)] : [];
-    last.set(point.node, index);
+    const causes = lastOnNode.has(point.node) ? [lastOnNode.get(point.node)] : [];
+    lastOnNode.set(point.node, index);
     const sent = point.what === "got" ? messages[point.message].start : -1;
     return sent >= 0 ? [...causes, sent] : causes;
   });
 }
 
-function forward(diagram) {
+function directEffects(diagram) {
   const after = diagram.points.map(() => []);
-  backward(diagram).forEach((causes, index) => causes.forEach((cause) => after[cause].push(index)));
+  directCauses(diagram).forEach((causes, index) => causes.forEach((cause) => after[cause].push(index)));
   return after;
 }
 
-/** Whether all recorded ends of a message are in `cone`, which is the `past` or `future` that cone() returned. */
-export function isIn(cone, { start, end }) {
+/** Whether all recorded ends of a message are in `points`, which is the `past` or `future` that cone() returned. */
+export function isIn(points, { start, end }) {
   const ends = [start, end].filter((index) => index >= 0);
-  return ends.length > 0 && ends.every((index) => cone.has(index));
+  return ends.length > 0 && ends.every((index) => points.has(index));
 }
 
 // --- time ------------------------------------------------------------------------------------------------
@@ -157,27 +157,27 @@ export function isIn(cone, { start, end }) {
  *   `at` maps a time to the axis. `waits` are the parts of the axis in which nothing happened for `ms` milliseconds.
  */
 export function axis(times) {
-  const stops = [...new Set(times)].sort((a, b) => a - b);
-  const sums = [0];
-  for (let index = 1; index < stops.length; index += 1) {
-    const ms = (stops[index] - stops[index - 1]) / 1000;
-    sums.push(sums[index - 1] + (ms <= LINEAR_MS ? ms : LINEAR_MS + Math.log2(ms / LINEAR_MS)));
+  const distinctTimes = [...new Set(times)].sort((a, b) => a - b);
+  const offsets = [0];
+  for (let index = 1; index < distinctTimes.length; index += 1) {
+    const ms = (distinctTimes[index] - distinctTimes[index - 1]) / 1000;
+    offsets.push(offsets[index - 1] + (ms <= LINEAR_MS ? ms : LINEAR_MS + Math.log2(ms / LINEAR_MS)));
   }
-  const whole = sums.at(-1) || 1;
+  const totalLength = offsets.at(-1) || 1;
   const at = (ts) => {
-    let index = stops.findLastIndex((stop) => stop <= ts);
+    let index = distinctTimes.findLastIndex((time) => time <= ts);
     if (index < 0) return 0;
-    if (index === stops.length - 1) index -= 1;
-    if (index < 0) return 0.5;
-    const share = Math.min(1, (ts - stops[index]) / (stops[index + 1] - stops[index]));
-    return (sums[index] + share * (sums[index + 1] - sums[index])) / whole;
+    if (distinctTimes.length === 1) return 0.5;
+    if (index === distinctTimes.length - 1) index -= 1;
+    const share = Math.min(1, (ts - distinctTimes[index]) / (distinctTimes[index + 1] - distinctTimes[index]));
+    return (offsets[index] + share * (offsets[index + 1] - offsets[index])) / totalLength;
   };
   const waits = [];
-  for (let index = 1; index < stops.length; index += 1) {
-    const ms = (stops[index] - stops[index - 1]) / 1000;
-    if (ms >= WAIT_MS) waits.push({ from: sums[index - 1] / whole, to: sums[index] / whole, ms });
+  for (let index = 1; index < distinctTimes.length; index += 1) {
+    const ms = (distinctTimes[index] - distinctTimes[index - 1]) / 1000;
+    if (ms >= WAIT_MS) waits.push({ from: offsets[index - 1] / totalLength, to: offsets[index] / totalLength, ms });
   }
-  return { at, waits, ms: stops.length ? (stops.at(-1) - stops[0]) / 1000 : 0 };
+  return { at, waits, ms: distinctTimes.length ? (distinctTimes.at(-1) - distinctTimes[0]) / 1000 : 0 };
 }
 
 /**
@@ -187,7 +187,9 @@ export function axis(times) {
 export function newestWhole(group, nodes) {
   const up = nodes.filter((node) => node.up === "up").map((node) => node.id);
   const slotsWithMessages = new Set(group.messages.map(({ s }) => s));
-  const whole = ({ s, at }) => slotsWithMessages.has(s) && up.length > 0 && up.every((node) => at[node]?.applied);
-  const found = group.slots.findLast(whole) ?? group.slots.findLast(({ s }) => slotsWithMessages.has(s)) ?? group.slots.at(-1);
-  return found?.s ?? 0;
+  const isComplete = ({ s, at }) => slotsWithMessages.has(s) && up.length > 0 && up.every((node) => at[node]?.applied);
+  const slot = group.slots.findLast(isComplete)
+    ?? group.slots.findLast(({ s }) => slotsWithMessages.has(s))
+    ?? group.slots.at(-1);
+  return slot?.s ?? 0;
 }

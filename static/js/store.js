@@ -39,11 +39,11 @@ export class Store {
     this.fresh = 0;
     /** How many events this page has not received, because the site dropped them or reported a gap. */
     this.missing = 0;
-    this.past = [];
-    this.pastEvents = 0;
+    this.pastFrames = [];
+    this.pastEventCount = 0;
     this.listeners = new Set();
     this.eventListeners = new Set();
-    this.due = false;
+    this.isScheduled = false;
     this.wake = () => this.#wake();
   }
 
@@ -68,9 +68,9 @@ export class Store {
   }
 
   /** The last events before the view, oldest first, as far as this page still has them. */
-  recent(most) {
-    if (this.timeline) return this.timeline.player.recent(most);
-    return this.past.flatMap((entry) => entry.events).slice(-most);
+  recent(limit) {
+    if (this.timeline) return this.timeline.player.recent(limit);
+    return this.pastFrames.flatMap((entry) => entry.events).slice(-limit);
   }
 
   /** Calls `listener(view, store)` after changes; returns an unsubscribe function. */
@@ -89,8 +89,8 @@ export class Store {
   /** Replace the head with a keyframe, which is a complete snapshot of the state. A held view stays where it is. */
   key(frame) {
     this.head = frame.state;
-    this.past = [];
-    this.pastEvents = 0;
+    this.pastFrames = [];
+    this.pastEventCount = 0;
     this.timeline?.close();
     this.timeline?.extend([], this.head.ts, 0);
     this.#wake();
@@ -102,10 +102,10 @@ export class Store {
     if (events.length > 0) {
       const before = this.head;
       this.head = foldAll(before, events);
-      this.#keepPast(before, events);
+      this.#rememberFrame(before, events);
       if (this.timeline) {
         this.fresh += events.filter(isVisible).length;
-        this.timeline.extend(events, this.head.ts, this.room);
+        this.timeline.extend(events, this.head.ts, this.heldEventsMax);
       }
       for (const listener of this.eventListeners) listener(events);
     }
@@ -124,9 +124,9 @@ export class Store {
       this.timeline.playing = false;
     } else {
       this.fresh = 0;
-      const player = new Player(this.past[0]?.state ?? this.head, this.past.flatMap((entry) => entry.events));
+      const player = new Player(this.pastFrames[0]?.state ?? this.head, this.pastFrames.flatMap((entry) => entry.events));
       player.goto(player.events.length);
-      this.room = player.events.length + AHEAD_EVENTS_MAX;
+      this.heldEventsMax = player.events.length + AHEAD_EVENTS_MAX;
       this.timeline = new Timeline(
         { player, from: player.start, to: player.end }, { source: this.source, open: true, changed: this.wake },
       );
@@ -151,9 +151,9 @@ export class Store {
   }
 
   /** Start or stop playback of a held view. */
-  play(on) {
+  play(playing) {
     this.pause();
-    this.timeline.playing = on;
+    this.timeline.playing = playing;
     this.#wake();
   }
 
@@ -163,19 +163,19 @@ export class Store {
     return this.timeline.step(direction);
   }
 
-  #keepPast(state, events) {
-    this.past.push({ state, events });
-    this.pastEvents += events.length;
-    while (this.past.length > PAST_FRAMES_MAX || (this.pastEvents > PAST_EVENTS_MAX && this.past.length > 1)) {
-      this.pastEvents -= this.past.shift().events.length;
+  #rememberFrame(state, events) {
+    this.pastFrames.push({ state, events });
+    this.pastEventCount += events.length;
+    while (this.pastFrames.length > PAST_FRAMES_MAX || (this.pastEventCount > PAST_EVENTS_MAX && this.pastFrames.length > 1)) {
+      this.pastEventCount -= this.pastFrames.shift().events.length;
     }
   }
 
   #wake() {
-    if (this.due) return;
-    this.due = true;
+    if (this.isScheduled) return;
+    this.isScheduled = true;
     this.schedule(() => {
-      this.due = false;
+      this.isScheduled = false;
       for (const listener of this.listeners) listener(this.view, this);
     });
   }

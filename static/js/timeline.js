@@ -105,11 +105,11 @@ export class Timeline {
     // Step from the target of a pending seek.
     await this.fetching;
     if (this.player.step(direction)) return this.#syncClock();
-    const edge = direction < 0 ? this.stretch.from - 1 : this.stretch.to + 1;
-    if (this.source === null || edge < this.start || edge > this.end) return false;
+    const justOutside = direction < 0 ? this.stretch.from - 1 : this.stretch.to + 1;
+    if (this.source === null || justOutside < this.start || justOutside > this.end) return false;
     const { q } = this.state;
-    this.clock = edge;
-    await this.#fetch(edge);
+    this.clock = justOutside;
+    await this.#fetch(justOutside);
     const moved = this.player.find(q) ? this.player.step(direction) : this.error === "";
     this.#syncClock();
     return moved;
@@ -123,19 +123,22 @@ export class Timeline {
     this.playing = false;
     await this.fetching;
     if (this.player.round(direction)) return this.#syncClock();
-    const found = marks?.next(this.event?.q ?? this.state.q, direction, landmarkOf(this.state));
-    if (!found) return false;
-    await this.goto(found.ts, found.q);
+    const mark = marks?.next(this.event?.q ?? this.state.q, direction, landmarkOf(this.state));
+    if (!mark) return false;
+    await this.goto(mark.ts, mark.q);
     return true;
   }
 
-  /** Advance by `millis` of wall-clock time. True once the end of the run is reached. */
-  tick(millis) {
+  /** Advance by `elapsedMs` of wall-clock time. True once the end of the run is reached. */
+  tick(elapsedMs) {
     if (!this.playing || this.loading) return false;
-    this.seek(Math.max(this.clock, Math.min(this.until, this.clock + Math.max(0, millis) * 1000 * this.speed)));
-    return this.clock >= this.end - (this.open || this.source?.grows ? CAUGHT_UP_US : 0);
+    const target = this.clock + Math.max(0, elapsedMs) * 1000 * this.speed;
+    this.seek(Math.max(this.clock, Math.min(this.until, target)));
+    const isLive = this.open || this.source?.grows;
+    return this.clock >= this.end - (isLive ? CAUGHT_UP_US : 0);
   }
 
+  /** Set the clock to the player's time. Always returns true, which callers pass on as "moved". */
   #syncClock() {
     this.clock = this.player.time;
     this.changed();

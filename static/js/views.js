@@ -8,8 +8,8 @@ export function eventsOf(view, cluster) {
   const common = { cl: cluster, b: view.b, ts: view.ts };
   const events = [];
   if (view.why) {
-    const why = { why: view.why, since_ms: view.since_ms || undefined, silent: view.silent || undefined };
-    events.push({ k: "paxos.ballot", n: view.n, ...common, ...why });
+    const cause = { why: view.why, since_ms: view.since_ms || undefined, silent: view.silent || undefined };
+    events.push({ k: "paxos.ballot", n: view.n, ...common, ...cause });
   }
   for (const node of view.promised.filter((node) => node !== view.n)) events.push({ k: "paxos.ballot", n: node, ...common });
   if (view.led) {
@@ -32,8 +32,8 @@ export function groupsOf(views) {
   const groups = [];
   for (const view of [...views].reverse()) {
     const failed = endOf(view, views) === FAILED;
-    const last = groups.at(-1);
-    if (failed && last?.failed) last.views.push(view);
+    const lastGroup = groups.at(-1);
+    if (failed && lastGroup?.failed) lastGroup.views.push(view);
     else groups.push({ failed, views: [view] });
   }
   return groups.map((group) => group.views);

@@ -36,23 +36,23 @@ const CLIENT = "client";
 export function waterfall(steps, clusters) {
   const events = steps.map((event, order) => ({ ...event, order })).sort((a, b) => a.ts - b.ts || a.order - b.order);
   const start = events[0]?.ts ?? 0;
-  const at = (event) => (event.ts - start) / 1000;
+  const elapsedMs = (event) => (event.ts - start) / 1000;
   const lanes = lanesOf(events, clusters);
   const laneOf = Object.fromEntries(lanes.map((lane, index) => [lane.node, index]));
-  const bars = lanes.flatMap((lane, index) => barsOf(lane, events, at).map((bar) => ({ lane: index, ...bar })));
+  const bars = lanes.flatMap((lane, index) => barsOf(lane, events, elapsedMs).map((bar) => ({ lane: index, ...bar })));
   return {
     lanes,
     bars,
-    marks: marksOf(events, laneOf, at),
-    arrows: arrowsOf(events, laneOf, at),
-    rows: events.filter(isRow).map((event) => ({ at: at(event), node: placeOf(event), event, late: isLate(event, events) })),
-    span: Math.max(0.001, ...events.map(at)),
-    missing: lanes.map((lane) => lane.node).filter((node) => node !== CLIENT && !applied(events, node)),
+    marks: marksOf(events, laneOf, elapsedMs),
+    arrows: arrowsOf(events, laneOf, elapsedMs),
+    rows: events.filter(isRow).map((event) => ({ at: elapsedMs(event), node: placeOf(event), event, late: isLate(event, events) })),
+    span: Math.max(0.001, ...events.map(elapsedMs)),
+    missing: lanes.map((lane) => lane.node).filter((node) => node !== CLIENT && !hasApplied(events, node)),
     outcome: events.findLast((event) => event.outcome)?.outcome ?? "",
   };
 }
 
-const applied = (events, node) => events.some((event) => event.k === "tx.apply" && event.n === node);
+const hasApplied = (events, node) => events.some((event) => event.k === "tx.apply" && event.n === node);
 
 /** The node at which an event was seen. */
 export const placeOf = (event) => (event.k === "msg.recv" ? event.to : event.n);
@@ -93,41 +93,41 @@ function leaderIn(events, cluster) {
   return events.findLast((event) => leaderKinds.has(event.k) && cluster.nodes.includes(event.n))?.n ?? 0;
 }
 
-function barsOf(lane, events, at) {
-  if (lane.node === CLIENT) return clientBars(events, at);
-  const own = events.filter((event) => placeOf(event) === lane.node);
-  const time = (event) => (event ? at(event) : null);
-  const firstOf = (kind, message) => time(own.find((event) => event.k === kind && (!message || event.m === message)));
-  const lastOf = (kind, message) => time(own.findLast((event) => event.k === kind && (!message || event.m === message)));
-  const lock = firstOf("tx.lock");
+function barsOf(lane, events, elapsedMs) {
+  if (lane.node === CLIENT) return clientBars(events, elapsedMs);
+  const nodeEvents = events.filter((event) => placeOf(event) === lane.node);
+  const time = (event) => (event ? elapsedMs(event) : null);
+  const firstOf = (kind, message) => time(nodeEvents.find((event) => event.k === kind && (!message || event.m === message)));
+  const lastOf = (kind, message) => time(nodeEvents.findLast((event) => event.k === kind && (!message || event.m === message)));
+  const locked = firstOf("tx.lock");
   const applied = firstOf("tx.apply");
-  const found = [];
-  const bar = (phase, from, to) => {
-    if (from !== null && to !== null && to >= from) found.push({ phase, from, to });
+  const bars = [];
+  const addBar = (phase, from, to) => {
+    if (from !== null && to !== null && to >= from) bars.push({ phase, from, to });
   };
   if (lane.role === "coordinator") {
-    const asked = firstOf("tx.submit");
+    const submitted = firstOf("tx.submit");
     const decided = firstOf("tx.decide") ?? applied;
-    bar(lock === null ? "order" : "prepare", asked, lock ?? applied);
-    bar("votes", lock, decided);
-    bar("acks", decided, lastOf("msg.recv", "tx.ack"));
+    addBar(locked === null ? "order" : "prepare", submitted, locked ?? applied);
+    addBar("votes", locked, decided);
+    addBar("acks", decided, lastOf("msg.recv", "tx.ack"));
   } else if (lane.role === "participant") {
     const decisionReceived = firstOf("msg.recv", "tx.decision");
-    bar("prepare", firstOf("msg.recv", "tx.prepare"), lock ?? firstOf("tx.vote"));
-    bar("doubt", lock, decisionReceived ?? applied);
-    bar("decide", decisionReceived, applied);
+    addBar("prepare", firstOf("msg.recv", "tx.prepare"), locked ?? firstOf("tx.vote"));
+    addBar("doubt", locked, decisionReceived ?? applied);
+    addBar("decide", decisionReceived, applied);
   }
-  bar("locks", lock, applied);
-  return found;
+  addBar("locks", locked, applied);
+  return bars;
 }
 
-function clientBars(events, at) {
-  const asked = events.find((event) => event.k === "tx.submit");
+function clientBars(events, elapsedMs) {
+  const submitted = events.find((event) => event.k === "tx.submit");
   const answered = events.find((event) => event.k === "tx.reply" && event.outcome !== "refused");
-  return asked && answered ? [{ phase: "wait", from: at(asked), to: at(answered) }] : [];
+  return submitted && answered ? [{ phase: "wait", from: elapsedMs(submitted), to: elapsedMs(answered) }] : [];
 }
 
-function marksOf(events, laneOf, at) {
+function marksOf(events, laneOf, elapsedMs) {
   const seen = new Set();
   const marks = [];
   for (const event of events) {
@@ -136,36 +136,36 @@ function marksOf(events, laneOf, at) {
     if (!(name in MARKS) || seen.has(key) || laneOf[event.n] === undefined) continue;
     seen.add(key);
     const lane = name === "submit" || name === "reply" ? 0 : laneOf[event.n];
-    marks.push({ lane, at: at(event), mark: name, no: event.yes === false || event.outcome === "aborted" });
+    marks.push({ lane, at: elapsedMs(event), mark: name, no: event.yes === false || event.outcome === "aborted" });
   }
   return marks;
 }
 
 /** An arrow for each message that both ends reported, plus the client's request and the reply to it. */
-function arrowsOf(events, laneOf, at) {
-  const sent = new Map(events.filter((event) => event.k === "msg.send").map((event) => [event.mid, event]));
+function arrowsOf(events, laneOf, elapsedMs) {
+  const sendsById = new Map(events.filter((event) => event.k === "msg.send").map((event) => [event.mid, event]));
   const arrows = [];
   for (const event of events) {
     const lane = laneOf[event.n];
-    if (event.k === "msg.recv" && sent.has(event.mid)) {
-      const from = sent.get(event.mid);
+    if (event.k === "msg.recv" && sendsById.has(event.mid)) {
+      const send = sendsById.get(event.mid);
       if (lane === undefined || laneOf[event.to] === undefined) continue;
-      arrows.push({ from: lane, to: laneOf[event.to], sent: at(from), got: at(event), m: event.m });
+      arrows.push({ from: lane, to: laneOf[event.to], sent: elapsedMs(send), got: elapsedMs(event), m: event.m });
     } else if (event.k === "tx.submit" && lane !== undefined) {
-      arrows.push({ from: 0, to: lane, sent: at(event), got: at(event), m: "submit" });
+      arrows.push({ from: 0, to: lane, sent: elapsedMs(event), got: elapsedMs(event), m: "submit" });
     } else if (event.k === "tx.reply" && lane !== undefined) {
-      arrows.push({ from: lane, to: 0, sent: at(event), got: at(event), m: "reply" });
+      arrows.push({ from: lane, to: 0, sent: elapsedMs(event), got: elapsedMs(event), m: "reply" });
     }
   }
   return arrows;
 }
 
-/** Tick positions at round numbers, for an axis of `span` milliseconds with at most `most` intervals. */
-export function ticks(span, most) {
-  const rough = span / Math.max(1, most);
+/** Tick positions at round numbers, for an axis of `span` milliseconds with at most `maxIntervals` intervals. */
+export function ticks(span, maxIntervals) {
+  const rough = span / Math.max(1, maxIntervals);
   const power = 10 ** Math.floor(Math.log10(rough));
   const step = power * [1, 2, 5, 10].find((factor) => factor * power >= rough);
-  const found = [];
-  for (let index = 0; index * step <= span; index += 1) found.push(index * step);
-  return found;
+  const positions = [];
+  for (let index = 0; index * step <= span; index += 1) positions.push(index * step);
+  return positions;
 }

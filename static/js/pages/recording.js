@@ -5,7 +5,7 @@ import { ballot, count, moment } from "../format.js";
 import { MARK_WORDS } from "../marks.js";
 import { startDrawers } from "../parts/drawer.js";
 import { feedRows } from "../parts/feed.js";
-import { plain } from "../parts/frame.js";
+import { plain as fallbackText } from "../parts/frame.js";
 import { Particles } from "../parts/particles.js";
 import { RecordedList } from "../parts/recordedlist.js";
 import { RecordedMap } from "../parts/recordedmap.js";
@@ -15,7 +15,7 @@ import { lagOf, stateWord } from "../select.js";
 
 const FEED_ROWS = 40;
 
-const TAGS = {
+const TAG_CLASSES = {
   leader: "tag-good", failed: "tag-bad", killed: "tag-bad", down: "tag-bad", paused: "tag-bad",
 };
 
@@ -24,7 +24,7 @@ function showNodes(state) {
     const word = stateWord(state, node);
     return make("tr", {},
       make("th", { scope: "row" }, `n${node.id}`), make("td", {}, `C${node.cluster}`),
-      make("td", {}, make("span", { class: `tag ${TAGS[word] ?? ""}` }, word)),
+      make("td", {}, make("span", { class: `tag ${TAG_CLASSES[word] ?? ""}` }, word)),
       make("td", { class: "num" }, ballot(node.ballot)), make("td", { class: "num" }, count(node.applied)),
       make("td", { class: "num" }, count(lagOf(state, node))), make("td", { class: "num" }, count(node.queue)));
   });
@@ -32,34 +32,35 @@ function showNodes(state) {
 }
 
 /** List the most recent notable events, chosen in the same way as for the feed of the Cluster page. */
-function showFeed(view, narrate, start) {
+function showFeed(view, narrate, startTime) {
   const items = feedRows(view, "all", FEED_ROWS).map((event) => make("li", {},
-    make("time", { class: "muted" }, moment(event.ts, view.src, start).replace(/\.\d+$/, "")), ` ${narrate(event) ?? plain(event)}`));
+    make("time", { class: "muted" }, moment(event.ts, view.src, startTime).replace(/\.\d+$/, "")),
+    ` ${narrate(event) ?? fallbackText(event)}`));
   if (items.length === 0) items.push(make("li", { class: "muted" }, "Nothing happened before this moment."));
   find("[data-told]").replaceChildren(...items);
 }
 
-/** Describe the playback position: the current event `at`, or else the last event in the feed. */
-function describePosition(at, view, narrate) {
-  const event = at ?? view.feed.at(-1);
+/** Describe the playback position: the current event, or else the last event in the feed. */
+function describePosition(currentEvent, view, narrate) {
+  const event = currentEvent ?? view.feed.at(-1);
   if (!event) return "the start";
-  return `${at ? "event" : "after event"} ${count(event.q)}: ${narrate(event) ?? plain(event)}`;
+  return `${currentEvent ? "event" : "after event"} ${count(event.q)}: ${narrate(event) ?? fallbackText(event)}`;
 }
 
 /** Show how many time bar marks of each class (faults, elections and so on) the recording has. */
 function showTally(marks) {
   const { counts } = marks;
-  const words = Object.entries(MARK_WORDS).filter(([cls]) => counts[cls])
+  const entries = Object.entries(MARK_WORDS).filter(([cls]) => counts[cls])
     .map(([cls, word]) => make("span", {}, make("i", { class: `time-mark mark-of-${cls}` }), `${word}: ${count(counts[cls])}`));
-  find("[data-tally]").replaceChildren(...words);
+  find("[data-tally]").replaceChildren(...entries);
 }
 
 /** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves, onLevel: Function, onTheme: Function}} shell */
 export function start(shell) {
   const { store, narrate, moves, onLevel, onTheme } = shell;
-  const shown = { state: null, marks: -1 };
-  const link = find("[data-same-moment]");
-  // A recording saved as a single HTML file has no such list, because no server is there to provide it.
+  const shown = { state: null, marksVersion: -1 };
+  const momentLink = find("[data-same-moment]");
+  // A recording saved as a single HTML file has no list of transactions, because no server is there to provide it.
   const list = find("[data-steps]") && new RecordedList(shell, document.body.dataset.replay.replace(/^\/api\//, ""));
   const diagram = find("[data-panel=spacetime]");
   const messages = diagram && new RecordedMessages(diagram);
@@ -84,15 +85,14 @@ export function start(shell) {
       isListed = true;
       list.open();
     }
-    if (link) attribute(link, "href", moves.link());
-    if (moves.marks.version !== shown.marks) showTally(moves.marks);
-    shown.marks = moves.marks.version;
+    if (momentLink) attribute(momentLink, "href", moves.link());
+    if (moves.marks.version !== shown.marksVersion) showTally(moves.marks);
+    shown.marksVersion = moves.marks.version;
     particles.update(view, store.paused, store.timeline?.speed);
     if (shown.state === view) return;
     stage.update(view);
     shown.state = view;
-    const { at } = store;
-    text(find("[data-at]"), describePosition(at, view, narrate));
+    text(find("[data-at]"), describePosition(store.at, view, narrate));
     showNodes(view);
     map?.update(view);
     messages?.update(view);

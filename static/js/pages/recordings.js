@@ -27,7 +27,7 @@ function send(form, file, onProgress) {
 export function start() {
   const form = find("[data-upload]");
   const button = find("button", form);
-  const bar = find("progress", form);
+  const progressBar = find("progress", form);
   const statusLine = find("[data-upload-said]");
   const list = find("#uploads");
   let uploadKey = "";
@@ -36,11 +36,11 @@ export function start() {
     const [file] = form.elements.file.files;
     if (!file) return;
     button.disabled = true;
-    show(bar, true);
+    show(progressBar, true);
     text(statusLine, `Sending ${file.name}: stay on this page until it has arrived.`);
     try {
-      const upload = await send(form, file, (share) => {
-        bar.value = share;
+      const upload = await send(form, file, (sentShare) => {
+        progressBar.value = sentShare;
       });
       uploadKey = upload.key;
       text(statusLine, "");
@@ -49,7 +49,7 @@ export function start() {
     } catch (error) {
       text(statusLine, `Not sent: ${error.message}`);
     }
-    show(bar, false);
+    show(progressBar, false);
     button.disabled = false;
   });
   // Open the uploaded recording as soon as it is ready. A visitor who has left the page finds it in the list later.

@@ -25,12 +25,12 @@ const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 /**
  * Draws the hypergraph on a canvas. Only a subset of the accounts is drawn. `film` holds the moves of those accounts,
- * and `shown` counts how many of them the picture includes so far.
+ * and `movesShown` counts how many of them the picture includes so far.
  */
 class Graph {
   constructor(canvas, levels, redistribution, onShown) {
     this.canvas = canvas;
-    this.total = redistribution.moves.length;
+    this.planMoveCount = redistribution.moves.length;
     /** Called with the number of the plan's moves drawn so far. */
     this.onShown = onShown;
     this.snapshot = levels.snapshot;
@@ -38,60 +38,62 @@ class Graph {
     this.clusters = [...new Set([
       ...this.film.homes, ...this.film.moves.map(({ to }) => to),
     ])].sort((a, b) => a - b);
-    this.shown = 0;
-    this.from = null;
+    this.movesShown = 0;
+    this.glideFrom = null;
     new ResizeObserver(() => this.draw()).observe(canvas);
     this.draw();
   }
 
-  /** Show the state after the first `moves` moves of `film`. Animate unless the visitor prefers reduced motion. */
-  show(moves) {
+  /** Show the state after the first `moveCount` moves of `film`. Animate unless reduced motion is preferred. */
+  show(moveCount) {
     const before = this.points();
-    this.shown = Math.min(moves, this.film.moves.length);
-    const last = this.shown === this.film.moves.length ? this.total : this.film.moves[this.shown - 1]?.at;
-    this.onShown(last ?? 0);
-    this.from = reducedMotion.matches ? null : before;
-    this.since = performance.now();
-    this.#frame();
+    this.movesShown = Math.min(moveCount, this.film.moves.length);
+    const isComplete = this.movesShown === this.film.moves.length;
+    const planMovesShown = isComplete ? this.planMoveCount : this.film.moves[this.movesShown - 1]?.at;
+    this.onShown(planMovesShown ?? 0);
+    this.glideFrom = reducedMotion.matches ? null : before;
+    this.glideStartedAt = performance.now();
+    this.#animate();
   }
 
   points() {
-    return positions(homesAfter(this.film, this.shown), this.clusters);
+    return positions(homesAfter(this.film, this.movesShown), this.clusters);
   }
 
   play() {
     const total = this.film.moves.length;
-    const batch = Math.max(1, Math.ceil(total / BATCHES));
+    const batchSize = Math.max(1, Math.ceil(total / BATCHES));
     clearInterval(this.timer);
     this.show(0);
     this.timer = setInterval(() => {
-      if (this.shown >= total) clearInterval(this.timer);
-      else this.show(this.shown + batch);
-    }, ANIMATION_MS / Math.ceil(total / batch || 1));
+      if (this.movesShown >= total) clearInterval(this.timer);
+      else this.show(this.movesShown + batchSize);
+    }, ANIMATION_MS / Math.ceil(total / batchSize || 1));
   }
 
-  #frame() {
-    const share = this.from ? Math.min(1, (performance.now() - this.since) / GLIDE_MS) : 1;
-    this.draw(share);
-    if (share < 1) requestAnimationFrame(() => this.#frame());
-    else this.from = null;
+  #animate() {
+    const glideProgress = this.glideFrom ? Math.min(1, (performance.now() - this.glideStartedAt) / GLIDE_MS) : 1;
+    this.draw(glideProgress);
+    if (glideProgress < 1) requestAnimationFrame(() => this.#animate());
+    else this.glideFrom = null;
   }
 
-  draw(share = 1) {
+  draw(glideProgress = 1) {
     const { canvas } = this;
     const ratio = devicePixelRatio;
     canvas.width = canvas.clientWidth * ratio;
     canvas.height = canvas.clientHeight * ratio;
     const context = canvas.getContext("2d");
-    const size = Math.min(canvas.width, canvas.height) / 2 - LABEL_PX * ratio;
-    const homes = homesAfter(this.film, this.shown);
-    const goal = positions(homes, this.clusters);
-    const at = goal.map(([x, y], place) => {
-      const [fromX, fromY] = this.from?.[place] ?? [x, y];
-      return [canvas.width / 2 + size * (fromX + (x - fromX) * share),
-        canvas.height / 2 + size * (fromY + (y - fromY) * share)];
+    const radius = Math.min(canvas.width, canvas.height) / 2 - LABEL_PX * ratio;
+    const homes = homesAfter(this.film, this.movesShown);
+    const targets = positions(homes, this.clusters);
+    const pixels = targets.map(([x, y], place) => {
+      const [fromX, fromY] = this.glideFrom?.[place] ?? [x, y];
+      return [canvas.width / 2 + radius * (fromX + (x - fromX) * glideProgress),
+        canvas.height / 2 + radius * (fromY + (y - fromY) * glideProgress)];
     });
     const heaviest = Math.max(1, ...this.snapshot.nets.map(([weight]) => weight));
+    // Nets that cross clusters are drawn last, on top of the others.
     for (const crossing of [false, true]) {
       context.strokeStyle = colour(crossing ? "--bad" : "--line-strong");
       for (const [weight, ...ends] of this.snapshot.nets) {
@@ -100,50 +102,50 @@ class Graph {
         context.lineWidth = ratio * (crossing ? 1.4 : 0.6);
         context.beginPath();
         for (const end of ends.slice(1)) {
-          context.moveTo(...at[ends[0]]);
-          context.lineTo(...at[end]);
+          context.moveTo(...pixels[ends[0]]);
+          context.lineTo(...pixels[end]);
         }
         context.stroke();
       }
     }
     context.globalAlpha = 1;
-    const dot = Math.max(1.6, Math.min(4, 60 / Math.sqrt(homes.length + 1))) * ratio;
+    const dotRadius = Math.max(1.6, Math.min(4, 60 / Math.sqrt(homes.length + 1))) * ratio;
     for (const cluster of this.clusters) {
       context.fillStyle = colour(hue(cluster));
       context.beginPath();
       homes.forEach((home, place) => {
         if (home !== cluster) return;
-        context.moveTo(at[place][0] + dot, at[place][1]);
-        context.arc(at[place][0], at[place][1], dot, 0, 2 * Math.PI);
+        context.moveTo(pixels[place][0] + dotRadius, pixels[place][1]);
+        context.arc(pixels[place][0], pixels[place][1], dotRadius, 0, 2 * Math.PI);
       });
       context.fill();
     }
-    this.#labels(context, size, ratio);
+    this.#drawLabels(context, radius, ratio);
     this.#describe(homes);
   }
 
-  #labels(context, size, ratio) {
+  #drawLabels(context, radius, ratio) {
     context.fillStyle = colour("--text");
     context.font = `600 ${12 * ratio}px Inter Variable, sans-serif`;
     context.textAlign = "center";
     context.textBaseline = "middle";
     const { width, height } = this.canvas;
-    const far = size + (LABEL_PX / 2) * ratio;
+    const labelRadius = radius + (LABEL_PX / 2) * ratio;
     this.clusters.forEach((cluster, i) => {
       const angle = -Math.PI / 2 + (2 * Math.PI * i) / this.clusters.length;
-      context.fillText(`C${cluster}`, width / 2 + far * Math.cos(angle), height / 2 + far * Math.sin(angle));
+      context.fillText(`C${cluster}`, width / 2 + labelRadius * Math.cos(angle), height / 2 + labelRadius * Math.sin(angle));
     });
   }
 
   #describe(homes) {
     const { across, all } = cut(this.snapshot.nets, homes);
-    const share = all ? (100 * across) / all : 0;
-    const moves = this.film.moves.length;
-    const words = `${count(homes.length)} of ${count(this.snapshot.vertices_total)} accounts with traffic, `
-      + `${count(this.snapshot.nets.length)} ties. After ${count(this.shown)} of their ${count(moves)} moves `
-      + `${share.toFixed(1)} % of the shown ties cross clusters (bold).`;
-    text(find("[data-graph=text]"), words);
-    attribute(this.canvas, "aria-label", words);
+    const percentAcross = all ? (100 * across) / all : 0;
+    const moveCount = this.film.moves.length;
+    const description = `${count(homes.length)} of ${count(this.snapshot.vertices_total)} accounts with traffic, `
+      + `${count(this.snapshot.nets.length)} ties. After ${count(this.movesShown)} of their ${count(moveCount)} moves `
+      + `${percentAcross.toFixed(1)} % of the shown ties cross clusters (bold).`;
+    text(find("[data-graph=text]"), description);
+    attribute(this.canvas, "aria-label", description);
   }
 }
 
@@ -152,23 +154,23 @@ export function start({ store, onTheme }) {
   const key = find("[data-redistribution]").dataset.redistribution;
   const stepper = new Stepper(key);
   store.subscribe((view) => stepper.update(view));
-  const chart = new ShareChart(find("[data-share]"));
+  const shareChart = new ShareChart(find("[data-share]"));
   const button = find("[data-graph=play]");
   let graph = null;
-  let course = null;
+  let courseChart = null;
   show(button, false);
   button.addEventListener("click", () => graph?.play());
   onTheme(() => {
-    chart.draw();
+    shareChart.draw();
     graph?.draw();
-    course?.draw();
+    courseChart?.draw();
   });
 
   async function loadGraph(redistribution) {
     const levels = await read(`redistributions/${key}/levels/`);
     if (!levels.snapshot?.vertices?.length) return;
-    if (levels.course.length) course = new CourseChart(find("[data-course]"), levels.course);
-    graph = new Graph(find("[data-graph=canvas]"), levels, redistribution, (made) => course?.show(made));
+    if (levels.course.length) courseChart = new CourseChart(find("[data-course]"), levels.course);
+    graph = new Graph(find("[data-graph=canvas]"), levels, redistribution, (movesMade) => courseChart?.show(movesMade));
     show(button, redistribution.moves.length > 0);
   }
 
@@ -181,7 +183,7 @@ export function start({ store, onTheme }) {
     }
     // Without moves there is nothing to draw, and nothing is measured.
     show(find("[data-charts]"), redistribution.moves.length > 0);
-    chart.update(redistribution);
+    shareChart.update(redistribution);
     if (!graph && redistribution.moves.length) await loadGraph(redistribution);
     if (graph && ["running", "done", "aborted", "failed"].includes(redistribution.status)) {
       const { moved, total } = redistribution.progress;

@@ -18,24 +18,24 @@ const POLL_MS = 1_000;
 /** @param {{store: import("../store.js").Store, onTheme: (listener: () => void) => void}} shell */
 export function start({ store, onTheme }) {
   const canvas = find("[data-map=canvas]");
-  const map = new ShardMap(canvas, find("[data-map=cursor]"));
+  const shardMap = new ShardMap(canvas, find("[data-map=cursor]"));
   canvas.addEventListener("click", () => {
-    if (map.cursor !== null && map.map.per_cell === 1) location.assign(`/accounts/${map.cursor + 1}/`);
+    if (shardMap.cursor !== null && shardMap.map.per_cell === 1) location.assign(`/accounts/${shardMap.cursor + 1}/`);
   });
   // The `account` query parameter sets where the cursor starts.
-  map.wanted = Number(new URLSearchParams(location.search).get("account") ?? 0);
-  onTheme(() => map.draw());
-  const moves = new MoveList(find("[data-moves=ends]"));
+  shardMap.startAccount = Number(new URLSearchParams(location.search).get("account") ?? 0);
+  onTheme(() => shardMap.draw());
+  const moveList = new MoveList(find("[data-moves=ends]"));
   const owners = new OwnersMap();
-  let shown = null;
+  let shownShards = null;
   const draw = (shards, note) => {
-    shown = shards;
-    const words = shards.clusters.map(({ id, accounts }) => `C${id} ${count(accounts)}`).join(", ");
-    const cell = shards.per_cell > 1 ? `${count(shards.per_cell)} neighbouring accounts` : "an account";
-    text(find("[data-map=legend]"), `${words}; ${note}. A cell is ${cell}: point at one, or use the arrow keys.`
+    shownShards = shards;
+    const clusterSizes = shards.clusters.map(({ id, accounts }) => `C${id} ${count(accounts)}`).join(", ");
+    const cellMeaning = shards.per_cell > 1 ? `${count(shards.per_cell)} neighbouring accounts` : "an account";
+    text(find("[data-map=legend]"), `${clusterSizes}; ${note}. A cell is ${cellMeaning}: point at one, or use the arrow keys.`
       + (shards.moving.length ? " A hatched cell is moving to the cluster of that colour." : ""));
     attribute(canvas, "aria-label",
-      `Map of ${count(shards.accounts)} accounts: ${words}. ${shards.moving.length} moving. Arrow keys move the cursor.`);
+      `Map of ${count(shards.accounts)} accounts: ${clusterSizes}. ${shards.moving.length} moving. Arrow keys move the cursor.`);
     const picture = find("[data-map=picture]");
     if (picture) {
       // The first map replaces the server-rendered image.
@@ -43,27 +43,27 @@ export function start({ store, onTheme }) {
       text(find("[data-map=cursor]"), "");
       show(canvas, true);
     }
-    map.update(shards);
+    shardMap.update(shards);
   };
   store.subscribe((view) => {
     if (!view.run) return;
-    moves.update(view);
+    moveList.update(view);
     if (!store.held) return;
-    const heldMap = owners.at(view);
-    if (heldMap === shown) return;
-    draw(heldMap, `at the time shown${heldMap.heat ? "; the stronger the colour, the busier its neighbourhood" : ""}`);
-    drawHistory(find("[data-map=history]"), historyAt(view, heldMap.accounts), heldMap.accounts);
+    const heldShards = owners.at(view);
+    if (heldShards === shownShards) return;
+    draw(heldShards, `at the time shown${heldShards.heat ? "; the stronger the colour, the busier its neighbourhood" : ""}`);
+    drawHistory(find("[data-map=history]"), historyAt(view, heldShards.accounts), heldShards.accounts);
   });
-  const failed = (error) => text(find("[data-map=cursor]"), error.message);
+  const showError = (error) => text(find("[data-map=cursor]"), error.message);
   repeat(async () => {
     if (store.held) return;
     const shards = await read("shard-map/?cells=9000");
     // The visitor may have paused the view during the request.
     if (!store.held) draw(shards, "the stronger the colour, the busier");
-  }, POLL_MS, failed);
+  }, POLL_MS, showError);
   repeat(async () => {
     if (store.held) return;
     const { history } = await read("access-stats/");
-    if (!store.held && shown) drawHistory(find("[data-map=history]"), history, shown.accounts);
-  }, POLL_MS, failed);
+    if (!store.held && shownShards) drawHistory(find("[data-map=history]"), history, shownShards.accounts);
+  }, POLL_MS, showError);
 }

@@ -4,7 +4,7 @@ import { find, show } from "../dom.js";
 import { Steps } from "../parts/steps.js";
 
 const POLL_MS = 500;
-const TRIES_MAX = 40;
+const ATTEMPTS_MAX = 40;
 const NOT_RECORDED =
   "Its steps were not recorded. That happens in a batch, above 50 single calls per second, or if no node could report them.";
 
@@ -19,7 +19,7 @@ export function start(shell) {
 async function follow(root, steps) {
   let shownCount = -1;
   let awaitsNodes = true;
-  for (let tries = 0; tries < TRIES_MAX; tries += 1) {
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     const reply = await fetchSteps(root.dataset.steps);
     if (reply.problem) {
       steps.say(`The steps could not be fetched: ${reply.problem}`);
@@ -37,11 +37,11 @@ async function follow(root, steps) {
   root.dataset.stepsReady = "";
 }
 
-async function fetchSteps(address) {
+async function fetchSteps(url) {
   try {
-    const answer = await fetch(address, { headers: { accept: "application/json" } });
-    const body = await answer.json();
-    return answer.ok ? body : { problem: body.detail ?? `status ${answer.status}` };
+    const response = await fetch(url, { headers: { accept: "application/json" } });
+    const body = await response.json();
+    return response.ok ? body : { problem: body.detail ?? `status ${response.status}` };
   } catch (error) {
     return { problem: error.message };
   }

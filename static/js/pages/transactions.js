@@ -4,8 +4,8 @@ import { startTransfer } from "../parts/transfer.js";
 
 /** @param {{store: import("../store.js").Store}} shell */
 export function start({ store }) {
-  const transfer = startTransfer();
+  const updatePreview = startTransfer();
   store.subscribe((view) => {
-    if (view.run) transfer(view);
+    if (view.run) updatePreview(view);
   });
 }

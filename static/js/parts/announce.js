@@ -2,16 +2,18 @@
 
 import { find, text } from "../dom.js";
 
-const SPOKEN = new Set([
+const ANNOUNCED_KINDS = new Set([
   "paxos.leader", "node.up", "node.down", "node.fail", "node.recover", "node.pause", "check", "link.cut",
 ]);
 
 /** @returns {(view: object) => void} */
 export function startAnnouncements(narrate) {
-  let last = null;
+  let lastSequence = null;
   return (view) => {
-    const news = last === null ? [] : view.feed.filter((event) => event.q > last && SPOKEN.has(event.k));
-    last = Math.max(last ?? 0, view.q);
-    if (news.length > 0) text(find("[data-announce]"), news.slice(-3).map((event) => narrate(event)).join(". "));
+    // The first state only sets the starting point: its events are not new.
+    const newEvents = lastSequence === null ? []
+      : view.feed.filter((event) => event.q > lastSequence && ANNOUNCED_KINDS.has(event.k));
+    lastSequence = Math.max(lastSequence ?? 0, view.q);
+    if (newEvents.length > 0) text(find("[data-announce]"), newEvents.slice(-3).map((event) => narrate(event)).join(". "));
   };
 }

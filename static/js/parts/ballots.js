@@ -8,7 +8,7 @@ import { ballot, count, millis, timeOfDay } from "../format.js";
 import { sameBallot } from "../spacetime.js";
 import { endOf, eventsOf, groupsOf } from "../views.js";
 
-const TAGS = { leads: "tag-good", open: "tag-warn" };
+const TAG_CLASSES = { leads: "tag-good", open: "tag-warn" };
 
 export class Ballots {
   /**
@@ -22,7 +22,7 @@ export class Ballots {
     this.narrate = narrate;
     this.select = select;
     this.views = null;
-    this.shown = "";
+    this.shownSelection = "";
     this.list.addEventListener("click", (event) => {
       const button = event.target.closest("[data-ballot]");
       if (button) this.select(button.dataset.ballot.split(".").map(Number));
@@ -35,40 +35,42 @@ export class Ballots {
   }
 
   update({ views }, cluster, selected) {
-    const key = JSON.stringify(selected);
-    if (this.views === views && this.shown === key) return;
+    const selectionKey = JSON.stringify(selected);
+    if (this.views === views && this.shownSelection === selectionKey) return;
     this.views = views;
-    this.shown = key;
+    this.shownSelection = selectionKey;
     show(this.empty, views.length === 0);
     // Keep the focus when the list is rebuilt.
-    const focused = this.list.contains(document.activeElement) ? document.activeElement.dataset.ballot : null;
-    const opened = new Set(findAll("details[open]", this.list).map((group) => group.dataset.group));
+    const focusedBallot = this.list.contains(document.activeElement) ? document.activeElement.dataset.ballot : null;
+    const openGroups = new Set(findAll("details[open]", this.list).map((group) => group.dataset.group));
     this.list.replaceChildren(...groupsOf(views).map((group) => {
       const rows = group.map((view) => this.#row(view, views, cluster, selected));
-      return rows.length === 1 ? rows[0] : grouped(group, rows, opened);
+      return rows.length === 1 ? rows[0] : collapsedGroup(group, rows, openGroups);
     }));
-    if (focused) find(`[data-ballot="${focused}"]`, this.list)?.focus();
+    if (focusedBallot) find(`[data-ballot="${focusedBallot}"]`, this.list)?.focus();
   }
 
   #row(view, views, cluster, selected) {
-    const end = endOf(view, views);
-    const took = view.led && view.why ? `, ${millis((view.led - view.ts) / 1000)} ms from candidate to leader` : "";
+    const outcome = endOf(view, views);
+    const duration = view.led && view.why ? `, ${millis((view.led - view.ts) / 1000)} ms from candidate to leader` : "";
     const button = make("button", { type: "button", class: "button button-s", "data-ballot": view.b.join(".") }, "Messages");
     attribute(button, "aria-pressed", String(selected !== null && sameBallot(selected, view.b)));
     attribute(button, "aria-label", `Messages of ballot ${ballot(view.b)}`);
-    return make("li", { "data-view": view.b.join("."), "data-end": end },
-      make("div", { class: "view-head" }, make("strong", {}, ballot(view.b)), make("span", { class: `tag ${TAGS[end] ?? ""}` }, end),
-        make("span", { class: "muted small" }, `n${view.n}, ${timeOfDay(view.ts)}${took}`), button),
+    return make("li", { "data-view": view.b.join("."), "data-end": outcome },
+      make("div", { class: "view-head" }, make("strong", {}, ballot(view.b)),
+        make("span", { class: `tag ${TAG_CLASSES[outcome] ?? ""}` }, outcome),
+        make("span", { class: "muted small" }, `n${view.n}, ${timeOfDay(view.ts)}${duration}`), button),
       make("ul", { class: "view-told" }, ...eventsOf(view, cluster).map((event) => make("li", {}, this.narrate(event)))));
   }
 }
 
 /** A collapsed group of failed elections. Its key is the oldest ballot, so an open group stays open as it grows. */
-function grouped(views, rows, opened) {
+function collapsedGroup(views, rows, openGroups) {
   const key = views.at(-1).b.join(".");
   const nodes = [...new Set(views.map(({ n }) => `n${n}`))].join(", ");
-  const words = `${count(views.length)} elections in a row failed: ${nodes} had no majority`;
-  const details = make("details", { "data-group": key }, make("summary", { class: "small" }, words), make("ol", { class: "views" }, ...rows));
-  details.open = opened.has(key);
+  const summary = `${count(views.length)} elections in a row failed: ${nodes} had no majority`;
+  const details = make("details", { "data-group": key }, make("summary", { class: "small" }, summary),
+    make("ol", { class: "views" }, ...rows));
+  details.open = openGroups.has(key);
   return make("li", {}, details);
 }

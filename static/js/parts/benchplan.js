@@ -8,7 +8,7 @@ import { find, show, text } from "../dom.js";
 
 const DEBOUNCE_MS = 250;
 /** Show a notice if reading a file takes longer than this. */
-const READING_MS = 1000;
+const NOTICE_DELAY_MS = 1000;
 
 /**
  * The form data for a preview request (`look=1`). The file may be large, so it is sent only when it was just chosen.
@@ -23,7 +23,7 @@ function previewData(form, isNewFile) {
 }
 
 /** Show each empty field's default value. */
-function showValues(form, values) {
+function showDefaults(form, values) {
   for (const [name, value] of Object.entries(values)) {
     const field = form.elements[name];
     if (field instanceof HTMLSelectElement) text(field.options[0], value);
@@ -39,47 +39,47 @@ function showFile(part) {
 }
 
 function start(form) {
-  const { preset, shown_for: shown, replay: file } = form.elements;
-  const reading = find("[data-reading]", form);
-  let timer = 0;
+  const { preset, shown_for: presetShown, replay: fileField } = form.elements;
+  const readingNotice = find("[data-reading]", form);
+  let debounceTimer = 0;
   let latestRequest = 0;
   let leaving = false;
 
-  /** @param {EventTarget} changed the field */
-  async function preview(changed) {
-    const number = ++latestRequest;
-    const isNewFile = changed === file;
-    const slow = setTimeout(() => show(reading, true), READING_MS);
+  /** @param {EventTarget} changedField */
+  async function preview(changedField) {
+    const requestNumber = ++latestRequest;
+    const isNewFile = changedField === fileField;
+    const noticeTimer = setTimeout(() => show(readingNotice, true), NOTICE_DELAY_MS);
     try {
-      const answer = await fetch(form.action, { method: "POST", body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
-      if (!answer.ok) throw new Error(`the site answered ${answer.status}`);
-      const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-      if (number !== latestRequest) return;
+      const response = await fetch(form.action, { method: "POST", body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
+      if (!response.ok) throw new Error(`the site answered ${response.status}`);
+      const page = new DOMParser().parseFromString(await response.text(), "text/html");
+      if (requestNumber !== latestRequest) return;
       const plan = find("#plan", page);
       text(find("#plan"), plan.textContent);
       const filePart = find("#plan-file", page);
       // A file replaces the preset. Redraw the file's section only if the visitor cannot be typing in it.
       if (filePart.dataset.kind) preset.value = "";
-      if (isNewFile || changed.closest?.("#plan-file select")) showFile(filePart);
-      showValues(form, JSON.parse(plan.dataset.values));
+      if (isNewFile || changedField.closest?.("#plan-file select")) showFile(filePart);
+      showDefaults(form, JSON.parse(plan.dataset.values));
     } catch (error) {
       if (!leaving) text(find("#plan"), `The site did not describe this load: ${error.message}.`);
     } finally {
-      clearTimeout(slow);
-      if (!leaving) show(reading, false);
+      clearTimeout(noticeTimer);
+      if (!leaving) show(readingNotice, false);
     }
   }
 
   form.addEventListener("input", ({ target }) => {
-    clearTimeout(timer);
-    timer = setTimeout(() => {
+    clearTimeout(debounceTimer);
+    debounceTimer = setTimeout(() => {
       // filesize.js has checked the file's size by the time this timer fires.
       if (target.validity?.valid !== false) preview(target);
-    }, target === file ? 0 : DEBOUNCE_MS);
+    }, target === fileField ? 0 : DEBOUNCE_MS);
   });
   form.addEventListener("submit", () => {
     leaving = true;
-    shown.value = preset.value;
+    presetShown.value = preset.value;
   });
   // After Back or Reload the browser restores the fields, so the description must be fetched again.
   window.addEventListener("pageshow", (event) => {

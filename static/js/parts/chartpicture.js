@@ -1,44 +1,45 @@
 /** A chart as a standalone image, with title, legend and units. */
 
 /** Sizes in CSS pixels: the space above and below the chart, the margin, and the width of a legend line. */
-const HEAD = 72;
-const FOOT = 26;
+const HEADER_PX = 72;
+const FOOTER_PX = 26;
 const MARGIN = 16;
-const SWATCH = 18;
+const SWATCH_PX = 18;
 
 /**
  * Draw a chart with title, legend and units on a new canvas.
  *
- * @param {(width: number, height: number) => HTMLCanvasElement} create
+ * @param {(width: number, height: number) => HTMLCanvasElement} createCanvas
  * @param {HTMLCanvasElement} chart
- * @param {{title: string, note: string, x: string, lines: [string, string][]}} words the captions. `note` describes
+ * @param {{title: string, note: string, x: string, lines: [string, string][]}} captions `note` describes
  *   what was measured, `x` labels the horizontal axis, and `lines` holds the legend's labels and colours.
- * @param {{ground: string, text: string, muted: string, font: string, ratio: number}} look the background and text
+ * @param {{ground: string, text: string, muted: string, font: string, ratio: number}} style the background and text
  *   colours, the font, and the device pixel ratio
  * @returns {HTMLCanvasElement}
  */
-export function pictureOf(create, chart, words, look) {
-  const { ratio } = look;
-  const picture = create(chart.width, chart.height + (HEAD + FOOT) * ratio);
+export function pictureOf(createCanvas, chart, captions, style) {
+  const { ratio } = style;
+  const picture = createCanvas(chart.width, chart.height + (HEADER_PX + FOOTER_PX) * ratio);
   const context = picture.getContext("2d");
+  // Returns the width of the text.
   const write = (text, x, y, size, colour, weight = 400) => {
     context.fillStyle = colour;
-    context.font = `${weight} ${size * ratio}px ${look.font}`;
+    context.font = `${weight} ${size * ratio}px ${style.font}`;
     context.fillText(text, x * ratio, y * ratio, picture.width - 2 * MARGIN * ratio);
     return context.measureText(text).width / ratio;
   };
-  context.fillStyle = look.ground;
+  context.fillStyle = style.ground;
   context.fillRect(0, 0, picture.width, picture.height);
-  write(words.title, MARGIN, 22, 15, look.text, 650);
-  write(words.note, MARGIN, 40, 12, look.muted);
+  write(captions.title, MARGIN, 22, 15, style.text, 650);
+  write(captions.note, MARGIN, 40, 12, style.muted);
   let x = MARGIN;
-  for (const [label, colour] of words.lines) {
+  for (const [label, colour] of captions.lines) {
     context.fillStyle = colour;
-    context.fillRect(x * ratio, 55 * ratio, SWATCH * ratio, 3 * ratio);
-    x += SWATCH + 6;
-    x += write(label, x, 61, 12, look.text) + MARGIN;
+    context.fillRect(x * ratio, 55 * ratio, SWATCH_PX * ratio, 3 * ratio);
+    x += SWATCH_PX + 6;
+    x += write(label, x, 61, 12, style.text) + MARGIN;
   }
-  context.drawImage(chart, 0, HEAD * ratio);
-  write(words.x, MARGIN, HEAD + chart.height / ratio + 16, 12, look.muted);
+  context.drawImage(chart, 0, HEADER_PX * ratio);
+  write(captions.x, MARGIN, HEADER_PX + chart.height / ratio + 16, 12, style.muted);
   return picture;
 }

@@ -27,7 +27,7 @@ const CHARTS = {
   },
 };
 
-const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const compactNumber = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
 class Chart {
   constructor(root, spec) {
@@ -42,11 +42,11 @@ class Chart {
     const second = Math.floor(view.ts / 1_000_000);
     if (second === this.second || second === 0) return;
     this.second = second;
-    this.rows = chartSeries(view, CHART_SECONDS);
-    this.data = [this.rows.time, ...this.spec.lines.map((line) => this.rows[line.key])];
+    this.series = chartSeries(view, CHART_SECONDS);
+    this.data = [this.series.time, ...this.spec.lines.map((line) => this.series[line.key])];
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
-    this.#showLast();
+    this.#showLatestInLegend();
     this.#describe();
   }
 
@@ -67,7 +67,7 @@ class Chart {
       scales: { y: { range: (_, low, high) => [0, Math.max(Y_AXIS_MIN, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, space: 70, values: "{HH}:{mm}:{ss}", size: 30 },
-        { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => compact.format(tick)) },
+        { ...axis, size: 46, space: 36, values: (_, ticks) => ticks.map((tick) => compactNumber.format(tick)) },
       ],
       series: [
         { label: "time", value: "{HH}:{mm}:{ss}" },
@@ -80,13 +80,13 @@ class Chart {
   }
 
   #size() {
-    const legend = 26;
-    return { width: Math.max(160, this.root.clientWidth - 16), height: Math.max(90, this.root.clientHeight - legend - 12) };
+    const legendHeight = 26;
+    return { width: Math.max(160, this.root.clientWidth - 16), height: Math.max(90, this.root.clientHeight - legendHeight - 12) };
   }
 
   /** While the pointer is off the plot, show the values of the last second in the legend. */
-  #showLast() {
-    if ((this.plot.cursor.left ?? -1) < 0) this.plot.setLegend({ idx: this.rows.time.length - 1 });
+  #showLatestInLegend() {
+    if ((this.plot.cursor.left ?? -1) < 0) this.plot.setLegend({ idx: this.series.time.length - 1 });
   }
 
   #resize() {
@@ -96,14 +96,14 @@ class Chart {
   /** Describe the chart in words and as a table. */
   #describe() {
     const { label, unit, format, lines } = this.spec;
-    const last = lines.map((line) => `${line.label} ${format(this.rows[line.key].at(-1) ?? null) }`);
-    attribute(this.root, "aria-label", `${label}, ${unit}, last second: ${last.join(", ")}`);
+    const latestValues = lines.map((line) => `${line.label} ${format(this.series[line.key].at(-1) ?? null)}`);
+    attribute(this.root, "aria-label", `${label}, ${unit}, last second: ${latestValues.join(", ")}`);
     const details = this.root.parentElement.querySelector("details");
     if (!details?.open) return;
-    const from = this.rows.time.length - TABLE_SECONDS;
-    find("tbody", details).replaceChildren(...this.rows.time.slice(from).map((time, index) => make("tr", {},
+    const firstIndex = this.series.time.length - TABLE_SECONDS;
+    find("tbody", details).replaceChildren(...this.series.time.slice(firstIndex).map((time, index) => make("tr", {},
       make("td", {}, new Date(time * 1000).toLocaleTimeString("en-GB")),
-      ...lines.map((line) => make("td", { class: "num" }, format(this.rows[line.key][from + index]))))));
+      ...lines.map((line) => make("td", { class: "num" }, format(this.series[line.key][firstIndex + index]))))));
   }
 }
 
@@ -121,9 +121,9 @@ export function startCharts() {
 
 /** Writes the current metrics into the elements named by `data-kpi`. */
 export function showFigures(values) {
-  const words = {
+  const formatted = {
     committed: rate(values.committed), aborted: rate(values.aborted), p50: millis(values.p50),
     p99: millis(values.p99), messages: rate(values.messages), elections: String(values.elections),
   };
-  for (const [name, value] of Object.entries(words)) text(find(`[data-kpi=${name}]`), value);
+  for (const [name, value] of Object.entries(formatted)) text(find(`[data-kpi=${name}]`), value);
 }

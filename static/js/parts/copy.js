@@ -3,7 +3,7 @@
 import { findAll, text } from "../dom.js";
 import { toast } from "./toasts.js";
 
-const DONE_MS = 1_500;
+const CONFIRMATION_MS = 1_500;
 
 export function startCopy(root = document) {
   for (const button of findAll("[data-copy][hidden]", root)) {
@@ -17,7 +17,7 @@ export function startCopy(root = document) {
         return;
       }
       text(button, "Copied");
-      setTimeout(() => text(button, "Copy"), DONE_MS);
+      setTimeout(() => text(button, "Copy"), CONFIRMATION_MS);
     });
   }
 }

@@ -12,15 +12,17 @@ const percent = (value) => (value === null || value === undefined ? "–" : `${v
 
 /**
  * The chart's columns: moves made, the cut as a percentage of its initial value, load imbalance and account imbalance.
- * Values beyond `made` moves are null, so the lines stop there while the axis covers the whole plan.
+ * Values beyond `movesMade` are null, so the lines stop there while the axis covers the whole plan.
  * @param {number[][]} course rows [moves, km1, load imbalance, account imbalance]
  */
-export function columns(course, made) {
-  const first = Math.max(1, course[0]?.[1] ?? 1);
-  const upTo = (value) => course.map((row) => (row[0] <= made ? value(row) : null));
+export function columns(course, movesMade) {
+  const initialCut = Math.max(1, course[0]?.[1] ?? 1);
+  const columnSoFar = (valueOf) => course.map((row) => (row[0] <= movesMade ? valueOf(row) : null));
   return [
     course.map(([moves]) => moves),
-    upTo(([, km1]) => (100 * km1) / first), upTo(([, , load]) => load), upTo(([, , , accounts]) => accounts),
+    columnSoFar(([, km1]) => (100 * km1) / initialCut),
+    columnSoFar(([, , load]) => load),
+    columnSoFar(([, , , accounts]) => accounts),
   ];
 }
 
@@ -29,15 +31,15 @@ export class CourseChart {
   constructor(root, course) {
     this.root = root;
     this.course = course;
-    this.made = 0;
+    this.movesMade = 0;
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
     this.draw();
   }
 
-  /** Show the state after `made` of the plan's moves. */
-  show(made) {
-    this.made = made;
-    this.plot.setData(columns(this.course, made));
+  /** Show the state after the plan's first `movesMade` moves. */
+  show(movesMade) {
+    this.movesMade = movesMade;
+    this.plot.setData(columns(this.course, movesMade));
     this.#describe();
   }
 
@@ -48,14 +50,15 @@ export class CourseChart {
       stroke: colour("--muted"), font: "11px Inter Variable, sans-serif",
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
     };
-    const line = (label, name, dash) => ({
-      label, stroke: colour(name), width: dash ? 1.4 : 2, dash, points: { show: false }, value: (_, value) => percent(value),
+    const line = (label, colourName, dash) => ({
+      label, stroke: colour(colourName), width: dash ? 1.4 : 2, dash, points: { show: false },
+      value: (_, value) => percent(value),
     });
     this.plot = new globalThis.uPlot({
       ...this.#size(),
       padding: [8, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
-      hooks: legendHooks(() => this.course.findLastIndex(([made]) => made <= this.made)),
+      hooks: legendHooks(() => this.course.findLastIndex(([moves]) => moves <= this.movesMade)),
       scales: { x: { time: false }, y: { range: [0, 105] } },
       axes: [
         { ...axis, size: 30, space: 70, values: (_, ticks) => ticks.map(count) },
@@ -65,12 +68,12 @@ export class CourseChart {
         { label: "moves", value: (_, value) => (value === null ? "–" : count(value)) },
         line("across clusters, before = 100 %", "--c1"), line("load imbalance", "--c2", [6, 4]), line("account imbalance", "--c3", [2, 3]),
       ],
-    }, columns(this.course, this.made), this.root);
+    }, columns(this.course, this.movesMade), this.root);
     this.#describe();
   }
 
   #describe() {
-    const [moves, km1, load, accounts] = this.course.findLast(([made]) => made <= this.made) ?? this.course[0];
+    const [moves, km1, load, accounts] = this.course.findLast(([moves]) => moves <= this.movesMade) ?? this.course[0];
     attribute(this.root, "aria-label",
       `After ${count(moves)} moves ${percent((100 * km1) / Math.max(1, this.course[0][1]))} of the initial cut remains; `
       + `load imbalance is ${percent(load)}, account imbalance ${percent(accounts)}.`);

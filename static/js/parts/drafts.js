@@ -27,15 +27,18 @@ const valueOf = (field) => {
 
 /** The changed fields: `[action, index in the form, name, value]`. */
 export function typed(forms) {
-  return forms.flatMap((form) => [...form.elements].flatMap((field, place) =>
-    (!field.name || UNSAVED_TYPES.has(field.type) || !isChanged(field) ? [] : [[form.getAttribute("action"), place, field.name, valueOf(field)]])));
+  return forms.flatMap((form) => [...form.elements].flatMap((field, index) => {
+    if (!field.name || UNSAVED_TYPES.has(field.type) || !isChanged(field)) return [];
+    return [[form.getAttribute("action"), index, field.name, valueOf(field)]];
+  }));
 }
 
 /** Restore saved fields, skipping missing ones. @returns {number} how many were restored */
 export function fill(forms, rows) {
   let filled = 0;
-  for (const [action, place, name, value] of rows) {
-    const field = forms.map((form) => (form.getAttribute("action") === action ? form.elements[place] : null)).find((one) => one?.name === name);
+  for (const [action, index, name, value] of rows) {
+    const candidates = forms.map((form) => (form.getAttribute("action") === action ? form.elements[index] : null));
+    const field = candidates.find((candidate) => candidate?.name === name);
     if (!field) continue;
     if (isChoice(field)) field.checked = value;
     else if (field.options) optionsOf(field).forEach((option) => { option.selected = value.includes(option.value); });
@@ -46,32 +49,32 @@ export function fill(forms, rows) {
   return filled;
 }
 
-/** Call `change` with sessionStorage. Returns null if the browser blocks it; the input is then not saved. */
-function withStorage(change) {
+/** Call `use` with sessionStorage. Returns null if the browser blocks it; the input is then not saved. */
+function withStorage(use) {
   try {
-    return change(globalThis.sessionStorage);
+    return use(globalThis.sessionStorage);
   } catch (error) {
     console.info(`input is not kept: ${error.message}`);
     return null;
   }
 }
 
-const address = () => location.pathname + location.search;
-const forms = () => findAll("main form");
+const currentUrl = () => location.pathname + location.search;
+const pageForms = () => findAll("main form");
 
 /** Save the page's form input. If `refused` is true, the next visit to the page restores it. */
 export function keepTyped(refused) {
-  const rows = typed(forms());
-  withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: address(), rows, refused })));
+  const rows = typed(pageForms());
+  withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: currentUrl(), rows, refused })));
 }
 
-const forget = () => withStorage((storage) => storage.removeItem(STORAGE_KEY));
+const discardDraft = () => withStorage((storage) => storage.removeItem(STORAGE_KEY));
 
 /**
  * @param {() => boolean} isSignedOut
- * @param {(words: string, tone: string) => void} say
+ * @param {(words: string, tone: string) => void} showToast
  */
-export function startDrafts(isSignedOut, say) {
+export function startDrafts(isSignedOut, showToast) {
   const saved = JSON.parse(withStorage((storage) => storage.getItem(STORAGE_KEY)) ?? "null");
   if (REJECTION_PAGES.has(document.body.dataset.page)) {
     if (saved) withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ ...saved, refused: true })));
@@ -79,24 +82,24 @@ export function startDrafts(isSignedOut, say) {
   }
   if (saved) {
     // Sign-in returns to the same page; on any other page, discard the draft.
-    forget();
-    if (saved.refused && saved.address === address() && fill(forms(), saved.rows) > 0) {
-      say("Your input has been restored. It was not sent.", "info");
+    discardDraft();
+    if (saved.refused && saved.address === currentUrl() && fill(pageForms(), saved.rows) > 0) {
+      showToast("Your input has been restored. It was not sent.", "info");
     }
   }
-  const link = find("#signed-out a");
-  link?.addEventListener("click", () => keepTyped(true));
+  const signInLink = find("#signed-out a");
+  signInLink?.addEventListener("click", () => keepTyped(true));
   document.addEventListener("submit", (event) => {
     if (event.target.method === "dialog") return;
-    if (!isSignedOut() || !link) {
+    if (!isSignedOut() || !signInLink) {
       keepTyped(false);
       return;
     }
     event.preventDefault();
     event.stopImmediatePropagation();
-    link.click();
+    signInLink.click();
   }, { capture: true });
   document.addEventListener("htmx:afterRequest", ({ detail }) => {
-    if (detail.successful && detail.requestConfig.verb !== "get") forget();
+    if (detail.successful && detail.requestConfig.verb !== "get") discardDraft();
   });
 }

@@ -8,22 +8,24 @@ import { attribute, find, findAll } from "../dom.js";
 
 const NODE_FRAGMENT = /^#node-\d+$/;
 
-const openDrawer = () => (NODE_FRAGMENT.test(location.hash) ? find(location.hash) : null);
+const findOpenDrawer = () => (NODE_FRAGMENT.test(location.hash) ? find(location.hash) : null);
 
 export function startDrawers() {
   const linkPicker = find("#link-picker");
-  const dock = (scrollToNode) => {
-    const open = linkPicker?.open ? linkPicker : openDrawer();
-    document.documentElement.style.setProperty("--dock", `${open?.offsetHeight ?? 0}px`);
-    if (open && scrollToNode) reveal(open === linkPicker ? find("select", linkPicker).value : open.dataset.drawer);
+  const makeRoomForPanel = (scrollToNode) => {
+    const panel = linkPicker?.open ? linkPicker : findOpenDrawer();
+    document.documentElement.style.setProperty("--dock", `${panel?.offsetHeight ?? 0}px`);
+    if (!panel || !scrollToNode) return;
+    const node = panel === linkPicker ? find("select", linkPicker).value : panel.dataset.drawer;
+    reveal(node);
   };
-  const syncCards = (focus) => {
-    const open = openDrawer();
+  const syncCards = (movesFocus) => {
+    const drawer = findOpenDrawer();
     for (const card of findAll("[data-node]")) {
-      attribute(card, "aria-expanded", String(open?.dataset.drawer === card.dataset.node));
+      attribute(card, "aria-expanded", String(drawer?.dataset.drawer === card.dataset.node));
     }
-    if (open && focus) open.focus({ preventScroll: true });
-    dock(true);
+    if (drawer && movesFocus) drawer.focus({ preventScroll: true });
+    makeRoomForPanel(true);
   };
   addEventListener("hashchange", () => syncCards(true));
   document.addEventListener("click", (event) => {
@@ -38,7 +40,7 @@ export function startDrawers() {
     }
   });
   // The page header grows when it shows a fault, and a panel grows when its metrics are expanded.
-  const observer = new ResizeObserver(() => dock(linkPicker?.open || isInView()));
+  const observer = new ResizeObserver(() => makeRoomForPanel(linkPicker?.open || isCardInView()));
   for (const element of [find(".shell-top"), linkPicker, ...findAll("[data-drawer]")]) if (element) observer.observe(element);
   syncCards(false);
 }
@@ -51,10 +53,10 @@ function setHash(hash) {
 }
 
 /** Whether the open node's card is visible. A visitor who scrolled away is not pulled back. */
-function isInView() {
-  const open = openDrawer();
-  const card = open && find(`[data-node="${open.dataset.drawer}"]`)?.getBoundingClientRect();
-  return Boolean(card) && card.bottom > 0 && card.top < innerHeight;
+function isCardInView() {
+  const drawer = findOpenDrawer();
+  const cardBox = drawer && find(`[data-node="${drawer.dataset.drawer}"]`)?.getBoundingClientRect();
+  return Boolean(cardBox) && cardBox.bottom > 0 && cardBox.top < innerHeight;
 }
 
 function reveal(node) {
@@ -66,9 +68,9 @@ function reveal(node) {
 
 /** Close the panel and give the focus back to the node's card. */
 export function closeDrawer() {
-  const open = openDrawer();
-  if (!open) return;
+  const drawer = findOpenDrawer();
+  if (!drawer) return;
   setHash("");
   history.replaceState(null, "", location.pathname + location.search);
-  find(`[data-node="${open.dataset.drawer}"]`)?.focus({ preventScroll: true });
+  find(`[data-node="${drawer.dataset.drawer}"]`)?.focus({ preventScroll: true });
 }

@@ -4,26 +4,27 @@ import { find, make, show, text } from "../dom.js";
 
 /**
  * @param {object} view the displayed state
- * @param {boolean} live false in a recording, whose experiments are over
+ * @param {boolean} isLive false in a recording, whose experiments are over
  */
-export function showExperiments(view, live) {
+export function showExperiments(view, isLive) {
   const running = view.experiments ?? [];
   const list = find("[data-experiments]");
   if (!list) return;
-  const now = live ? "On this bank now" : "Ran at this moment";
-  text(find("[data-experiments-title]"), running.length ? now : "Finished");
-  show(find("[data-experiments-rest]"), live && running.length > 0);
+  const runningTitle = isLive ? "On this bank now" : "Ran at this moment";
+  text(find("[data-experiments-title]"), running.length ? runningTitle : "Finished");
+  show(find("[data-experiments-rest]"), isLive && running.length > 0);
   // A finished experiment stays listed until the next page, so that the layout does not shift.
   if (!running.length) return;
   show(find("#experiments"), true);
   const key = running.map(({ path, title }) => `${path} ${title}`).join("|");
   if (list.dataset.shown === key) return;
   list.dataset.shown = key;
-  list.replaceChildren(...running.map((one) => make("li", {}, make("a", { href: addressOf(one, live) }, one.title))));
+  list.replaceChildren(...running.map((experiment) =>
+    make("li", {}, make("a", { href: addressOf(experiment, isLive) }, experiment.title))));
 }
 
 /** The URL of an experiment. A running scenario links to its panel on the Cluster page. */
-function addressOf({ what, path }, live) {
+function addressOf({ what, path }, isLive) {
   const [, id] = /(\d+)\/$/.exec(path) ?? [];
-  return live && what === "scenario" && id ? `${find("a.brand").pathname}?scenario=${id}#story` : path;
+  return isLive && what === "scenario" && id ? `${find("a.brand").pathname}?scenario=${id}#story` : path;
 }

@@ -21,7 +21,7 @@ export function startExports(store) {
   if (!form) return;
   const statusLine = find("[data-export-said]");
 
-  function fill() {
+  function fillRangeFields() {
     const span = spanOf(find("[data-export-span]").value, store.timeline?.clock ?? 0);
     for (const [index, name] of ["from", "to"].entries()) {
       form.elements[name].disabled = span === null;
@@ -30,29 +30,29 @@ export function startExports(store) {
   }
 
   async function fetchExport() {
-    fill();
+    fillRangeFields();
     text(statusLine, "Preparing the export…");
-    const answer = await fetch(`${form.action}?${new URLSearchParams(new FormData(form))}`);
-    if (!answer.ok) throw new Error((await answer.json()).detail);
-    return answer;
+    const response = await fetch(`${form.action}?${new URLSearchParams(new FormData(form))}`);
+    if (!response.ok) throw new Error((await response.json()).detail);
+    return response;
   }
 
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     try {
-      const answer = await fetchExport();
-      const name = /filename="([^"]+)"/.exec(answer.headers.get("content-disposition"))[1];
-      const link = make("a", { href: URL.createObjectURL(await answer.blob()), download: name });
+      const response = await fetchExport();
+      const fileName = /filename="([^"]+)"/.exec(response.headers.get("content-disposition"))[1];
+      const link = make("a", { href: URL.createObjectURL(await response.blob()), download: fileName });
       link.click();
       URL.revokeObjectURL(link.href);
-      text(statusLine, `${name} was downloaded.`);
+      text(statusLine, `${fileName} was downloaded.`);
     } catch (error) {
       text(statusLine, `Not exported: ${error.message}`);
     }
   });
-  const copy = find("[data-export-copy]");
-  show(copy, true);
-  copy.addEventListener("click", async () => {
+  const copyButton = find("[data-export-copy]");
+  show(copyButton, true);
+  copyButton.addEventListener("click", async () => {
     try {
       const body = await (await fetchExport()).text();
       await navigator.clipboard.writeText(body);

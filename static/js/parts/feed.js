@@ -8,9 +8,9 @@ import { whyButton } from "./why.js";
 import { isAmbient } from "../fold/tx.js";
 
 const ROWS_MAX = 60;
-/** The minimum time between redraws. The longer `FLOOD_MS` applies while events arrive too fast to read. */
-const CALM_MS = 300;
-const FLOOD_MS = 1_000;
+/** The minimum time between redraws. The longer one applies while events arrive too fast to read. */
+const REDRAW_MS = 300;
+const FLOOD_REDRAW_MS = 1_000;
 
 const ICONS = {
   "paxos.ballot": "candidate", "paxos.leader": "leader", "node.up": "check", "node.down": "down",
@@ -44,11 +44,11 @@ export function feedRows(view, filter, limit = ROWS_MAX) {
   return rows.slice(0, limit);
 }
 
-/** Id prefix of transactions whose every step is recorded (consensus/protocol/types.py, KEPT_PREFIX). */
-const KEPT_HEX = "6b656570";
+/** Id prefix of transactions whose every step is recorded: KEPT_PREFIX of consensus/protocol/types.py, in hex. */
+const FULLY_TRACED_PREFIX = "6b656570";
 
 /** Whether a transaction has a details page. One in a recording has none, because it may be from another bank. */
-const hasPage = (tx) => typeof tx === "string" && tx.startsWith(KEPT_HEX) && "live" in document.body.dataset;
+const hasPage = (tx) => typeof tx === "string" && tx.startsWith(FULLY_TRACED_PREFIX) && "live" in document.body.dataset;
 
 /** The `data-why` value for an event's Why button (see why.js), or "" if the event has no such button. */
 export function whyOf(event) {
@@ -65,15 +65,15 @@ export class Feed {
     this.filter = "all";
     this.rows = new Map();
     this.view = null;
-    this.paced = new Paced((view) => this.#draw(view), CALM_MS);
+    this.paced = new Paced((view) => this.#draw(view), REDRAW_MS);
     for (const button of findAll("[data-feed]")) {
-      button.addEventListener("click", () => this.#choose(button));
+      button.addEventListener("click", () => this.#setFilter(button));
     }
   }
 
-  #choose(chosen) {
-    this.filter = chosen.dataset.feed;
-    for (const button of findAll("[data-feed]")) button.setAttribute("aria-pressed", String(button === chosen));
+  #setFilter(pressedButton) {
+    this.filter = pressedButton.dataset.feed;
+    for (const button of findAll("[data-feed]")) button.setAttribute("aria-pressed", String(button === pressedButton));
     if (this.view) this.update(this.view, true);
   }
 
@@ -83,49 +83,49 @@ export class Feed {
   }
 
   update(view, force = false) {
-    const same = this.view && this.view.feed === view.feed && this.view.tx === view.tx;
+    const isUnchanged = this.view && this.view.feed === view.feed && this.view.tx === view.tx;
     this.view = view;
-    if (!same || force) this.paced.update(view, force);
+    if (!isUnchanged || force) this.paced.update(view, force);
   }
 
   #draw(view) {
     const events = feedRows(view, this.filter);
     show(find("[data-feed-empty]"), events.length === 0);
-    const next = new Map();
-    let fresh = 0;
+    const nextRows = new Map();
+    let newRowCount = 0;
     for (const event of events) {
       // A transaction's fields are filled in over several events. Its row is reused until its sentence changes.
       const sentence = this.narrate(event);
       if (sentence === null) continue;
       const key = `${event.tx ?? event.q}|${sentence}`;
-      const known = this.rows.get(key);
-      if (!known) fresh += 1;
-      next.set(key, known ?? this.#row(event, sentence));
+      const existingRow = this.rows.get(key);
+      if (!existingRow) newRowCount += 1;
+      nextRows.set(key, existingRow ?? this.#row(event, sentence));
     }
-    this.paced.everyMs = fresh > ROWS_MAX / 2 ? FLOOD_MS : CALM_MS;
-    for (const [key, row] of this.rows) if (!next.has(key)) row.remove();
-    this.rows = next;
-    this.#place([...next.values()]);
+    this.paced.everyMs = newRowCount > ROWS_MAX / 2 ? FLOOD_REDRAW_MS : REDRAW_MS;
+    for (const [key, row] of this.rows) if (!nextRows.has(key)) row.remove();
+    this.rows = nextRows;
+    this.#orderRows([...nextRows.values()]);
   }
 
   /** Put the rows in order, without touching those that are already in the right place. */
-  #place(rows) {
+  #orderRows(rows) {
     rows.forEach((row, index) => {
-      const there = this.list.children[index];
-      if (there !== row) this.list.insertBefore(row, there ?? null);
+      const current = this.list.children[index];
+      if (current !== row) this.list.insertBefore(row, current ?? null);
     });
   }
 
   #row(event, sentence) {
     const time = make("time", { datetime: new Date(event.ts / 1000).toISOString() }, timeOfDay(event.ts));
-    const words = make("span", {}, sentence);
-    if (isAmbient(event.tx)) words.append(" ", make("span", { class: "tag" }, "ambient"));
-    markTerms(words, this.list);
+    const description = make("span", {}, sentence);
+    if (isAmbient(event.tx)) description.append(" ", make("span", { class: "tag" }, "ambient"));
+    markTerms(description, this.list);
     const question = whyOf(event);
     if (hasPage(event.tx)) {
-      words.append(" ", make("a", { href: `/transactions/${event.tx}/`, "aria-label": `Details of: ${sentence}` }, "Details"));
+      description.append(" ", make("a", { href: `/transactions/${event.tx}/`, "aria-label": `Details of: ${sentence}` }, "Details"));
     }
-    return make("li", { "data-tone": toneOf(event), "data-kind": event.k }, time, icon(iconOf(event)), words,
+    return make("li", { "data-tone": toneOf(event), "data-kind": event.k }, time, icon(iconOf(event)), description,
       ...(question ? [whyButton(question, `Why? ${sentence}`)] : []));
   }
 }

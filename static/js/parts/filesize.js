@@ -7,8 +7,8 @@ const MIB = 2 ** 20;
 /** The error message for a file larger than `maxBytes` bytes, or "" if the file is small enough. */
 export function complaint(file, maxBytes) {
   if (!file || file.size <= maxBytes) return "";
-  const size = file.size / MIB;
-  return `${file.name} is ${size.toFixed(size < 10 ? 2 : 0)} MB; choose one of at most ${(maxBytes / MIB).toFixed(1)} MB.`;
+  const sizeMib = file.size / MIB;
+  return `${file.name} is ${sizeMib.toFixed(sizeMib < 10 ? 2 : 0)} MB; choose one of at most ${(maxBytes / MIB).toFixed(1)} MB.`;
 }
 
 function check(field) {

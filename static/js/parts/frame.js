@@ -30,30 +30,31 @@ const DISKS_CHECK = "disks have room";
 
 /** Keep the CSS property `--frame` equal to the height of the sticky header. */
 export function startFrame() {
-  const frame = find(".shell-top");
+  const header = find(".shell-top");
   new ResizeObserver(() => {
-    const covers = getComputedStyle(frame).position === "sticky" ? frame.offsetHeight : 0;
-    document.documentElement.style.setProperty("--frame", `${covers}px`);
-  }).observe(frame);
+    const coveredHeight = getComputedStyle(header).position === "sticky" ? header.offsetHeight : 0;
+    document.documentElement.style.setProperty("--frame", `${coveredHeight}px`);
+  }).observe(header);
 }
 
 /** Update the badge: whether the page is live or replaying, how old its data is, and how many events it missed. */
-export function showBadge(store, live) {
-  const box = find("#live");
-  const status = live ? live.status() : "replay";
-  const words = {
+export function showBadge(store, connection) {
+  const badge = find("#live");
+  const status = connection ? connection.status() : "replay";
+  const labels = {
     live: MODES.live, stale: "STALE", waiting: "CONNECTING", "signed-out": "SIGNED OUT",
     replay: store.view.src === "sim" ? MODES.sim : MODES.replay,
   };
   const isHeld = store.held && status === "live";
-  attribute(box, "data-link", isHeld ? "paused" : status);
-  text(find("[data-live=mode]"), isHeld ? (store.paused ? "PAUSED" : MODES.replay) : words[status]);
-  text(find("[data-live=age]"), ageOf(store, live));
+  attribute(badge, "data-link", isHeld ? "paused" : status);
+  const heldMode = store.paused ? "PAUSED" : MODES.replay;
+  text(find("[data-live=mode]"), isHeld ? heldMode : labels[status]);
+  text(find("[data-live=age]"), ageOf(store, connection));
   const missed = store.view.lost + store.missing;
   const gaps = find("[data-live=gaps]");
   text(gaps, `not every step is shown (${count(missed)} left out)`);
   show(gaps, missed > 0);
-  attribute(box, "data-live-ready", store.head.run ? "" : null);
+  attribute(badge, "data-live-ready", store.head.run ? "" : null);
   show(find("#signed-out"), status === "signed-out");
 }
 
@@ -61,9 +62,9 @@ export function showBadge(store, live) {
  * The age of the displayed data. On a live page, it is the time since the last message from the site. In a recording,
  * it is how long ago the playback position was. A simulated run has no real time, so it gets "".
  */
-function ageOf(store, live) {
-  if (live) {
-    const seconds = live.ageSeconds();
+function ageOf(store, connection) {
+  if (connection) {
+    const seconds = connection.ageSeconds();
     return seconds === null ? "" : age(seconds);
   }
   return store.view.src === "sim" || !store.view.run ? "" : ago(store.timeline.clock);
@@ -81,8 +82,10 @@ export function showHeld(store, narrate) {
   text(find("[data-live=what]"), heldLabel(store));
   text(find("[data-live=new]"), `+${count(store.fresh)} new`);
   show(find("#held [data-do=live]"), live);
-  const { at, view } = store;
-  const position = at ? `at event ${count(at.q)}: ${narrate(at) ?? plain(at)}` : `at event ${count(view.q)}`;
+  const { at: currentEvent, view } = store;
+  const position = currentEvent
+    ? `at event ${count(currentEvent.q)}: ${narrate(currentEvent) ?? plain(currentEvent)}`
+    : `at event ${count(view.q)}`;
   text(find("[data-live=where]"), timeline.error || (timeline.loading ? "Loading…" : position));
 }
 
@@ -100,18 +103,18 @@ export function plain(event) {
   return parts.join(" ");
 }
 
-export function showFaults(view, live) {
+export function showFaults(view, isLive) {
   const faults = activeFaults(view);
   const list = find("[data-faults]");
   // In a recording the banner is always shown. Otherwise playback would shift buttons under the pointer whenever a
   // fault begins or ends.
-  show(find("#faults"), faults.length > 0 || !live);
+  show(find("#faults"), faults.length > 0 || !isLive);
   attribute(find("#faults"), "data-none", faults.length > 0 ? null : "");
-  show(find("#faults form"), live);
-  const words = faults.length > 0 || live ? faults : ["none at this moment"];
-  if (words.join("|") === list.dataset.shown) return;
-  list.dataset.shown = words.join("|");
-  list.replaceChildren(...words.map((word) => make("li", {}, word)));
+  show(find("#faults form"), isLive);
+  const lines = faults.length > 0 || isLive ? faults : ["none at this moment"];
+  if (lines.join("|") === list.dataset.shown) return;
+  list.dataset.shown = lines.join("|");
+  list.replaceChildren(...lines.map((line) => make("li", {}, line)));
 }
 
 /** The banner of disks that are full. */
@@ -122,7 +125,7 @@ export function showDisks(view) {
   if (!check || list.dataset.shown === check.detail) return;
   list.dataset.shown = check.detail;
   show(find("#disks"), !check.ok);
-  list.replaceChildren(...check.detail.split("\n").map((words) => make("li", {}, words)));
+  list.replaceChildren(...check.detail.split("\n").map((line) => make("li", {}, line)));
 }
 
 /** Show a chip for each invariant that has been checked, and one more if any cluster has no majority. */
@@ -133,16 +136,17 @@ export function showChecks(view) {
   const key = JSON.stringify([view.checks, inactive, stalled]);
   if (!box || box.dataset.shown === key) return;
   box.dataset.shown = key;
-  const known = new Map([...box.children].map((element) => [element.dataset.check, element]));
+  const existingChips = new Map([...box.children].map((element) => [element.dataset.check, element]));
   const chips = Object.entries(view.checks).filter(([name]) => name !== DISKS_CHECK).map(([name, { ok, detail }]) => {
     // Reuse the chip while only its details change, so that its tooltip stays open.
-    const element = known.get(name)?.dataset.ok === String(ok) ? known.get(name) : chip(name, ok);
-    if (name === REPLICAS_CHECK && ok) text(find(".term", element), inactive ? `${CHECKS[name][0]}, without ${inactive}` : CHECKS[name][0]);
-    find(".term", element).dataset.tip = [CHECKS[name]?.[1], ok ? "Last checked:" : "THIS DOES NOT HOLD:", detail].filter(Boolean).join(" ");
+    const element = existingChips.get(name)?.dataset.ok === String(ok) ? existingChips.get(name) : chip(name, ok);
+    const [label, tooltip] = CHECKS[name] ?? [];
+    if (name === REPLICAS_CHECK && ok) text(find(".term", element), inactive ? `${label}, without ${inactive}` : label);
+    find(".term", element).dataset.tip = [tooltip, ok ? "Last checked:" : "THIS DOES NOT HOLD:", detail].filter(Boolean).join(" ");
     return element;
   });
   if (stalled) {
-    const element = known.get(MAJORITY_CHIP) ?? chip(MAJORITY_CHIP, false);
+    const element = existingChips.get(MAJORITY_CHIP) ?? chip(MAJORITY_CHIP, false);
     text(find(".term", element), `no majority in cluster ${stalled}`);
     find(".term", element).dataset.tip = NO_MAJORITY_TIP;
     chips.unshift(element);
@@ -154,7 +158,7 @@ export function showChecks(view) {
 }
 
 function chip(name, ok) {
-  const words = make("span", { class: "term", tabindex: "0", "data-term": name }, ok ? (CHECKS[name]?.[0] ?? name) : `NOT ${name}`);
+  const label = make("span", { class: "term", tabindex: "0", "data-term": name }, ok ? (CHECKS[name]?.[0] ?? name) : `NOT ${name}`);
   return make("li", { class: `tag ${ok ? "tag-good" : "tag-bad"}`, "data-check": name, "data-ok": String(ok) },
-    icon(ok ? "check" : "failed"), words, ...(ok ? [make("span", { class: "unseen" }, "holds")] : []));
+    icon(ok ? "check" : "failed"), label, ...(ok ? [make("span", { class: "unseen" }, "holds")] : []));
 }

@@ -9,23 +9,23 @@ const CIVIDIS = [
   [138, 134, 120], [165, 156, 116], [195, 179, 105], [254, 232, 56],
 ];
 
-/** A colour of the scale for `share` from 0 to 1, as [red, green, blue]. */
-export function cividis(share) {
-  const at = Math.min(1, Math.max(0, share)) * (CIVIDIS.length - 1);
-  const low = Math.floor(at);
+/** A colour of the scale for a `fraction` from 0 to 1, as [red, green, blue]. */
+export function cividis(fraction) {
+  const position = Math.min(1, Math.max(0, fraction)) * (CIVIDIS.length - 1);
+  const low = Math.floor(position);
   const high = Math.min(CIVIDIS.length - 1, low + 1);
-  return CIVIDIS[low].map((value, i) => Math.round(value + (CIVIDIS[high][i] - value) * (at - low)));
+  return CIVIDIS[low].map((value, i) => Math.round(value + (CIVIDIS[high][i] - value) * (position - low)));
 }
 
-/** Scale an access count logarithmically: 0 for no accesses, 1 for the highest count, `most`. */
-export function share(heat, most) {
-  return heat > 0 && most > 0 ? Math.log1p(heat) / Math.log1p(most) : 0;
+/** Scale an access count logarithmically: 0 for no accesses, 1 for `maxHeat`. */
+export function share(heat, maxHeat) {
+  return heat > 0 && maxHeat > 0 ? Math.log1p(heat) / Math.log1p(maxHeat) : 0;
 }
 
-/** Blend a colour with the background `ground`. A `heat` of 0 is close to the background, and 1 is the full colour. */
-export function tinted([red, green, blue], ground, heat) {
-  const weight = 0.22 + 0.78 * heat;
-  return [red, green, blue].map((value, i) => Math.round(ground[i] + (value - ground[i]) * weight));
+/** Blend a colour with the background. A `strength` of 0 is close to the background, and 1 is the full colour. */
+export function tinted([red, green, blue], background, strength) {
+  const weight = 0.22 + 0.78 * strength;
+  return [red, green, blue].map((value, i) => Math.round(background[i] + (value - background[i]) * weight));
 }
 
 /** "rgb(1, 2, 3)" → [1, 2, 3] */

@@ -5,7 +5,7 @@
  */
 
 /** The golden angle, which spreads points evenly along a spiral. */
-const GOLDEN = Math.PI * (3 - Math.sqrt(5));
+const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
 
 /**
  * Prepare the animation of a plan: select the moves of the accounts that are in the snapshot.
@@ -23,16 +23,16 @@ export function film(snapshot, moves) {
     places,
     homes: snapshot.vertices.map(([, cluster]) => cluster),
     moves: moves
-      .map(([account, from, to], before) => ({ place: places.get(account), from, to, at: before + 1 }))
+      .map(([account, from, to], index) => ({ place: places.get(account), from, to, at: index + 1 }))
       .filter(({ place }) => place !== undefined),
   };
 }
 
 /** The cluster of each vertex after the first `count` moves. */
 export function homesAfter({ homes, moves }, count) {
-  const now = [...homes];
-  for (const { place, to } of moves.slice(0, count)) now[place] = to;
-  return now;
+  const current = [...homes];
+  for (const { place, to } of moves.slice(0, count)) current[place] = to;
+  return current;
 }
 
 /** The total weight of the nets that cross clusters (`across`) and of all nets (`all`). */
@@ -54,19 +54,20 @@ export function cut(nets, homes) {
 export function positions(homes, clusters) {
   const counts = new Map(clusters.map((cluster) => [cluster, 0]));
   for (const home of homes) counts.set(home, counts.get(home) + 1);
-  const most = Math.max(1, ...counts.values());
-  const ring = clusters.length > 1 ? 0.56 : 0;
-  const disc = clusters.length > 1 ? Math.min(0.42, 0.56 * Math.sin(Math.PI / clusters.length) * 0.9) : 0.9;
+  const largestCount = Math.max(1, ...counts.values());
+  const ringRadius = clusters.length > 1 ? 0.56 : 0;
+  // Keep neighbouring discs from touching.
+  const discRadius = clusters.length > 1 ? Math.min(0.42, ringRadius * Math.sin(Math.PI / clusters.length) * 0.9) : 0.9;
   const centres = new Map(clusters.map((cluster, i) => {
     const angle = -Math.PI / 2 + (2 * Math.PI * i) / clusters.length;
-    return [cluster, [ring * Math.cos(angle), ring * Math.sin(angle)]];
+    return [cluster, [ringRadius * Math.cos(angle), ringRadius * Math.sin(angle)]];
   }));
-  const seen = new Map(clusters.map((cluster) => [cluster, 0]));
+  const placedCounts = new Map(clusters.map((cluster) => [cluster, 0]));
   return homes.map((home) => {
-    const rank = seen.get(home);
-    seen.set(home, rank + 1);
+    const rank = placedCounts.get(home);
+    placedCounts.set(home, rank + 1);
     const [x, y] = centres.get(home);
-    const radius = disc * Math.sqrt((rank + 0.5) / most);
-    return [x + radius * Math.cos(rank * GOLDEN), y + radius * Math.sin(rank * GOLDEN)];
+    const radius = discRadius * Math.sqrt((rank + 0.5) / largestCount);
+    return [x + radius * Math.cos(rank * GOLDEN_ANGLE), y + radius * Math.sin(rank * GOLDEN_ANGLE)];
   });
 }

@@ -3,7 +3,7 @@
 import { find } from "../dom.js";
 
 /** Pressing `g` and then a letter goes to a page. This is how long the second key may take. */
-const GO_MS = 1_500;
+const SECOND_KEY_MS = 1_500;
 /** How long after a digit a point or a comma counts as part of a number. */
 const NUMBER_MS = 2_000;
 
@@ -15,13 +15,13 @@ const isActivatedBySpace = (target) => target instanceof Element && target.close
  * @param {Record<"play"|"back"|"forward"|"earlier"|"later"|"live"|"keys"|"close", () => void>} actions
  */
 export function startKeyboard(actions) {
-  let goUntil = 0;
-  let numberUntil = 0;
+  let secondKeyUntil = 0;
+  let inNumberUntil = 0;
   const pages = {
     c: "Cluster", x: "Consensus", t: "Transactions", m: "Shards", r: "Redistribution", b: "Benchmarks", s: "Test sets", v: "Recordings", h: "Help",
   };
 
-  function go(key) {
+  function goToPage(key) {
     const links = [...document.querySelectorAll(".nav a")];
     links.find((link) => link.textContent.trim() === pages[key])?.click();
   }
@@ -30,14 +30,14 @@ export function startKeyboard(actions) {
     if (event.key === "Escape") actions.close();
     if (event.ctrlKey || event.metaKey || event.altKey || isTyping(event.target)) return;
     // If a number is typed outside a field, its decimal point is not a shortcut.
-    if (/^\d$/.test(event.key)) numberUntil = event.timeStamp + NUMBER_MS;
-    if (event.timeStamp < numberUntil && ",.".includes(event.key)) return;
-    if (event.timeStamp < goUntil && event.key in pages) {
-      goUntil = 0;
-      go(event.key);
+    if (/^\d$/.test(event.key)) inNumberUntil = event.timeStamp + NUMBER_MS;
+    if (event.timeStamp < inNumberUntil && ",.".includes(event.key)) return;
+    if (event.timeStamp < secondKeyUntil && event.key in pages) {
+      secondKeyUntil = 0;
+      goToPage(event.key);
       return;
     }
-    const act = {
+    const action = {
       " ": isActivatedBySpace(event.target) ? null : actions.play,
       ",": actions.back,
       ".": actions.forward,
@@ -47,10 +47,10 @@ export function startKeyboard(actions) {
       L: actions.live,
       "?": actions.keys,
       "/": () => find("main input:not([type=hidden])")?.focus(),
-      g: () => { goUntil = event.timeStamp + GO_MS; },
+      g: () => { secondKeyUntil = event.timeStamp + SECOND_KEY_MS; },
     }[event.key];
-    if (!act) return;
+    if (!action) return;
     event.preventDefault();
-    act();
+    action();
   });
 }

@@ -40,10 +40,11 @@ export class LinkPicker {
 
   #showStatus() {
     const { source, target } = this.form.elements;
-    const faults = this.view ? [[source.value, target.value], [target.value, source.value]]
+    const directions = this.view ? [[source.value, target.value], [target.value, source.value]] : [];
+    const faults = directions
       .map(([a, b]) => [a, b, faultOf(this.view, a, b)])
-      .filter(([, , words]) => words)
-      .map(([a, b, words]) => `n${a} → n${b} ${words}`) : [];
+      .filter(([, , fault]) => fault)
+      .map(([a, b, fault]) => `n${a} → n${b} ${fault}`);
     text(find("[data-link-now]", this.dialog), faults.length ? faults.join("; ") : "The link works.");
   }
 
@@ -53,6 +54,7 @@ export class LinkPicker {
       const field = this.form.elements[dataset.linkAct];
       if (field) field.disabled = dataset.linkAct !== name;
     }
+    // Convert each visible input from its displayed unit to the unit of the submitted field.
     for (const { dataset, value } of findAll("[data-link-value]", this.dialog)) {
       this.form.elements[dataset.linkValue].value = String(Number(value) / Number(dataset.scale));
     }

@@ -2,7 +2,7 @@
  * Plays one transaction in slow motion: the client, leaders and replicas, and the messages between them.
  *
  * ../microscope.js computes each scene from the chart that waterfall() returns; a lane of that chart is the client or
- * one node. `play` is the playback position from 0 to 1, and `at` is real time in milliseconds.
+ * one node. `progress` is the playback position from 0 to 1, and `at` is real time in milliseconds.
  */
 
 import { attribute, find, show, svg, text } from "../dom.js";
@@ -15,12 +15,12 @@ const WIDTH = 360;
 const CLIENT_Y = 26;
 const LEADER_Y = 112;
 const REPLICA_Y = 196;
-const ROW_Y = 44;
-const PER_ROW = 4;
+const ROW_HEIGHT = 44;
+const REPLICAS_PER_ROW = 4;
 const LEADER_R = 24;
 const REPLICA_R = 15;
 /** With reduced motion, playback jumps between steps at this interval. */
-const DWELL_S = 1.2;
+const STEP_SECONDS = 1.2;
 /** The number of positions of the slider. */
 const SLIDER_STEPS = 1_000;
 /** Gap between a node and a message that is about to leave. */
@@ -31,104 +31,104 @@ const LABEL_FLIP = 0.65;
 export class Microscope {
   /**
    * @param {HTMLElement} root
-   * @param {(at: number, row: number) => void} moved called with the time shown and the index of the last step reached
-   * @param {(playing: boolean) => void} played called when playback starts or stops
+   * @param {(at: number, row: number) => void} onMove called with the time shown and the index of the last step reached
+   * @param {(playing: boolean) => void} onPlayingChange called when playback starts or stops
    */
-  constructor(root, moved, played) {
+  constructor(root, onMove, onPlayingChange) {
     this.root = root;
-    this.moved = moved;
-    this.played = played;
+    this.onMove = onMove;
+    this.onPlayingChange = onPlayingChange;
     this.stage = find("[data-microscope-stage]", root);
     this.button = find("[data-microscope-play]", root);
-    this.position = find("[data-microscope-position]", root);
-    this.speed = find("[data-microscope-speed]", root);
+    this.slider = find("[data-microscope-position]", root);
+    this.speedInput = find("[data-microscope-speed]", root);
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.chart = null;
-    this.play = 0;
+    this.progress = 0;
     this.playing = false;
     this.lastFrameAt = 0;
     this.secondsOnStep = 0;
     this.frameRequest = 0;
     this.button.addEventListener("click", () => (this.playing ? this.pause() : this.#start()));
-    this.position.addEventListener("input", () => {
+    this.slider.addEventListener("input", () => {
       this.pause();
-      this.#seek(Number(this.position.value) / SLIDER_STEPS);
+      this.#seek(Number(this.slider.value) / SLIDER_STEPS);
     });
   }
 
   /** Show an updated chart, keeping the current moment. */
   update(chart) {
-    const at = this.chart ? momentOf(this.paced, this.play) : -Infinity;
+    const at = this.chart ? momentOf(this.pacing, this.progress) : -Infinity;
     this.chart = chart;
-    this.paced = pace(chart);
-    this.play = playOf(this.paced, at);
+    this.pacing = pace(chart);
+    this.progress = playOf(this.pacing, at);
     this.#build();
-    this.#show();
+    this.#drawScene();
     show(this.root, chart.rows.length > 1);
   }
 
   /** Clear the current transaction. */
-  leave() {
+  clear() {
     this.pause();
     this.chart = null;
-    this.play = 0;
+    this.progress = 0;
   }
 
   /** Pause and jump to the time `at`. Called when the visitor moves the time bar or the waterfall's cursor. */
   showTime(at) {
     this.pause();
-    this.play = playOf(this.paced, at);
-    this.#show();
+    this.progress = playOf(this.pacing, at);
+    this.#drawScene();
   }
 
   pause() {
     this.playing = false;
-    this.#label();
+    this.#showPlaying();
   }
 
   #start() {
     this.playing = true;
     this.lastFrameAt = 0;
     this.secondsOnStep = 0;
-    if (this.play >= 1) this.play = 0;
-    this.#label();
-    this.#next();
+    if (this.progress >= 1) this.progress = 0;
+    this.#showPlaying();
+    this.#requestFrame();
   }
 
-  #label() {
+  #showPlaying() {
     text(this.button, this.playing ? "Pause" : "Play in slow motion");
     attribute(this.root, "data-playing", this.playing ? "" : null);
-    this.played(this.playing);
+    this.onPlayingChange(this.playing);
   }
 
   /** Playback loops until paused. */
-  #frame(now) {
+  #onFrame(now) {
     if (!this.playing || !this.root.isConnected) return;
-    const passed_s = this.lastFrameAt ? Math.min(0.1, (now - this.lastFrameAt) / 1_000) * Number(this.speed.value) : 0;
+    const elapsedSeconds = this.lastFrameAt ? Math.min(0.1, (now - this.lastFrameAt) / 1_000) * Number(this.speedInput.value) : 0;
     this.lastFrameAt = now;
-    if (this.reducedMotion.matches) this.#advanceByStep(passed_s);
-    else this.#seek((this.play + passed_s / this.paced.seconds) % 1);
-    this.#next();
+    if (this.reducedMotion.matches) this.#advanceByStep(elapsedSeconds);
+    else this.#seek((this.progress + elapsedSeconds / this.pacing.seconds) % 1);
+    this.#requestFrame();
   }
 
   /** Keep only one frame pending, even after a quick pause and play. */
-  #next() {
+  #requestFrame() {
     cancelAnimationFrame(this.frameRequest);
-    this.frameRequest = requestAnimationFrame((now) => this.#frame(now));
+    this.frameRequest = requestAnimationFrame((now) => this.#onFrame(now));
   }
 
-  #advanceByStep(passed_s) {
-    this.secondsOnStep += passed_s;
-    if (this.secondsOnStep < DWELL_S) return;
+  #advanceByStep(elapsedSeconds) {
+    this.secondsOnStep += elapsedSeconds;
+    if (this.secondsOnStep < STEP_SECONDS) return;
     this.secondsOnStep = 0;
-    const next = this.chart.rows.find(({ at }) => playOf(this.paced, at) > this.play + 1e-9);
-    this.#seek(next ? playOf(this.paced, next.at) : 0);
+    const nextStep = this.chart.rows.find(({ at }) => playOf(this.pacing, at) > this.progress + 1e-9);
+    this.#seek(nextStep ? playOf(this.pacing, nextStep.at) : 0);
   }
 
-  #seek(play) {
-    this.play = play;
-    const row = this.#show();
-    this.moved(momentOf(this.paced, play), row);
+  #seek(progress) {
+    this.progress = progress;
+    const row = this.#drawScene();
+    this.onMove(momentOf(this.pacing, progress), row);
   }
 
   // --- the picture ------------------------------------------------------------------------------------
@@ -147,7 +147,7 @@ export class Microscope {
       const [a, b] = [this.places[leader], this.places[index]];
       return [svg("line", { class: "ms-behind", x1: a.x, y1: a.y, x2: b.x, y2: b.y })];
     });
-    this.flights = svg("g", {});
+    this.messageLayer = svg("g", {});
     this.nodes = lanes.map((lane, index) => this.#node(lane, this.places[index]));
     const clusters = [...new Set(lanes.map(({ cluster }) => cluster).filter(Boolean))];
     const titles = clusters.map((cluster) => {
@@ -155,7 +155,7 @@ export class Microscope {
       return svg("text", { class: "ms-cluster", x: first.x, y: LEADER_Y - LEADER_R - 10 }, `cluster ${cluster}`);
     });
     this.picture = svg("svg", { class: "microscope", viewBox: `0 0 ${WIDTH} ${height}`, role: "img" },
-      ...links, ...replicaLinks, ...titles, ...this.nodes.map(({ group }) => group), this.flights);
+      ...links, ...replicaLinks, ...titles, ...this.nodes.map(({ group }) => group), this.messageLayer);
     this.stage.replaceChildren(this.picture);
   }
 
@@ -172,9 +172,9 @@ export class Microscope {
   }
 
   /** Draw the current scene. Returns the index of the last step reached. */
-  #show() {
-    const at = momentOf(this.paced, this.play);
-    const scene = sceneAt(this.chart, this.paced, at);
+  #drawScene() {
+    const at = momentOf(this.pacing, this.progress);
+    const scene = sceneAt(this.chart, this.pacing, at);
     scene.lanes.forEach((state, index) => {
       const { group, glyph, lane } = this.nodes[index];
       attribute(group, "data-phase", state.phase || null);
@@ -187,37 +187,37 @@ export class Microscope {
     const clock = `${millis(Math.min(this.chart.span, Math.max(0, at)))} of ${millis(this.chart.span)} ms`;
     text(find("[data-microscope-clock]", this.root), clock);
     attribute(this.picture, "aria-label", `Slow motion at ${clock}: ${describeScene(scene, this.chart.lanes)}`);
-    const place = Math.round(this.play * SLIDER_STEPS);
-    if (Number(this.position.value) !== place) this.position.value = place;
-    attribute(this.position, "aria-valuetext", clock);
+    const sliderValue = Math.round(this.progress * SLIDER_STEPS);
+    if (Number(this.slider.value) !== sliderValue) this.slider.value = sliderValue;
+    attribute(this.slider, "aria-valuetext", clock);
     return scene.row;
   }
 
   #drawMessages(flights) {
-    while (this.flights.childElementCount > flights.length) this.flights.lastElementChild.remove();
-    while (this.flights.childElementCount < flights.length) {
-      this.flights.append(svg("g", {}, svg("circle", { class: "ms-dot", r: 6 }), svg("text", { class: "ms-word", y: 4 })));
+    while (this.messageLayer.childElementCount > flights.length) this.messageLayer.lastElementChild.remove();
+    while (this.messageLayer.childElementCount < flights.length) {
+      this.messageLayer.append(svg("g", {}, svg("circle", { class: "ms-dot", r: 6 }), svg("text", { class: "ms-word", y: 4 })));
     }
     flights.forEach(({ from, to, m, part, guessed }, index) => {
-      const dot = this.flights.children[index];
+      const dot = this.messageLayer.children[index];
       const { x, y } = pointBetween(this.places[from], this.places[to], part);
       dot.setAttribute("transform", `translate(${x} ${y})`);
       // Put the label on the side of the dot that has room for it.
-      const left = x > WIDTH * LABEL_FLIP;
-      attribute(dot.lastElementChild, "x", left ? -10 : 10);
-      dot.lastElementChild.style.textAnchor = left ? "end" : "start";
+      const isLabelLeft = x > WIDTH * LABEL_FLIP;
+      attribute(dot.lastElementChild, "x", isLabelLeft ? -10 : 10);
+      dot.lastElementChild.style.textAnchor = isLabelLeft ? "end" : "start";
       attribute(dot, "class", `ms-flight ms-${m.replace(".", "-")}${guessed ? " ms-guessed" : ""}`);
       text(dot.lastElementChild, MESSAGES[m] ?? (m === "submit" ? "request" : "answer"));
     });
   }
 }
 
-/** The point at fraction `part` of the path between the borders of two nodes. */
-function pointBetween(a, b, part) {
-  const far = Math.hypot(b.x - a.x, b.y - a.y);
-  const from = a.r + GAP;
-  const at = from + (far - from - b.r - GAP) * part;
-  return { x: a.x + ((b.x - a.x) * at) / far, y: a.y + ((b.y - a.y) * at) / far };
+/** The point at `fraction` of the path between the borders of two nodes. */
+function pointBetween(a, b, fraction) {
+  const distance = Math.hypot(b.x - a.x, b.y - a.y);
+  const startOffset = a.r + GAP;
+  const offset = startOffset + (distance - startOffset - b.r - GAP) * fraction;
+  return { x: a.x + ((b.x - a.x) * offset) / distance, y: a.y + ((b.y - a.y) * offset) / distance };
 }
 
 /**
@@ -226,19 +226,20 @@ function pointBetween(a, b, part) {
  */
 function placesOf(lanes) {
   const clusters = [...new Set(lanes.map(({ cluster }) => cluster).filter(Boolean))];
-  const wide = WIDTH / Math.max(1, clusters.length);
-  const count = new Map();
+  const clusterWidth = WIDTH / Math.max(1, clusters.length);
+  const placedCounts = new Map();
   return lanes.map((lane) => {
     if (!lane.cluster) return { x: WIDTH / 2, y: CLIENT_Y, r: 13 };
-    const x = wide * (clusters.indexOf(lane.cluster) + 0.5);
-    const place = count.get(lane.cluster) ?? 0;
-    count.set(lane.cluster, place + 1);
-    if (place === 0) return { x, y: LEADER_Y, r: LEADER_R };
-    const others = lanes.filter(({ cluster }) => cluster === lane.cluster).length - 1;
-    const row = Math.floor((place - 1) / PER_ROW);
-    const inRow = Math.min(PER_ROW, others - row * PER_ROW);
-    const step = Math.min(52, (wide - 8) / inRow);
-    return { x: x + ((place - 1) % PER_ROW - (inRow - 1) / 2) * step, y: REPLICA_Y + row * ROW_Y, r: REPLICA_R };
+    const x = clusterWidth * (clusters.indexOf(lane.cluster) + 0.5);
+    const rank = placedCounts.get(lane.cluster) ?? 0;
+    placedCounts.set(lane.cluster, rank + 1);
+    if (rank === 0) return { x, y: LEADER_Y, r: LEADER_R };
+    const replicaCount = lanes.filter(({ cluster }) => cluster === lane.cluster).length - 1;
+    const row = Math.floor((rank - 1) / REPLICAS_PER_ROW);
+    const inRow = Math.min(REPLICAS_PER_ROW, replicaCount - row * REPLICAS_PER_ROW);
+    const spacing = Math.min(52, (clusterWidth - 8) / inRow);
+    const columnsFromCentre = (rank - 1) % REPLICAS_PER_ROW - (inRow - 1) / 2;
+    return { x: x + columnsFromCentre * spacing, y: REPLICA_Y + row * ROW_HEIGHT, r: REPLICA_R };
   });
 }
 
@@ -251,10 +252,10 @@ function pairsOf(arrows) {
 /** Describe a scene for screen readers. */
 function describeScene(scene, lanes) {
   const name = (index) => (lanes[index].cluster ? `n${lanes[index].node}` : "client");
-  const moving = scene.flights.map(({ from, to, m }) => `${MESSAGES[m] ?? m} from ${name(from)} to ${name(to)}`);
-  const standing = scene.lanes.flatMap(({ mark, phase, locked, no }, index) => {
+  const messages = scene.flights.map(({ from, to, m }) => `${MESSAGES[m] ?? m} from ${name(from)} to ${name(to)}`);
+  const laneStates = scene.lanes.flatMap(({ mark, phase, locked, no }, index) => {
     const words = [mark && `${MARKS[mark]}${no ? " (no)" : ""}`, locked && "holds locks", phase && PHASES[phase] && `in ${phase}`];
     return words.some(Boolean) ? [`${name(index)} ${words.filter(Boolean).join(", ")}`] : [];
   });
-  return [...moving, ...standing].join("; ") || "nothing has happened yet";
+  return [...messages, ...laneStates].join("; ") || "nothing has happened yet";
 }

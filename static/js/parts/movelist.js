@@ -14,8 +14,8 @@ const STATUS_LABELS = { moving: "on its way", moved: "arrived", back: "went back
  * @returns {{id: number, leaving: object[], arriving: object[]}[]}
  */
 export function ends(view) {
-  const recent = (view.moves ?? []).filter((one) => one.is === "moving" || view.ts - one.ts < LISTED_FOR_US);
-  const rows = recent.toReversed().flatMap((one) => one.accounts.map((account) => ({ ...one, account })));
+  const recent = (view.moves ?? []).filter((move) => move.is === "moving" || view.ts - move.ts < LISTED_FOR_US);
+  const rows = recent.toReversed().flatMap((move) => move.accounts.map((account) => ({ ...move, account })));
   return Object.values(view.clusters).map(({ id }) => ({
     id,
     leaving: rows.filter(({ from }) => from === id),
@@ -23,13 +23,13 @@ export function ends(view) {
   }));
 }
 
-function list(rows, other, redistributions) {
+function accountList(rows, otherCluster, plansUrl) {
   const items = rows.slice(0, ROWS_MAX).map((row) => {
-    const link = redistributions ? make("a", {
-      href: `${redistributions}${row.plan}/?account=${row.account}#why`, title: `${STATUS_LABELS[row.is]}. Why?`,
+    const link = plansUrl ? make("a", {
+      href: `${plansUrl}${row.plan}/?account=${row.account}#why`, title: `${STATUS_LABELS[row.is]}. Why?`,
     }, String(row.account)) : make("span", { title: STATUS_LABELS[row.is] }, String(row.account));
     return make("li", { "data-is": row.is }, link, " ",
-      make("span", { class: "tag cluster-tag", "data-hue": String(other(row)) }, `C${other(row)}`));
+      make("span", { class: "tag cluster-tag", "data-hue": String(otherCluster(row)) }, `C${otherCluster(row)}`));
   });
   if (rows.length > ROWS_MAX) items.push(make("li", { class: "muted" }, `and ${count(rows.length - ROWS_MAX)} more`));
   return make("ul", { class: "move-list" }, ...items);
@@ -42,23 +42,24 @@ function list(rows, other, redistributions) {
 export class MoveList {
   constructor(root) {
     this.root = root;
-    this.shown = "";
+    this.shownKey = "";
   }
 
   update(view) {
     const clusters = ends(view);
-    const any = clusters.some(({ leaving }) => leaving.length);
-    show(find("[data-moves=none]"), !any);
+    const hasMoves = clusters.some(({ leaving }) => leaving.length);
+    show(find("[data-moves=none]"), !hasMoves);
     const key = JSON.stringify(clusters.map(({ leaving, arriving }) => [leaving, arriving].map((rows) =>
       rows.slice(0, ROWS_MAX + 1).map(({ account, is, batch }) => `${account}${is}${batch}`))));
-    if (key === this.shown) return;
-    this.shown = key;
-    const { redistributions } = this.root.dataset;
-    this.root.replaceChildren(...(any ? clusters.map(({ id, leaving, arriving }) => make("section", { class: "move-end" },
+    if (key === this.shownKey) return;
+    this.shownKey = key;
+    const { redistributions: plansUrl } = this.root.dataset;
+    const listed = hasMoves ? clusters : [];
+    this.root.replaceChildren(...listed.map(({ id, leaving, arriving }) => make("section", { class: "move-end" },
       make("h3", {}, make("span", { class: "tag cluster-tag", "data-hue": String(id) }, `C${id}`)),
-      make("div", {}, make("h4", {}, `leaving ${count(leaving.length)}`), list(leaving, ({ to }) => to, redistributions)),
-      make("div", {}, make("h4", {}, `arriving ${count(arriving.length)}`), list(arriving, ({ from }) => from, redistributions)),
-    )) : []));
-    attribute(this.root, "data-any", any ? "" : null);
+      make("div", {}, make("h4", {}, `leaving ${count(leaving.length)}`), accountList(leaving, ({ to }) => to, plansUrl)),
+      make("div", {}, make("h4", {}, `arriving ${count(arriving.length)}`), accountList(arriving, ({ from }) => from, plansUrl)),
+    )));
+    attribute(this.root, "data-any", hasMoves ? "" : null);
   }
 }

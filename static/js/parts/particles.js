@@ -14,13 +14,14 @@ const TRAVEL_S = 1.1;
 /** The start delay for each class of message, in seconds, so that a reply follows its request. */
 const START_DELAY_S = { accept: 0, accepted: TRAVEL_S, repair: 2 * TRAVEL_S, election: 0, twopc: 0, heartbeat: 0 };
 /** Dots keep to the right of the line by this many pixels, so that both directions show. */
-const SIDE = 4.5;
+const SIDE_OFFSET_PX = 4.5;
 /** The lowest animation speed, so that dots still move in very slow playback. */
-const PACE_MIN = 0.02;
+const SPEED_MIN = 0.02;
 /** A jump in time larger than this counts as a seek. A link whose counts are older than this counts as idle. */
 const JUMP_US = 5_000_000;
 /** Weight of the newest window in the running rate of a link. */
 const NEWEST_WEIGHT = 0.1;
+const LEGEND_DECAY = 0.98;
 
 /** The share of messages that become dots, given their rate per second. */
 export function shareDrawn(rate) {
@@ -29,7 +30,7 @@ export function shareDrawn(rate) {
 }
 
 /** Whether a node at either end of a link is not up, so that no message gets through. */
-const isOff = ({ nodes }, key) => key.split(">").some((id) => nodes?.[id] && nodes[id].up !== "up");
+const hasDownEnd = ({ nodes }, key) => key.split(">").some((id) => nodes?.[id] && nodes[id].up !== "up");
 
 /** Decides which messages become dots, from a moving average of each link's rate. It does not draw. */
 export class Sampler {
@@ -48,23 +49,24 @@ export class Sampler {
   take(view) {
     const dots = [];
     let messages = 0;
-    const isBack = view.ts < this.ts;
-    const hasJumped = isBack || view.ts - this.ts > JUMP_US;
+    const wentBack = view.ts < this.ts;
+    const hasJumped = wentBack || view.ts - this.ts > JUMP_US;
     // After a backward seek, the stored windows lie in the future and would hide the new ones.
-    if (isBack) this.links.clear();
+    if (wentBack) this.links.clear();
     this.ts = view.ts;
     for (const [key, link] of Object.entries(view.links)) {
-      const known = this.links.get(key) ?? { ts: 0, rates: {}, owed: {} };
-      if (link.ts <= known.ts) continue;
-      known.ts = link.ts;
-      this.links.set(key, known);
-      if (view.ts - link.ts > JUMP_US || isOff(view, key)) continue;
-      messages += this.#window(key, link, known, dots);
+      const linkState = this.links.get(key) ?? { ts: 0, rates: {}, remainders: {} };
+      if (link.ts <= linkState.ts) continue;
+      linkState.ts = link.ts;
+      this.links.set(key, linkState);
+      if (view.ts - link.ts > JUMP_US || hasDownEnd(view, key)) continue;
+      messages += this.#sampleWindow(key, link, linkState, dots);
     }
     return { dots, messages, hasJumped };
   }
 
-  #window(key, link, known, dots) {
+  /** Append the dots for one window of a link to `dots`. Returns the window's number of messages. */
+  #sampleWindow(key, link, linkState, dots) {
     const [a, b] = key.split(">");
     const counts = {};
     for (const [name, value] of Object.entries(link.m)) {
@@ -72,15 +74,15 @@ export class Sampler {
     }
     let messages = 0;
     for (const cls of CLASSES) {
-      const seen = counts[cls] ?? 0;
-      const rate = (seen * 1000) / link.window;
-      known.rates[cls] = (known.rates[cls] ?? 0) * (1 - NEWEST_WEIGHT) + rate * NEWEST_WEIGHT;
-      // `owed` carries the fraction of a dot that was left over from the previous window.
-      const due = (known.owed[cls] ?? 0) + seen * shareDrawn(known.rates[cls]);
-      const whole = Math.floor(due + 1e-9);
-      known.owed[cls] = due - whole;
-      messages += seen;
-      for (let index = 0; index < whole; index += 1) dots.push({ a, b, cls, delay: (index / whole) * (link.window / 1000) });
+      const messageCount = counts[cls] ?? 0;
+      const rate = (messageCount * 1000) / link.window;
+      linkState.rates[cls] = (linkState.rates[cls] ?? 0) * (1 - NEWEST_WEIGHT) + rate * NEWEST_WEIGHT;
+      // `remainders` carries the fraction of a dot that was left over from the previous window.
+      const dotsDue = (linkState.remainders[cls] ?? 0) + messageCount * shareDrawn(linkState.rates[cls]);
+      const dotCount = Math.floor(dotsDue + 1e-9);
+      linkState.remainders[cls] = dotsDue - dotCount;
+      messages += messageCount;
+      for (let index = 0; index < dotCount; index += 1) dots.push({ a, b, cls, delay: (index / dotCount) * (link.window / 1000) });
     }
     return messages;
   }
@@ -93,16 +95,16 @@ export class Particles {
     this.context = canvas.getContext("2d");
     this.sampler = new Sampler();
     this.dots = [];
-    this.held = false;
+    this.isPaused = false;
     /** Animation time in seconds: real time, or slower in slow playback. */
     this.clock = 0;
-    this.pace = 1;
+    this.speed = 1;
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.running = false;
     /** Decaying sums of the dots drawn and of the messages that they represent, for the legend. */
     this.drawn = 0;
     this.represented = 0;
-    stage.onLayout(() => this.#fit());
+    stage.onLayout(() => this.#fitCanvas());
     this.recolour();
     canvas.hidden = false;
   }
@@ -118,22 +120,22 @@ export class Particles {
     }));
   }
 
-  /** Start dots for new counts, spread over the window. `held` freezes them; `speed` is the playback speed. */
-  update(view, held, speed = 1) {
-    this.held = held;
-    this.pace = Math.max(PACE_MIN, Math.min(1, speed));
+  /** Start dots for new counts, spread over the window. `isPaused` freezes them; `speed` is the playback speed. */
+  update(view, isPaused, speed = 1) {
+    this.isPaused = isPaused;
+    this.speed = Math.max(SPEED_MIN, Math.min(1, speed));
     const { dots, messages, hasJumped } = this.sampler.take(view);
     if (hasJumped) this.dots = [];
-    if (held || this.reducedMotion.matches) return;
+    if (isPaused || this.reducedMotion.matches) return;
     for (const dot of dots) {
       if (this.dots.length >= DOTS_MAX) break;
-      this.dots.push({ ...dot, born: this.clock + START_DELAY_S[dot.cls] + dot.delay });
+      this.dots.push({ ...dot, startsAt: this.clock + START_DELAY_S[dot.cls] + dot.delay });
     }
-    this.drawn = this.drawn * 0.98 + dots.length;
-    this.represented = this.represented * 0.98 + messages;
+    this.drawn = this.drawn * LEGEND_DECAY + dots.length;
+    this.represented = this.represented * LEGEND_DECAY + messages;
     if (this.dots.length && !this.running) {
       this.running = true;
-      this.last = performance.now() / 1000;
+      this.lastFrameAt = performance.now() / 1000;
       requestAnimationFrame(() => this.#draw());
     }
   }
@@ -143,7 +145,7 @@ export class Particles {
     return this.drawn < 1 ? 1 : Math.max(1, Math.round(this.represented / this.drawn));
   }
 
-  #fit() {
+  #fitCanvas() {
     const ratio = Math.min(window.devicePixelRatio || 1, 2);
     const { clientWidth, clientHeight } = this.stage.root;
     this.canvas.width = Math.round(clientWidth * ratio);
@@ -159,7 +161,7 @@ export class Particles {
       if (!this.stage.boxes.has(a) || !this.stage.boxes.has(b)) return null;
       const [from, to] = this.stage.segment(a, b);
       const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
-      const side = { x: (-(to.y - from.y) / length) * SIDE, y: ((to.x - from.x) / length) * SIDE };
+      const side = { x: (-(to.y - from.y) / length) * SIDE_OFFSET_PX, y: ((to.x - from.x) / length) * SIDE_OFFSET_PX };
       path = { x: from.x + side.x, y: from.y + side.y, dx: to.x - from.x, dy: to.y - from.y };
       this.paths.set(key, path);
     }
@@ -169,21 +171,21 @@ export class Particles {
   #draw() {
     const now = performance.now() / 1000;
     // Dots stand still while the view is paused. The cap on the step stops them from jumping after the page was hidden.
-    if (!this.held) this.clock += Math.min(0.25, now - this.last) * this.pace;
-    this.last = now;
-    this.dots = this.dots.filter((dot) => this.clock - dot.born < TRAVEL_S);
+    if (!this.isPaused) this.clock += Math.min(0.25, now - this.lastFrameAt) * this.speed;
+    this.lastFrameAt = now;
+    this.dots = this.dots.filter((dot) => this.clock - dot.startsAt < TRAVEL_S);
     const { context } = this;
     context.clearRect(0, 0, this.canvas.width, this.canvas.height);
     for (const dot of this.dots) {
-      const part = (this.clock - dot.born) / TRAVEL_S;
-      const path = part < 0 ? null : this.#path(dot.a, dot.b);
-      if (path) this.#dot(dot, path.x + path.dx * part, path.y + path.dy * part);
+      const progress = (this.clock - dot.startsAt) / TRAVEL_S;
+      const path = progress < 0 ? null : this.#path(dot.a, dot.b);
+      if (path) this.#drawDot(dot, path.x + path.dx * progress, path.y + path.dy * progress);
     }
     if (this.dots.length) requestAnimationFrame(() => this.#draw());
     else this.running = false;
   }
 
-  #dot({ a, cls }, x, y) {
+  #drawDot({ a, cls }, x, y) {
     const { context, colours } = this;
     const hue = this.hues.get(a) ?? colours.text;
     if (cls === "heartbeat") return this.#disc(x, y, 1.5, colours.muted);
@@ -193,11 +195,11 @@ export class Particles {
       context.fillStyle = colours.muted;
       return context.fillRect(x - 2.2, y - 2.2, 4.4, 4.4);
     }
-    if (cls === "twopc") return this.#shape(colours.accent, [[x, y - 4.4], [x + 4.2, y + 3.2], [x - 4.2, y + 3.2]]);
-    return this.#shape(colours.warn, [[x, y - 4.6], [x + 4.6, y], [x, y + 4.6], [x - 4.6, y]]);
+    if (cls === "twopc") return this.#polygon(colours.accent, [[x, y - 4.4], [x + 4.2, y + 3.2], [x - 4.2, y + 3.2]]);
+    return this.#polygon(colours.warn, [[x, y - 4.6], [x + 4.6, y], [x, y + 4.6], [x - 4.6, y]]);
   }
 
-  #shape(style, points) {
+  #polygon(style, points) {
     const { context } = this;
     context.fillStyle = style;
     context.beginPath();

@@ -11,34 +11,34 @@ const USER_EVENTS = new Set(["click", "submit", "change"]);
 
 let timer = 0;
 /** The button that sent a form; disabled until the response arrives. */
-let pressed = null;
+let pressedButton = null;
 
-function press(button) {
+function disableButton(button) {
   // Wait until the browser has read the form, because it leaves a disabled button's name and value out of the request.
   setTimeout(() => {
-    pressed = button;
+    pressedButton = button;
     button.disabled = true;
     button.setAttribute("aria-busy", "true");
   });
 }
 
-function release() {
-  if (!pressed) return;
-  pressed.disabled = false;
-  pressed.removeAttribute("aria-busy");
-  pressed = null;
+function enableButton() {
+  if (!pressedButton) return;
+  pressedButton.disabled = false;
+  pressedButton.removeAttribute("aria-busy");
+  pressedButton = null;
 }
 
-function begin() {
+function beginWaiting() {
   clearTimeout(timer);
   timer = setTimeout(() => {
     text(find("[data-pending]"), NOTICE);
-    timer = setTimeout(end, HIDE_AFTER_MS);
+    timer = setTimeout(endWaiting, HIDE_AFTER_MS);
   }, SHOW_AFTER_MS);
 }
 
-function end() {
-  release();
+function endWaiting() {
+  enableButton();
   clearTimeout(timer);
   text(find("[data-pending]"), "");
 }
@@ -55,17 +55,17 @@ function leavesPage(event) {
 export function startPending() {
   // Listen on the window, so that other handlers can prevent the default first.
   addEventListener("click", (event) => {
-    if (!event.defaultPrevented && leavesPage(event)) begin();
+    if (!event.defaultPrevented && leavesPage(event)) beginWaiting();
   });
   addEventListener("submit", (event) => {
     const { method, action } = event.target;
     if (event.defaultPrevented || method === "dialog" || new URL(action).pathname.startsWith("/api/")) return;
-    begin();
-    if (event.submitter) press(event.submitter);
+    beginWaiting();
+    if (event.submitter) disableButton(event.submitter);
   });
   const isFromUser = ({ detail }) => USER_EVENTS.has(detail.requestConfig?.triggeringEvent?.type);
-  document.addEventListener("htmx:beforeRequest", (event) => isFromUser(event) && begin());
-  document.addEventListener("htmx:afterRequest", (event) => isFromUser(event) && end());
+  document.addEventListener("htmx:beforeRequest", (event) => isFromUser(event) && beginWaiting());
+  document.addEventListener("htmx:afterRequest", (event) => isFromUser(event) && endWaiting());
   // A page restored from the back/forward cache would still look busy.
-  addEventListener("pageshow", end);
+  addEventListener("pageshow", endWaiting);
 }

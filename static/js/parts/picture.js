@@ -7,17 +7,17 @@
 
 import { colour, find, findAll, make } from "../dom.js";
 
-const SVG = "http://www.w3.org/2000/svg";
+const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 /** The largest canvas side that browsers support, in pixels. A longer page is cut off. */
 const SIDE_MAX = 16_000;
 const MARGIN = 16;
 /** Elements left out of the image. */
-const LEFT_OUT = "script, [hidden], .unseen, dialog";
+const OMITTED_ELEMENTS = "script, [hidden], .unseen, dialog";
 /** An HTML element keeps only `HTML_ATTRIBUTES`. An SVG element keeps all but `DROPPED_SVG_ATTRIBUTES`. */
 const HTML_ATTRIBUTES = ["type", "placeholder", "colspan", "rowspan", "start", "open", "max", "checked"];
 const DROPPED_SVG_ATTRIBUTES = /^(class|style|href|id|tabindex|role|aria-.*|data-.*|xmlns.*|on.*)$/;
 /** Styles that are copied; others have no effect on these pages. */
-const STYLES = [
+const COPIED_PROPERTIES = [
   "display", "position", "inset", "z-index", "float", "box-sizing", "width", "height", "min-width", "min-height", "max-width",
   "max-height", "margin", "padding", "border-top", "border-right", "border-bottom", "border-left", "border-radius",
   "border-collapse", "border-spacing", "outline", "background-color", "box-shadow", "opacity", "overflow", "visibility", "color",
@@ -32,63 +32,68 @@ const STYLES = [
 
 const ENTITIES = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;" };
 // Remove characters that XML forbids, and escape markup.
-const escaped = (words) => words.replace(/[^\t\n\r\u{20}-\u{D7FF}\u{E000}-\u{FFFD}\u{10000}-\u{10FFFF}]/gu, "").replace(/[&<>"]/g, (sign) => ENTITIES[sign]);
+const escapeXml = (text) => text
+  .replace(/[^\t\n\r\u{20}-\u{D7FF}\u{E000}-\u{FFFD}\u{10000}-\u{10FFFF}]/gu, "")
+  .replace(/[&<>"]/g, (character) => ENTITIES[character]);
 
 /**
  * An element as self-contained XML. It is built as text because the page's CSP forbids setting style attributes; the
  * CSP does not apply inside an image.
  */
 function toXml(element, icons) {
-  if (element.matches(LEFT_OUT)) return "";
+  if (element.matches(OMITTED_ELEMENTS)) return "";
   if (element instanceof SVGUseElement) return iconOf(element, icons);
-  const style = `style="${escaped(styleOf(element))}"`;
-  if (element instanceof HTMLCanvasElement) return `<img ${style} alt="" src="${imageOf(element)}" />`;
+  const styleAttribute = `style="${escapeXml(inlineStyleOf(element))}"`;
+  if (element instanceof HTMLCanvasElement) return `<img ${styleAttribute} alt="" src="${dataUrlOf(element)}" />`;
   const { localName } = element;
-  if (localName === "select") return `<span ${style}>${escaped(element.selectedOptions[0]?.label ?? "")}</span>`;
+  if (localName === "select") return `<span ${styleAttribute}>${escapeXml(element.selectedOptions[0]?.label ?? "")}</span>`;
   const children = [...element.childNodes].map((child) => {
-    if (child.nodeType === Node.TEXT_NODE) return escaped(child.data);
+    if (child.nodeType === Node.TEXT_NODE) return escapeXml(child.data);
     return child.nodeType === Node.ELEMENT_NODE ? toXml(child, icons) : "";
   });
-  const inside = [pseudo(element, "::before"), ...children, pseudo(element, "::after")].join("");
-  return `<${localName} ${attributesOf(element)} ${style}>${inside}</${localName}>`;
+  const inside = [pseudoElementXml(element, "::before"), ...children, pseudoElementXml(element, "::after")].join("");
+  return `<${localName} ${attributesOf(element)} ${styleAttribute}>${inside}</${localName}>`;
 }
 
 /** An element's ::before or ::after content. */
-function pseudo(element, which) {
-  const style = getComputedStyle(element, which);
-  if (style.content === "none" || style.content === "normal") return "";
-  const words = /^"(.*)"$/s.exec(style.content)?.[1] ?? "";
-  return `<span style="${escaped(styles(style))}">${escaped(words)}</span>`;
+function pseudoElementXml(element, selector) {
+  const computed = getComputedStyle(element, selector);
+  if (computed.content === "none" || computed.content === "normal") return "";
+  const text = /^"(.*)"$/s.exec(computed.content)?.[1] ?? "";
+  return `<span style="${escapeXml(serializeStyle(computed))}">${escapeXml(text)}</span>`;
 }
 
 function attributesOf(element) {
   const names = element instanceof SVGElement ? element.getAttributeNames().filter((name) => !DROPPED_SVG_ATTRIBUTES.test(name)) : HTML_ATTRIBUTES;
   const pairs = names.filter((name) => element.hasAttribute(name)).map((name) => [name, element.getAttribute(name)]);
   if (element.localName === "input") pairs.push(["value", element.value]);
-  if (element.localName === "svg") pairs.push(["xmlns", SVG]);
-  return pairs.map(([name, value]) => `${name}="${escaped(value)}"`).join(" ");
+  if (element.localName === "svg") pairs.push(["xmlns", SVG_NAMESPACE]);
+  return pairs.map(([name, value]) => `${name}="${escapeXml(value)}"`).join(" ");
 }
 
-const styleOf = (element) => styles(getComputedStyle(element));
+const inlineStyleOf = (element) => serializeStyle(getComputedStyle(element));
 
 /** Serialize styles, clipping overflow instead of showing scrollbars. */
-function styles(style) {
-  const value = (name) => style.getPropertyValue(name);
-  return STYLES.map((name) => `${name}:${name === "overflow" ? value(name).replace(/auto|scroll/g, "hidden") : value(name)}`).join(";");
+function serializeStyle(computed) {
+  const valueOf = (name) => {
+    const value = computed.getPropertyValue(name);
+    return name === "overflow" ? value.replace(/auto|scroll/g, "hidden") : value;
+  };
+  return COPIED_PROPERTIES.map((name) => `${name}:${valueOf(name)}`).join(";");
 }
 
-const imageOf = (canvas) => (canvas.width && canvas.height ? canvas.toDataURL() : "data:,");
+const dataUrlOf = (canvas) => (canvas.width && canvas.height ? canvas.toDataURL() : "data:,");
 
 /** Inline the symbol that a `<use>` element refers to, because an image cannot fetch the sprite sheet. */
 function iconOf(use, icons) {
   const symbol = icons.get(use.getAttribute("href")?.split("#")[1]);
   if (!symbol) return "";
-  return `<svg xmlns="${SVG}" viewBox="${symbol.getAttribute("viewBox")}">${symbol.innerHTML}</svg>`;
+  return `<svg xmlns="${SVG_NAMESPACE}" viewBox="${symbol.getAttribute("viewBox")}">${symbol.innerHTML}</svg>`;
 }
 
-async function sprite() {
-  const answer = await fetch(document.body.dataset.icons);
-  const parsed = new DOMParser().parseFromString(await answer.text(), "image/svg+xml");
+async function fetchIcons() {
+  const response = await fetch(document.body.dataset.icons);
+  const parsed = new DOMParser().parseFromString(await response.text(), "image/svg+xml");
   return new Map([...parsed.querySelectorAll("symbol")].map((symbol) => [symbol.id, symbol]));
 }
 
@@ -96,7 +101,7 @@ async function sprite() {
  * The page's fonts as inline `@font-face` rules. An image cannot fetch fonts, and fallback fonts would change the line
  * breaks.
  */
-async function fonts() {
+async function inlineFonts() {
   const rules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules].map((rule) => [rule, sheet.href]));
   const faces = rules.filter(([rule]) => rule instanceof CSSFontFaceRule);
   return Promise.all(faces.map(async ([rule, href]) => {
@@ -109,14 +114,15 @@ async function fonts() {
 }
 
 /** The SVG of an element, at its size on the page. */
-async function drawing(element) {
+async function toSvg(element) {
   const box = element.getBoundingClientRect();
   const width = Math.ceil(box.width) + 2 * MARGIN;
   const height = Math.min(SIDE_MAX, Math.ceil(element.scrollHeight) + 2 * MARGIN);
-  const frame = `padding:${MARGIN}px;width:${width}px;box-sizing:border-box`;
-  const faces = (await fonts()).join("");
-  const text = `<svg xmlns="${SVG}" width="${width}" height="${height}"><style>${faces}</style><foreignObject width="100%" height="100%">`
-    + `<div xmlns="http://www.w3.org/1999/xhtml" style="${frame}">${toXml(element, await sprite())}</div></foreignObject></svg>`;
+  const wrapperStyle = `padding:${MARGIN}px;width:${width}px;box-sizing:border-box`;
+  const faces = (await inlineFonts()).join("");
+  const text = `<svg xmlns="${SVG_NAMESPACE}" width="${width}" height="${height}"><style>${faces}</style>`
+    + `<foreignObject width="100%" height="100%"><div xmlns="http://www.w3.org/1999/xhtml" style="${wrapperStyle}">`
+    + `${toXml(element, await fetchIcons())}</div></foreignObject></svg>`;
   return { text, width, height };
 }
 
@@ -130,8 +136,8 @@ function loadImage(source) {
 }
 
 /** A canvas with the picture of an element on the page's background. */
-export async function pictured(element, ratio = Math.min(window.devicePixelRatio || 1, 2)) {
-  const { text, width, height } = await drawing(element);
+export async function toCanvas(element, ratio = Math.min(window.devicePixelRatio || 1, 2)) {
+  const { text, width, height } = await toSvg(element);
   // The CSP allows images from data URLs, but not from blobs.
   const image = await loadImage(`data:image/svg+xml;charset=utf-8,${encodeURIComponent(text)}`);
   const scale = Math.min(ratio, SIDE_MAX / height, SIDE_MAX / width);
@@ -146,7 +152,7 @@ export async function pictured(element, ratio = Math.min(window.devicePixelRatio
 /** Download an image of the `data-picture` element, or else of the main content. */
 export async function savePicture(name) {
   const marked = findAll("[data-picture]").filter((element) => element.checkVisibility());
-  const canvas = await pictured(marked.length === 1 ? marked[0] : find("main"));
+  const canvas = await toCanvas(marked.length === 1 ? marked[0] : find("main"));
   const blob = await new Promise((resolve) => {
     canvas.toBlob(resolve);
   });

@@ -4,23 +4,23 @@ import { find, make } from "../dom.js";
 import { rate } from "../format.js";
 import { linkRates } from "../select.js";
 
-const EVERY_MS = 1_000;
+const UPDATE_MS = 1_000;
 
 /** @returns {(view: object) => void} */
 export function startRates() {
   const body = find("[data-rates]");
   const details = body.closest("details");
-  let last = -EVERY_MS;
+  let updatedAt = -UPDATE_MS;
   return (view) => {
     const now = performance.now();
-    if (!details.open || now - last < EVERY_MS) return;
-    last = now;
+    if (!details.open || now - updatedAt < UPDATE_MS) return;
+    updatedAt = now;
     const rows = Object.entries(linkRates(view));
     if (rows.length === 0) return;
     rows.sort(([a], [b]) => a.localeCompare(b, "en", { numeric: true }));
-    body.replaceChildren(...rows.map(([key, row]) => {
+    body.replaceChildren(...rows.map(([key, rates]) => {
       const [a, b] = key.split(">");
-      const cells = [row.accept + row.accepted, row.repair, row.twopc, row.election, row.heartbeat];
+      const cells = [rates.accept + rates.accepted, rates.repair, rates.twopc, rates.election, rates.heartbeat];
       return make("tr", {}, make("td", {}, `n${a} → n${b}`),
         ...cells.map((value) => make("td", { class: "num" }, rate(value))));
     }));

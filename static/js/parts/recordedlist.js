@@ -1,19 +1,19 @@
 /** Lists the transactions of a recording, with filters, and shows the steps of the one that the URL selects. */
 
-import { addressWith, asked, keep } from "../address.js";
+import { addressWith, asked as queryParameter, keep as setQueryParameters } from "../address.js";
 import { attribute, find, findAll, icon, make, show, text } from "../dom.js";
 import { count, millis, moment } from "../format.js";
 import { read } from "../rest.js";
 import { inWords } from "../words.js";
 import { Steps } from "./steps.js";
 
-const ROWS = 50;
+const PAGE_ROWS = 50;
 const FILTERS = ["outcome", "account", "ambient"];
 const TAGS = { committed: ["tag-good", "check"], aborted: ["tag-bad", "failed"], unknown: ["tag-warn", "warn"] };
 
 /** The REST query for the URL's filters. */
 export function queryOf({ outcome, account, ambient }, before = null) {
-  const query = new URLSearchParams({ limit: ROWS });
+  const query = new URLSearchParams({ limit: PAGE_ROWS });
   if (outcome) query.set("outcome", outcome);
   if (account) query.set("account", account);
   if (ambient === "0") query.set("ambient", "false");
@@ -23,8 +23,8 @@ export function queryOf({ outcome, account, ambient }, before = null) {
 
 /** The heading above the steps of a transaction. */
 export function titleOf({ id, from, to, amt, parties, outcome }) {
-  const what = from && parties <= 2 ? `${count(amt)} from account ${from} to ${to}` : `Transaction ${id}`;
-  return `${what}: ${outcome === "unknown" ? "its outcome was not recorded" : outcome}`;
+  const subject = from && parties <= 2 ? `${count(amt)} from account ${from} to ${to}` : `Transaction ${id}`;
+  return `${subject}: ${outcome === "unknown" ? "its outcome was not recorded" : outcome}`;
 }
 
 export class RecordedList {
@@ -39,9 +39,9 @@ export class RecordedList {
     this.steps = new Steps(this.panel, shell);
     this.form = find("[data-recorded-filter]");
     this.body = find("[data-recorded-rows]");
-    this.more = find("[data-recorded-more]");
+    this.moreButton = find("[data-recorded-more]");
     this.statusLine = find("[data-recorded-said]");
-    this.next = null;
+    this.nextCursor = null;
     this.requestNumber = 0;
     this.selectedTx = "";
     this.#listen();
@@ -50,35 +50,35 @@ export class RecordedList {
   /** Show the list and the transaction that the URL selects. */
   async open() {
     const { ambient } = this.form.elements;
-    for (const name of ["outcome", "account"]) this.form.elements[name].value = asked(name);
-    if (ambient) ambient.checked = asked("ambient") !== "0";
-    await Promise.all([this.#list(), this.choose(asked("tx"))]);
+    for (const name of ["outcome", "account"]) this.form.elements[name].value = queryParameter(name);
+    if (ambient) ambient.checked = queryParameter("ambient") !== "0";
+    await Promise.all([this.#reload(), this.choose(queryParameter("tx"))]);
     this.panel.dataset.recordedReady = "";
     // When the page loaded, the target of the URL fragment did not exist yet or was in another position.
     document.getElementById(location.hash.slice(1))?.scrollIntoView();
   }
 
   #listen() {
-    const filter = () => {
+    const applyFilters = () => {
       const { outcome, account, ambient } = this.form.elements;
       if (!account.reportValidity()) return;
-      keep({ outcome: outcome.value, account: account.value, ambient: ambient?.checked === false ? "0" : "" });
-      this.#list();
+      setQueryParameters({ outcome: outcome.value, account: account.value, ambient: ambient?.checked === false ? "0" : "" });
+      this.#reload();
     };
-    this.form.addEventListener("change", filter);
+    this.form.addEventListener("change", applyFilters);
     this.form.addEventListener("submit", (event) => {
       event.preventDefault();
-      filter();
+      applyFilters();
     });
-    this.more.addEventListener("click", () => this.#older());
+    this.moreButton.addEventListener("click", () => this.#loadOlder());
     this.body.addEventListener("click", (event) => {
       const link = event.target.closest("a");
       if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
       event.preventDefault();
       if ("account" in link.dataset) {
         this.form.elements.account.value = link.dataset.account;
-        filter();
-      } else if ("tx" in link.dataset) this.#go(link.dataset.tx);
+        applyFilters();
+      } else if ("tx" in link.dataset) this.#chooseAndFocus(link.dataset.tx);
       else this.shell.moves.goto(Number(link.dataset.t), Number(link.dataset.q));
     });
     find("[data-steps-close]", this.panel).addEventListener("click", async () => {
@@ -89,7 +89,7 @@ export class RecordedList {
   }
 
   /** Show a transaction's steps and move the focus there. */
-  async #go(tx) {
+  async #chooseAndFocus(tx) {
     await this.choose(tx);
     find("[data-steps-title]", this.panel).focus({ preventScroll: true });
     this.panel.scrollIntoView({ block: "nearest" });
@@ -98,7 +98,7 @@ export class RecordedList {
   /** Show the steps of a transaction. An id of "" hides them. */
   async choose(tx) {
     this.selectedTx = tx;
-    keep({ tx });
+    setQueryParameters({ tx });
     this.#highlightSelected();
     this.steps.clear();
     show(this.panel, tx !== "");
@@ -119,31 +119,31 @@ export class RecordedList {
   }
 
   /** Reload the list with the URL's filters. */
-  async #list() {
-    this.next = null;
+  async #reload() {
+    this.nextCursor = null;
     await this.#fetch((rows) => this.body.replaceChildren(...rows));
   }
 
-  async #older() {
+  async #loadOlder() {
     await this.#fetch((rows) => this.body.append(...rows));
   }
 
-  /** Fetch the next rows; ignore the response if a newer request has started. */
-  async #fetch(place) {
+  /** Fetch the next rows and pass them to `insertRows`, unless a newer request has started. */
+  async #fetch(insertRows) {
     this.requestNumber += 1;
     const { requestNumber } = this;
-    const filters = Object.fromEntries(FILTERS.map((name) => [name, asked(name)]));
+    const filters = Object.fromEntries(FILTERS.map((name) => [name, queryParameter(name)]));
     let page;
     try {
-      page = await read(`${this.base}transactions?${queryOf(filters, this.next)}`);
+      page = await read(`${this.base}transactions?${queryOf(filters, this.nextCursor)}`);
     } catch (error) {
       if (requestNumber === this.requestNumber) text(this.statusLine, `The transactions cannot be listed: ${error.message}`);
       return;
     }
     if (requestNumber !== this.requestNumber) return;
-    place(page.transactions.map((row) => this.#row(row)));
-    this.next = page.next;
-    show(this.more.parentElement, page.next !== null);
+    insertRows(page.transactions.map((row) => this.#row(row)));
+    this.nextCursor = page.next;
+    show(this.moreButton.parentElement, page.next !== null);
     const { length } = this.body.children;
     show(find("[data-recorded-table]"), length > 0);
     text(this.statusLine, listSummary(length, page, FILTERS.some((name) => filters[name] !== "")));
@@ -152,11 +152,11 @@ export class RecordedList {
 
   #row(row) {
     const { src, start } = this.#origin();
-    const at = make("a", {
+    const timeLink = make("a", {
       href: addressWith({ t: row.ts, q: row.q }), "data-t": row.ts, "data-q": row.q, title: "Go to this moment",
     }, moment(row.ts, src, start));
-    const [tone, sign] = TAGS[row.outcome] ?? TAGS.unknown;
-    const outcome = make("td", {}, make("span", { class: `tag ${tone}` }, icon(sign), row.outcome));
+    const [tagClass, iconName] = TAGS[row.outcome] ?? TAGS.unknown;
+    const outcome = make("td", {}, make("span", { class: `tag ${tagClass}` }, icon(iconName), row.outcome));
     if (row.why) outcome.append(" ", make("span", { class: "muted small" }, inWords(row.why)));
     if (row.ambient) outcome.append(" ", make("span", { class: "tag" }, "ambient"));
     const parties = row.from && row.parties <= 2
@@ -166,7 +166,7 @@ export class RecordedList {
       [make("span", { class: "tag cluster-tag", "data-hue": cluster }, String(cluster)), " "]));
     const steps = make("a", { href: addressWith({ tx: row.id }), "data-tx": row.id },
       "Steps", make("span", { class: "unseen" }, ` of ${row.id}`));
-    return make("tr", { "data-row": row.id }, make("td", {}, at), outcome, ...parties, clusters,
+    return make("tr", { "data-row": row.id }, make("td", {}, timeLink), outcome, ...parties, clusters,
       make("td", { class: "num" }, row.ms === null ? "–" : `${millis(row.ms)} ms`), make("td", {}, steps));
   }
 
@@ -191,7 +191,7 @@ function listSummary(length, { next, left_out: leftOut }, filtered) {
       : "This recording has no transactions. Transactions from forms and single API calls are always recorded. "
         + "Others are sampled, and only while a page is open.";
   }
-  const more = next !== null ? ", older ones below" : "";
-  const lost = leftOut > 0 ? `; ${count(leftOut)} older ones are not listed` : "";
-  return `${count(length)} ${length === 1 ? "transaction" : "transactions"}, newest first${more}${lost}.`;
+  const olderNote = next !== null ? ", older ones below" : "";
+  const omittedNote = leftOut > 0 ? `; ${count(leftOut)} older ones are not listed` : "";
+  return `${count(length)} ${length === 1 ? "transaction" : "transactions"}, newest first${olderNote}${omittedNote}.`;
 }

@@ -15,11 +15,11 @@ export class RecordedMessages {
 
   update(view) {
     const [cluster] = Object.values(view.clusters);
-    const group = view.paxos[cluster.id];
-    const ends = new Set(lastMessages(group, RECENT_MESSAGES).flatMap(({ n, to }) => [n, to]));
+    const paxosState = view.paxos[cluster.id];
+    const communicating = new Set(lastMessages(paxosState, RECENT_MESSAGES).flatMap(({ n, to }) => [n, to]));
     // Clients and services never report being up. They get a line in the diagram only if they have a message in it.
-    const lanes = cluster.nodes.filter((id) => ends.has(id) || view.nodes[id].up !== "unknown");
+    const lanes = cluster.nodes.filter((id) => communicating.has(id) || view.nodes[id].up !== "unknown");
     const nodes = lanes.map((id) => ({ id, name: cluster.names[id] }));
-    this.diagram.update(group, nodes, { most: RECENT_MESSAGES }, { name: "the last moment", grows: false });
+    this.diagram.update(paxosState, nodes, { most: RECENT_MESSAGES }, { name: "the last moment", grows: false });
   }
 }

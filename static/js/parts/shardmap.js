@@ -5,10 +5,9 @@
 
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
-import { channels, cividis, shape, share, tinted } from "./heat.js";
+import { channels, cividis, shape as gridShape, share as logScale, tinted } from "./heat.js";
 
 const HUES = 6;
-const lineWidthFor = (size, least) => Math.max(least, Math.min(LINE_MAX_PX * devicePixelRatio, size / 4));
 const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;
 /** Heat assumed for a cell without data. */
 const UNKNOWN_HEAT = 0.75;
@@ -16,7 +15,8 @@ const UNKNOWN_HEAT = 0.75;
 const MOVING_MIN_PX = 5;
 /** Maximum line width and hatch spacing for large cells, in CSS pixels. */
 const LINE_MAX_PX = 3;
-const HATCH_EVERY = 10;
+const HATCH_SPACING_PX = 10;
+const lineWidthFor = (size, minWidth) => Math.max(minWidth, Math.min(LINE_MAX_PX * devicePixelRatio, size / 4));
 
 /**
  * The map has one cell per account, or per range of accounts in a large bank. A cell's colour shows its cluster, and
@@ -28,17 +28,19 @@ export class ShardMap {
     this.caption = caption;
     this.cursor = null;
     /** The account at which the cursor starts; 0 for none. */
-    this.wanted = 0;
-    canvas.addEventListener("pointermove", (event) => this.#point(event));
-    canvas.addEventListener("keydown", (event) => this.#key(event));
+    this.startAccount = 0;
+    canvas.addEventListener("pointermove", (event) => this.#onPointerMove(event));
+    canvas.addEventListener("keydown", (event) => this.#onKey(event));
     new ResizeObserver(() => this.draw()).observe(canvas);
   }
 
   update(map) {
     this.map = map;
-    this.grid = shape(map.cells.length);
-    if (this.wanted > 0 && this.wanted <= map.accounts) this.cursor = Math.floor((this.wanted - 1) / map.per_cell);
-    this.wanted = 0;
+    this.grid = gridShape(map.cells.length);
+    if (this.startAccount > 0 && this.startAccount <= map.accounts) {
+      this.cursor = Math.floor((this.startAccount - 1) / map.per_cell);
+    }
+    this.startAccount = 0;
     this.draw();
     this.#describeCursor();
   }
@@ -46,38 +48,38 @@ export class ShardMap {
   draw() {
     if (!this.map) return;
     const { canvas, map, grid } = this;
-    const scale = Math.max(1, Math.floor((canvas.clientWidth * devicePixelRatio) / grid.columns));
-    canvas.width = grid.columns * scale;
-    canvas.height = grid.rows * scale;
+    const cellSize = Math.max(1, Math.floor((canvas.clientWidth * devicePixelRatio) / grid.columns));
+    canvas.width = grid.columns * cellSize;
+    canvas.height = grid.rows * cellSize;
     canvas.style.aspectRatio = `${grid.columns} / ${grid.rows}`;
-    const ground = channels(colour("--surface"));
+    const background = channels(colour("--surface"));
     const hues = new Map(map.clusters.map(({ id }) => [id, channels(colour(hue(id)))]));
-    const most = Math.max(1, ...(map.heat ?? []));
-    const heat = (cell) => (map.heat ? share(map.heat[cell], most) : UNKNOWN_HEAT);
-    const cells = new ImageData(grid.columns, grid.rows);
+    const maxHeat = Math.max(1, ...(map.heat ?? []));
+    const strengthOf = (cell) => (map.heat ? logScale(map.heat[cell], maxHeat) : UNKNOWN_HEAT);
+    const image = new ImageData(grid.columns, grid.rows);
     map.cells.forEach((cluster, cell) => {
-      cells.data.set([...tinted(hues.get(cluster) ?? ground, ground, heat(cell)), 255], 4 * cell);
+      image.data.set([...tinted(hues.get(cluster) ?? background, background, strengthOf(cell)), 255], 4 * cell);
     });
     const buffer = new OffscreenCanvas(grid.columns, grid.rows);
-    buffer.getContext("2d").putImageData(cells, 0, 0);
+    buffer.getContext("2d").putImageData(image, 0, 0);
     const context = canvas.getContext("2d");
     context.imageSmoothingEnabled = false;
     context.drawImage(buffer, 0, 0, canvas.width, canvas.height);
-    map.moving.forEach((moving) => this.#hatch(context, scale, moving));
+    map.moving.forEach((moving) => this.#hatch(context, cellSize, moving));
     if (this.cursor === null) return;
     context.strokeStyle = colour("--text");
-    context.lineWidth = lineWidthFor(scale, 2);
-    context.strokeRect(...this.#corner(this.cursor, scale), scale, scale);
+    context.lineWidth = lineWidthFor(cellSize, 2);
+    context.strokeRect(...this.#corner(this.cursor, cellSize), cellSize, cellSize);
   }
 
-  #corner(cell, scale) {
-    return [(cell % this.grid.columns) * scale, Math.floor(cell / this.grid.columns) * scale];
+  #corner(cell, cellSize) {
+    return [(cell % this.grid.columns) * cellSize, Math.floor(cell / this.grid.columns) * cellSize];
   }
 
   /** Hatch a migrating account in its target cluster's colour. */
-  #hatch(context, scale, { account, to }) {
-    const size = Math.max(scale, MOVING_MIN_PX);
-    const [left, top] = this.#corner(Math.floor((account - 1) / this.map.per_cell), scale);
+  #hatch(context, cellSize, { account, to }) {
+    const size = Math.max(cellSize, MOVING_MIN_PX);
+    const [left, top] = this.#corner(Math.floor((account - 1) / this.map.per_cell), cellSize);
     context.fillStyle = colour("--surface");
     context.fillRect(left, top, size, size);
     context.strokeStyle = colour(hue(to));
@@ -87,34 +89,34 @@ export class ShardMap {
     context.rect(left, top, size, size);
     context.clip();
     context.beginPath();
-    const step = size / Math.ceil(size / (HATCH_EVERY * devicePixelRatio));
-    for (let at = step; at < 2 * size; at += step) {
-      context.moveTo(left, top + at);
-      context.lineTo(left + at, top);
+    const step = size / Math.ceil(size / (HATCH_SPACING_PX * devicePixelRatio));
+    for (let offset = step; offset < 2 * size; offset += step) {
+      context.moveTo(left, top + offset);
+      context.lineTo(left + offset, top);
     }
     context.stroke();
     context.restore();
     context.strokeRect(left, top, size, size);
   }
 
-  #point(event) {
+  #onPointerMove(event) {
     if (!this.map) return;
     const box = this.canvas.getBoundingClientRect();
     const column = Math.floor(((event.clientX - box.left) / box.width) * this.grid.columns);
     const row = Math.floor(((event.clientY - box.top) / box.height) * this.grid.rows);
     const cell = row * this.grid.columns + column;
-    if (cell >= 0 && cell < this.map.cells.length) this.#move(cell);
+    if (cell >= 0 && cell < this.map.cells.length) this.#moveCursor(cell);
   }
 
-  #key(event) {
+  #onKey(event) {
     const { columns } = this.grid ?? { columns: 1 };
     const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -columns, ArrowDown: columns }[event.key];
     if (step === undefined || !this.map) return;
     event.preventDefault();
-    this.#move(this.cursor === null ? 0 : this.cursor + step);
+    this.#moveCursor(this.cursor === null ? 0 : this.cursor + step);
   }
 
-  #move(cell) {
+  #moveCursor(cell) {
     this.cursor = Math.min(this.map.cells.length - 1, Math.max(0, cell));
     this.draw();
     this.#describeCursor();
@@ -127,9 +129,9 @@ export class ShardMap {
     const last = Math.min(map.accounts, first + map.per_cell - 1);
     const name = first === last ? `Account ${count(first)}` : `Accounts ${count(first)} to ${count(last)}`;
     const moving = map.moving.find(({ account }) => account >= first && account <= last);
-    const way = moving ? `, on the way from C${moving.from} to C${moving.to}` : "";
-    const home = map.homes && map.homes[cursor] !== map.cells[cursor] ? `, originally in C${map.homes[cursor]}` : "";
-    text(this.caption, `${name}: C${map.cells[cursor]}${home}${heatInWords(map, cursor)}${way}.`);
+    const moveNote = moving ? `, on the way from C${moving.from} to C${moving.to}` : "";
+    const homeNote = map.homes && map.homes[cursor] !== map.cells[cursor] ? `, originally in C${map.homes[cursor]}` : "";
+    text(this.caption, `${name}: C${map.cells[cursor]}${homeNote}${heatInWords(map, cursor)}${moveNote}.`);
   }
 }
 
@@ -153,14 +155,14 @@ export function drawHistory(canvas, history, accounts) {
   canvas.width = history.bins;
   canvas.height = history.rows.length;
   const cells = history.rows.flat();
-  const most = Math.max(1, ...cells);
+  const maxHeat = Math.max(1, ...cells);
   const picture = new ImageData(history.bins, history.rows.length);
-  cells.forEach((uses, at) => picture.data.set([...cividis(share(uses, most)), 255], 4 * at));
+  cells.forEach((accesses, index) => picture.data.set([...cividis(logScale(accesses, maxHeat)), 255], 4 * index));
   canvas.getContext("2d").putImageData(picture, 0, 0);
-  const words = cells.some((uses) => uses > 0)
+  const description = cells.some((accesses) => accesses > 0)
     ? `Columns: ${count(Math.ceil(accounts / history.bins))} neighbouring accounts each. `
-      + `Brightest: ${count(most)} ${most === 1 ? "access" : "accesses"} in ${history.bucket_s} s.`
+      + `Brightest: ${count(maxHeat)} ${maxHeat === 1 ? "access" : "accesses"} in ${history.bucket_s} s.`
     : "No account was used in this time.";
-  text(find("[data-map=history-text]"), words);
-  attribute(canvas, "aria-label", `Accesses by time and account. ${words}`);
+  text(find("[data-map=history-text]"), description);
+  attribute(canvas, "aria-label", `Accesses by time and account. ${description}`);
 }

@@ -22,13 +22,13 @@ const rate = (value) => (value === null || value === undefined ? "–" : `${coun
  */
 export function columns(redistribution) {
   const rows = redistribution.series.length ? redistribution.series : [[0], [1]];
-  const begun = rows.some(([at]) => at >= 0);
-  const after = (value) => rows.map(([at]) => (at >= 0 || !begun ? (value ?? null) : null));
+  const hasBegun = rows.some(([second]) => second >= 0);
+  const predictionColumn = (value) => rows.map(([second]) => (second >= 0 || !hasBegun ? (value ?? null) : null));
   return [
-    rows.map(([at]) => at),
+    rows.map(([second]) => second),
     rows.map(([, share]) => share ?? null), rows.map(() => redistribution.before?.cross_shard_pct ?? null),
-    after(redistribution.predicted?.cross_shard_pct),
-    rows.map(([, , , tps]) => tps ?? null), after(redistribution.predicted?.throughput_tps),
+    predictionColumn(redistribution.predicted?.cross_shard_pct),
+    rows.map(([, , , tps]) => tps ?? null), predictionColumn(redistribution.predicted?.throughput_tps),
   ];
 }
 
@@ -41,11 +41,12 @@ export function words(redistribution) {
     redistribution.before ? `Before ${percent(redistribution.before.cross_shard_pct)}` : "",
     redistribution.predicted ? `predicted ${percent(redistribution.predicted.cross_shard_pct)}` : "",
   ].filter(Boolean).join(", ");
-  const speed = tps ? ` ${rate(tps)} committed` : "";
-  const faster = tps && redistribution.before?.throughput_tps && redistribution.started
+  const shareText = `Now ${percent(share)} across clusters.${compared ? ` ${compared}.` : ""}`;
+  if (!tps) return shareText;
+  const speedup = redistribution.before?.throughput_tps && redistribution.started
     ? `, ${(tps / redistribution.before.throughput_tps).toFixed(1)} times as many as before` : "";
   const expectation = redistribution.predicted?.throughput_tps ? `; expected ${rate(redistribution.predicted.throughput_tps)}` : "";
-  return `Now ${percent(share)} across clusters.${compared ? ` ${compared}.` : ""}${speed}${faster}${speed ? expectation : ""}${speed ? "." : ""}`;
+  return `${shareText} ${rate(tps)} committed${speedup}${expectation}.`;
 }
 
 export class ShareChart {
@@ -72,17 +73,17 @@ export class ShareChart {
       stroke: colour("--muted"), font: "11px Inter Variable, sans-serif",
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
     };
-    const line = (label, name, scale, dash) => ({
-      label, scale, stroke: colour(name), width: dash ? 1.4 : 2, dash, spanGaps: true, points: { show: false },
+    const line = (label, colourName, scale, dash) => ({
+      label, scale, stroke: colour(colourName), width: dash ? 1.4 : 2, dash, spanGaps: true, points: { show: false },
       value: (_, value) => (scale === "tps" ? rate(value) : percent(value)),
     });
-    const upwards = (least) => (_, low, high) => [0, Math.max(least, high ?? 0) * 1.1];
+    const rangeFromZero = (minTop) => (_, low, high) => [0, Math.max(minTop, high ?? 0) * 1.1];
     this.plot = new globalThis.uPlot({
       ...this.#size(),
       padding: [8, 8, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       hooks: legendHooks(() => this.data[1].findLastIndex((share) => share !== null)),
-      scales: { x: { time: false }, y: { range: upwards(10) }, tps: { range: upwards(10) } },
+      scales: { x: { time: false }, y: { range: rangeFromZero(10) }, tps: { range: rangeFromZero(10) } },
       axes: [
         { ...axis, size: 30, values: (_, ticks) => ticks.map((tick) => `${tick} s`) },
         { ...axis, size: 46, values: (_, ticks) => ticks.map((tick) => `${tick} %`) },

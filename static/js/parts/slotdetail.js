@@ -5,11 +5,11 @@ import { ballot, count, millis, timeOfDay } from "../format.js";
 import { cellOf, contentsInWords, GLYPHS } from "../slotgrid.js";
 
 export class SlotDetail {
-  /** @param {HTMLElement} root @param {string} transaction URL of a transaction's page, with `ID` in place of its id */
-  constructor(root, transaction) {
+  /** @param {HTMLElement} root @param {string} transactionUrl URL of a transaction's page, with `ID` in place of its id */
+  constructor(root, transactionUrl) {
     this.root = root;
-    this.transaction = transaction;
-    this.shown = "";
+    this.transactionUrl = transactionUrl;
+    this.shownKey = "";
   }
 
   /**
@@ -17,44 +17,44 @@ export class SlotDetail {
    * @param {{isGone: boolean, newer: number}} options `isGone` is true if the state has dropped the slot and `slot`
    *   is an earlier copy. `newer` is how many later slots are chosen.
    */
-  update(number, slot, nodes, { isGone, newer }) {
+  update(slotNumber, slot, nodes, { isGone, newer }) {
     const cells = slot ? nodes.map((node) => cellOf(slot, node)) : [];
-    const key = JSON.stringify([number, slot, cells, isGone, newer]);
-    if (key === this.shown) return;
-    this.shown = key;
-    text(find("[data-slot=title]", this.root), number ? `Slot ${count(number)}` : "Slot");
+    const key = JSON.stringify([slotNumber, slot, cells, isGone, newer]);
+    if (key === this.shownKey) return;
+    this.shownKey = key;
+    text(find("[data-slot=title]", this.root), slotNumber ? `Slot ${count(slotNumber)}` : "Slot");
     show(find("[data-slot=body]", this.root), slot !== null);
-    const why = find("[data-slot=why]", this.root);
-    show(why, slot !== null && !isGone);
-    attribute(why, "data-why", why.dataset.why.replace(/\d+$/, String(number)));
-    const words = note(number, slot, { isGone, newer }, nodes);
-    text(find("[data-slot=note]", this.root), words);
-    show(find("[data-slot=note]", this.root), words !== "");
+    const whyButton = find("[data-slot=why]", this.root);
+    show(whyButton, slot !== null && !isGone);
+    attribute(whyButton, "data-why", whyButton.dataset.why.replace(/\d+$/, String(slotNumber)));
+    const note = noteFor(slotNumber, slot, { isGone, newer }, nodes);
+    text(find("[data-slot=note]", this.root), note);
+    show(find("[data-slot=note]", this.root), note !== "");
     if (!slot) return;
     text(find("[data-slot=ballot]", this.root), ballot(slot.b));
     text(find("[data-slot=holds]", this.root), contentsInWords(slot));
     text(find("[data-slot=at]", this.root), timeOfDay(slot.ts));
-    this.#transactions(slot);
-    this.#replicas(slot, nodes, cells);
+    this.#showTransactions(slot);
+    this.#showReplicas(slot, nodes, cells);
   }
 
-  #transactions(slot) {
+  #showTransactions(slot) {
     const list = find("[data-slot=tx]", this.root);
     list.replaceChildren(...slot.tx.map((tx) => make("li", {},
-      make("a", { href: this.transaction.replace("ID", tx), class: "mono" }, shortTxId(tx)))));
+      make("a", { href: this.transactionUrl.replace("ID", tx), class: "mono" }, shortTxId(tx)))));
     show(list, slot.tx.length > 0);
   }
 
-  #replicas(slot, nodes, cells) {
+  #showReplicas(slot, nodes, cells) {
     const times = Object.values(slot.at).flatMap((cell) => [cell.accepted, cell.chosen, cell.applied]).filter(Boolean);
     const start = Math.min(...times);
-    const at = (ts) => (ts ? `+${millis((ts - start) / 1000)}` : "–");
+    const sinceStart = (ts) => (ts ? `+${millis((ts - start) / 1000)}` : "–");
     find("[data-slot=rows]", this.root).replaceChildren(...nodes.map((node, index) => {
-      const known = slot.at[node.id] ?? {};
+      const stageTimes = slot.at[node.id] ?? {};
       const { stage, b } = cells[index];
       const row = make("tr", {}, make("th", { scope: "row" }, `n${node.id}`),
         make("td", { class: "nowrap" }, stage ? `${GLYPHS[stage]} ${stage}` : "–"), make("td", { class: "num" }, b ? ballot(b) : "–"),
-        ...["accepted", "chosen", "applied"].map((name) => make("td", { class: "num" }, at(known[name]))));
+        ...["accepted", "chosen", "applied"].map((name) => make("td", { class: "num" }, sinceStart(stageTimes[name]))));
       attribute(row, "data-stage", stage);
       return row;
     }));
@@ -63,10 +63,10 @@ export class SlotDetail {
 
 const shortTxId = (tx) => (tx.length > 14 ? `${tx.slice(0, 8)}…${tx.slice(tx.indexOf("-"))}` : tx);
 
-function note(number, slot, { isGone, newer }, nodes) {
-  if (!number) return "Choose a slot in the grid.";
-  const isPast = nodes.some(({ watermark }) => number <= watermark);
-  if (!slot && isPast) return "It is chosen. This page keeps the steps of recent slots only: move the time bar back to when it was decided.";
+function noteFor(slotNumber, slot, { isGone, newer }, nodes) {
+  if (!slotNumber) return "Choose a slot in the grid.";
+  const isChosen = nodes.some(({ watermark }) => slotNumber <= watermark);
+  if (!slot && isChosen) return "It is chosen. This page keeps the steps of recent slots only: move the time bar back to when it was decided.";
   if (!slot) return "No node has proposed it yet.";
   if (isGone) return "It has left the grid. This is its last known state.";
   if (newer === 0) return "";

@@ -12,16 +12,16 @@ import {
 import { channels, cividis, share, tinted } from "./heat.js";
 
 /** Sizes in CSS pixels: the node labels, a cell's width and height, the header and the footer. */
-const LABEL = 74;
-const COLUMN = 32;
-const ROW = 40;
-const HEAD = 24;
-const FOOT = 22;
+const LABEL_PX = 74;
+const COLUMN_PX = 32;
+const ROW_PX = 40;
+const HEAD_PX = 24;
+const FOOT_PX = 22;
 const NUMBER_FONT = 11;
 /** Tint strength of a cell, and of the stripes that mark an older ballot. */
-const FILL = 0.06;
-const STRIPE = 0.12;
-const STRIPES_PX = 7;
+const FILL_TINT = 0.06;
+const STRIPE_TINT = 0.12;
+const STRIPE_SPACING_PX = 7;
 /** The table and the label change at most this often, so that they can be read. */
 const TEXT_UPDATE_MS = 500;
 
@@ -37,16 +37,16 @@ export class SlotGrid {
     this.rows = find("[data-grid=rows]", root);
     this.head = find("[data-grid=head]", root);
     this.table = find("[data-grid=table]", root);
-    this.busy = find("[data-grid=busy]", root);
-    this.sampled = find("[data-grid=sampled]", root);
+    this.stripNote = find("[data-grid=busy]", root);
+    this.samplingNote = find("[data-grid=sampled]", root);
     this.select = select;
     this.cursor = null;
     this.model = null;
     this.isStrip = false;
     this.textUpdatedAt = -TEXT_UPDATE_MS;
     this.recolour();
-    this.canvas.addEventListener("click", (event) => this.#click(event));
-    this.canvas.addEventListener("keydown", (event) => this.#key(event));
+    this.canvas.addEventListener("click", (event) => this.#onClick(event));
+    this.canvas.addEventListener("keydown", (event) => this.#onKey(event));
     this.table.addEventListener("toggle", () => this.#tabulate());
     new ResizeObserver(() => this.#redraw()).observe(this.canvas);
   }
@@ -69,7 +69,7 @@ export class SlotGrid {
     const now = performance.now();
     if (now - this.textUpdatedAt < TEXT_UPDATE_MS && !paused) return;
     this.textUpdatedAt = now;
-    this.#label();
+    this.#describeGrid();
     this.#tabulate();
   }
 
@@ -82,21 +82,21 @@ export class SlotGrid {
 
   #redraw() {
     if (!this.state || this.canvas.clientWidth === 0) return;
-    const most = Math.max(2, Math.floor((this.canvas.clientWidth - LABEL) / COLUMN));
-    this.model = slotGrid(this.state, this.cluster, most);
+    const maxColumns = Math.max(2, Math.floor((this.canvas.clientWidth - LABEL_PX) / COLUMN_PX));
+    this.model = slotGrid(this.state, this.cluster, maxColumns);
     this.ages = ballotAges(this.model.columns);
     if (this.isStrip) this.#drawStrip();
     else this.#drawGrid();
-    show(this.busy, this.isStrip);
+    show(this.stripNote, this.isStrip);
     show(this.caption, !this.isStrip);
   }
 
   // --- drawing ----------------------------------------------------------------------------------------
 
-  #begin(rows) {
+  #prepareCanvas(rows) {
     const { canvas } = this;
     const width = canvas.clientWidth;
-    const height = HEAD + rows * ROW + FOOT;
+    const height = HEAD_PX + rows * ROW_PX + FOOT_PX;
     const scale = devicePixelRatio;
     if (canvas.width !== Math.round(width * scale) || canvas.height !== Math.round(height * scale)) {
       canvas.width = Math.round(width * scale);
@@ -119,119 +119,121 @@ export class SlotGrid {
 
   #drawGrid() {
     const { nodes, columns } = this.model;
-    const pen = this.#begin(nodes.length);
-    this.#labels(pen, nodes);
+    const pen = this.#prepareCanvas(nodes.length);
+    this.#drawNodeLabels(pen, nodes);
     const right = this.canvas.clientWidth;
     columns.forEach((column, index) => {
-      const x = right - (columns.length - index) * COLUMN;
-      this.#column(pen, column, x, index);
+      const x = right - (columns.length - index) * COLUMN_PX;
+      this.#drawColumn(pen, column, x, index);
     });
-    this.#outline(pen);
+    this.#drawCursor(pen);
   }
 
-  #labels(pen, nodes) {
+  #drawNodeLabels(pen, nodes) {
     nodes.forEach((node, row) => {
-      const y = HEAD + row * ROW;
-      this.#write(pen, `n${node.id}`, 0, y + ROW / 2 - 7, { size: 13, weight: 650, align: "left" });
+      const y = HEAD_PX + row * ROW_PX;
+      this.#write(pen, `n${node.id}`, 0, y + ROW_PX / 2 - 7, { size: 13, weight: 650, align: "left" });
       const word = node.up === "up" ? node.role : node.up;
-      this.#write(pen, word, 0, y + ROW / 2 + 9, { ink: "--muted", align: "left" });
+      this.#write(pen, word, 0, y + ROW_PX / 2 + 9, { ink: "--muted", align: "left" });
     });
   }
 
-  #column(pen, column, x, index) {
-    const short = String(column.s % 100_000);
-    const every = short.length > 4 ? 2 : 1;
-    if ((this.model.columns.length - 1 - index) % every === 0) {
-      this.#write(pen, short, x + COLUMN / 2, HEAD / 2, { ink: "--muted" });
+  #drawColumn(pen, column, x, index) {
+    const lastDigits = String(column.s % 100_000);
+    // Five digits need the width of two columns.
+    const labelEvery = lastDigits.length > 4 ? 2 : 1;
+    if ((this.model.columns.length - 1 - index) % labelEvery === 0) {
+      this.#write(pen, lastDigits, x + COLUMN_PX / 2, HEAD_PX / 2, { ink: "--muted" });
     }
-    column.cells.forEach((cell, row) => this.#cell(pen, cell, x, HEAD + row * ROW, this.model.nodes[row], column));
-    const foot = HEAD + this.model.nodes.length * ROW + FOOT / 2;
-    this.#write(pen, contents(column), x + COLUMN / 2, foot, { ink: "--muted" });
-    if (column.missing > 0) this.#gap(pen, x);
+    column.cells.forEach((cell, row) => this.#drawCell(pen, cell, x, HEAD_PX + row * ROW_PX, this.model.nodes[row], column));
+    const foot = HEAD_PX + this.model.nodes.length * ROW_PX + FOOT_PX / 2;
+    this.#write(pen, contents(column), x + COLUMN_PX / 2, foot, { ink: "--muted" });
+    if (column.missing > 0) this.#drawGap(pen, x);
   }
 
-  #cell(pen, cell, x, y, node, column) {
+  #drawCell(pen, cell, x, y, node, column) {
     pen.globalAlpha = node.up === "up" ? 1 : 0.5;
     const hasValue = cell.stage !== "" && cell.stage !== "promised";
     const ink = this.colours[hasValue ? "--hue" : "--muted"];
-    const ground = channels(this.colours[column.next ? "--sunken" : "--surface"]);
+    const background = channels(this.colours[column.next ? "--sunken" : "--surface"]);
     const age = cell.b ? this.ages.get(String(cell.b)) : -1;
     if (hasValue && age === 0) {
-      pen.fillStyle = `rgb(${tinted(channels(ink), ground, FILL)})`;
-      pen.fillRect(x + 1, y + 1, COLUMN - 2, ROW - 2);
+      pen.fillStyle = `rgb(${tinted(channels(ink), background, FILL_TINT)})`;
+      pen.fillRect(x + 1, y + 1, COLUMN_PX - 2, ROW_PX - 2);
     } else if (hasValue && age > 0) {
-      this.#stripes(pen, x, y, `rgb(${tinted(channels(ink), ground, STRIPE)})`, age % 2 === 1);
+      this.#drawStripes(pen, x, y, `rgb(${tinted(channels(ink), background, STRIPE_TINT)})`, age % 2 === 1);
       // A plain background for the ballot number.
-      pen.fillStyle = `rgb(${ground})`;
-      pen.fillRect(x + 2, y + ROW - 18, COLUMN - 4, 15);
+      pen.fillStyle = `rgb(${background})`;
+      pen.fillRect(x + 2, y + ROW_PX - 18, COLUMN_PX - 4, 15);
     }
     pen.strokeStyle = this.colours["--line"];
     pen.lineWidth = 1;
     pen.setLineDash(column.next ? [2, 2] : []);
-    pen.strokeRect(x + 1.5, y + 1.5, COLUMN - 3, ROW - 3);
+    pen.strokeRect(x + 1.5, y + 1.5, COLUMN_PX - 3, ROW_PX - 3);
     pen.setLineDash([]);
     if (cell.stage !== "") {
       pen.font = `600 15px ${this.font}`;
       pen.textAlign = "center";
       pen.fillStyle = ink;
-      pen.fillText(GLYPHS[cell.stage], x + COLUMN / 2, y + 13);
-      this.#write(pen, cell.b ? `${cell.b[0]},${cell.b[1]}` : "", x + COLUMN / 2, y + 29);
+      pen.fillText(GLYPHS[cell.stage], x + COLUMN_PX / 2, y + 13);
+      this.#write(pen, cell.b ? `${cell.b[0]},${cell.b[1]}` : "", x + COLUMN_PX / 2, y + 29);
     }
     pen.globalAlpha = 1;
   }
 
   /** Stripe a cell of an older ballot; consecutive ballots slant in opposite directions. */
-  #stripes(pen, x, y, ink, isRising) {
+  #drawStripes(pen, x, y, ink, isRising) {
     pen.save();
     pen.beginPath();
-    pen.rect(x + 1, y + 1, COLUMN - 2, ROW - 2);
+    pen.rect(x + 1, y + 1, COLUMN_PX - 2, ROW_PX - 2);
     pen.clip();
     pen.strokeStyle = ink;
     pen.lineWidth = 2;
     pen.beginPath();
-    for (let at = -ROW; at < COLUMN; at += STRIPES_PX) {
-      pen.moveTo(x + at, isRising ? y + ROW : y);
-      pen.lineTo(x + at + ROW, isRising ? y : y + ROW);
+    for (let at = -ROW_PX; at < COLUMN_PX; at += STRIPE_SPACING_PX) {
+      pen.moveTo(x + at, isRising ? y + ROW_PX : y);
+      pen.lineTo(x + at + ROW_PX, isRising ? y : y + ROW_PX);
     }
     pen.stroke();
     pen.restore();
   }
 
   /** Mark unrecorded slots between two columns. */
-  #gap(pen, x) {
+  #drawGap(pen, x) {
     pen.strokeStyle = this.colours["--line-strong"];
     pen.lineWidth = 2;
     pen.setLineDash([2, 3]);
     pen.beginPath();
-    pen.moveTo(x, HEAD);
-    pen.lineTo(x, HEAD + this.model.nodes.length * ROW);
+    pen.moveTo(x, HEAD_PX);
+    pen.lineTo(x, HEAD_PX + this.model.nodes.length * ROW_PX);
     pen.stroke();
     pen.setLineDash([]);
   }
 
-  #outline(pen) {
+  #drawCursor(pen) {
     const index = this.#cursorColumn();
     if (index < 0) return;
     const { columns, nodes } = this.model;
-    const x = this.canvas.clientWidth - (columns.length - index) * COLUMN;
+    const x = this.canvas.clientWidth - (columns.length - index) * COLUMN_PX;
     pen.strokeStyle = this.colours["--accent"];
     pen.lineWidth = 1.5;
-    pen.strokeRect(x + 0.5, HEAD - 1, COLUMN - 1, nodes.length * ROW + 2);
+    pen.strokeRect(x + 0.5, HEAD_PX - 1, COLUMN_PX - 1, nodes.length * ROW_PX + 2);
     pen.lineWidth = 3;
-    pen.strokeRect(x + 1.5, HEAD + this.cursor.row * ROW + 1.5, COLUMN - 3, ROW - 3);
+    pen.strokeRect(x + 1.5, HEAD_PX + this.cursor.row * ROW_PX + 1.5, COLUMN_PX - 3, ROW_PX - 3);
   }
 
   #drawStrip() {
-    const { nodes, times, rows, most } = paceStrip(this.state, this.cluster);
-    const pen = this.#begin(nodes.length);
-    this.#labels(pen, nodes);
-    const width = (this.canvas.clientWidth - LABEL) / Math.max(1, times.length);
+    const { nodes, times, rows, most: maxRate } = paceStrip(this.state, this.cluster);
+    const pen = this.#prepareCanvas(nodes.length);
+    this.#drawNodeLabels(pen, nodes);
+    const width = (this.canvas.clientWidth - LABEL_PX) / Math.max(1, times.length);
     rows.forEach((row, index) => row.forEach((perSecond, at) => {
-      pen.fillStyle = perSecond === null ? this.colours["--sunken"] : `rgb(${cividis(share(perSecond, most))})`;
-      pen.fillRect(LABEL + at * width, HEAD + index * ROW + 3, Math.ceil(width), ROW - 6);
+      pen.fillStyle = perSecond === null ? this.colours["--sunken"] : `rgb(${cividis(share(perSecond, maxRate))})`;
+      pen.fillRect(LABEL_PX + at * width, HEAD_PX + index * ROW_PX + 3, Math.ceil(width), ROW_PX - 6);
     }));
-    const words = `slots applied per second, last ${Math.round(times.length / 4)} s; brightest ${rate(most)}`;
-    this.#write(pen, words, this.canvas.clientWidth, HEAD / 2, { ink: "--muted", align: "right" });
+    const seconds = Math.round(times.length / 4); // `times` has an entry per quarter of a second
+    const words = `slots applied per second, last ${seconds} s; brightest ${rate(maxRate)}`;
+    this.#write(pen, words, this.canvas.clientWidth, HEAD_PX / 2, { ink: "--muted", align: "right" });
   }
 
   // --- the cursor ---------------------------------------------------------------------------------------
@@ -241,32 +243,33 @@ export class SlotGrid {
     return this.cursor && this.model ? this.model.columns.findIndex(({ s }) => s === this.cursor.s) : -1;
   }
 
-  #click(event) {
+  #onClick(event) {
     if (!this.model || this.isStrip) return;
     const box = this.canvas.getBoundingClientRect();
     const { columns, nodes } = this.model;
-    const index = columns.length - Math.ceil((box.right - event.clientX) / COLUMN);
-    const row = Math.floor((event.clientY - box.top - HEAD) / ROW);
+    const index = columns.length - Math.ceil((box.right - event.clientX) / COLUMN_PX);
+    const row = Math.floor((event.clientY - box.top - HEAD_PX) / ROW_PX);
     if (index >= 0 && index < columns.length) this.#moveCursor(index, Math.min(nodes.length - 1, Math.max(0, row)));
   }
 
-  #key(event) {
+  #onKey(event) {
     if (!this.model || this.isStrip) return;
     const { columns, nodes } = this.model;
     const last = columns.length - 1;
     // The "next" column is empty, so the cursor starts at the newest slot.
-    const index = this.#cursorColumn() < 0 ? Math.max(0, last - 1) : this.#cursorColumn();
-    const isNew = this.#cursorColumn() < 0;
+    const isUnplaced = this.#cursorColumn() < 0;
+    const index = isUnplaced ? Math.max(0, last - 1) : this.#cursorColumn();
+    const step = isUnplaced ? 0 : 1;
     const row = this.cursor?.row ?? 0;
-    const moves = {
-      ArrowLeft: [index - (isNew ? 0 : 1), row], ArrowRight: [index + (isNew ? 0 : 1), row],
-      ArrowUp: [index, row - 1], ArrowDown: [index, row + (isNew ? 0 : 1)],
+    const targets = {
+      ArrowLeft: [index - step, row], ArrowRight: [index + step, row],
+      ArrowUp: [index, row - 1], ArrowDown: [index, row + step],
       Home: [0, row], End: [last, row],
     };
     if (event.key === "Escape") this.select(0);
-    else if (event.key in moves) {
-      const [column, line] = moves[event.key];
-      this.#moveCursor(Math.min(last, Math.max(0, column)), Math.min(nodes.length - 1, Math.max(0, line)));
+    else if (event.key in targets) {
+      const [targetColumn, targetRow] = targets[event.key];
+      this.#moveCursor(Math.min(last, Math.max(0, targetColumn)), Math.min(nodes.length - 1, Math.max(0, targetRow)));
     } else return;
     event.preventDefault();
     event.stopPropagation();
@@ -294,17 +297,17 @@ export class SlotGrid {
 
   // --- words ----------------------------------------------------------------------------------------------
 
-  #label() {
+  #describeGrid() {
     const { columns, nodes } = this.model ?? { columns: [], nodes: [] };
-    const known = columns.filter(({ next }) => !next);
-    const span = known.length ? `slots ${known[0].s} to ${known.at(-1).s}` : "no slot recorded yet";
+    const proposed = columns.filter(({ next }) => !next);
+    const span = proposed.length ? `slots ${proposed[0].s} to ${proposed.at(-1).s}` : "no slot recorded yet";
     const what = this.isStrip
       ? `${rate(this.perSecond)} slots a second on ${nodes.length} replicas, as a strip; pause the view to see single slots`
       : `${span} on ${nodes.length} replicas, newest right; arrow keys move the cursor`;
     attribute(this.canvas, "aria-label", `Cluster ${this.cluster}: ${what}`);
     const missing = this.isStrip ? 0 : leftOut(columns);
-    show(this.sampled, missing > 0);
-    text(this.sampled, `${count(missing)} slots are left out at the dotted lines: under heavy load, `
+    show(this.samplingNote, missing > 0);
+    text(this.samplingNote, `${count(missing)} slots are left out at the dotted lines: under heavy load, `
       + "the nodes report only a sample of the slots.");
     this.#describeCursor();
   }

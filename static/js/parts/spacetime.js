@@ -24,7 +24,7 @@ const WIDTH_MIN = 480;
 /** Width needed for a wait's duration label. */
 const WAIT_PX = 48;
 const GLYPHS = { accepted: "◐", chosen: "●", applied: "■", stood: "▲", leads: "★" };
-const NAMES = {
+const MESSAGE_NAMES = {
   accept: "Accept", accepted: "Accepted", commit: "Commit", heartbeat: "Heartbeat", prevote: "Pre-vote",
   prepare: "Prepare", promise: "Promise", newview: "NEW-VIEW", nack: "Refusal",
 };
@@ -38,16 +38,16 @@ export class SpaceTime {
     this.table = find("[data-spacetime=table]", root);
     this.legend = find("[data-spacetime=legend]", root);
     this.diagram = null;
-    this.group = null;
-    this.name = "";
-    this.key = "";
+    this.paxosState = null;
+    this.selectionName = "";
+    this.drawnKey = "";
     /** The index of the highlighted message, or -1. */
     this.highlighted = -1;
-    this.names = new Map();
-    this.label = LABEL_PX;
+    this.nodeNames = new Map();
+    this.labelWidth = LABEL_PX;
     /** The colour of each message type of an external program; a reply uses its request's colour. */
     this.hues = new Map();
-    this.frame.addEventListener("keydown", (event) => this.#key(event));
+    this.frame.addEventListener("keydown", (event) => this.#onKey(event));
     this.frame.addEventListener("pointerover", (event) => this.#hover(event));
     this.frame.addEventListener("pointerleave", () => this.#highlight(-1));
     this.frame.addEventListener("blur", () => this.#highlight(-1));
@@ -56,28 +56,31 @@ export class SpaceTime {
   }
 
   /**
-   * @param {object} group a cluster's Paxos state
+   * @param {object} paxosState a cluster's Paxos state
    * @param {{id: number, name?: string}[]} nodes its replicas
    * @param {{slot?: number, ballot?: number[], most?: number}} wanted one slot, one ballot, or the last `most` messages
    * @param {{name: string, grows: boolean}} options `name` is the name of the selection. If `grows` is true, an
    *   update of the same selection is ignored when it has fewer messages.
    */
-  update(group, nodes, wanted, { name, grows }) {
-    // States are never changed in place: the same group has the same messages.
-    if (this.group === group && this.name === name) return;
-    const isSame = this.name === name;
-    this.group = group;
-    this.names = new Map(nodes.map((node) => [node.id, node.name ?? `n${node.id}`]));
-    this.label = Math.max(LABEL_PX, LETTER_PX * (2 + Math.max(...[...this.names.values()].map((name) => name.length))));
-    const diagram = spaceTime(group, nodes.map(({ id }) => id), wanted);
+  update(paxosState, nodes, wanted, { name, grows }) {
+    // States are never changed in place: the same object has the same messages.
+    if (this.paxosState === paxosState && this.selectionName === name) return;
+    const isSame = this.selectionName === name;
+    this.paxosState = paxosState;
+    this.nodeNames = new Map(nodes.map((node) => [node.id, node.name ?? `n${node.id}`]));
+    const longestName = Math.max(...[...this.nodeNames.values()].map(({ length }) => length));
+    this.labelWidth = Math.max(LABEL_PX, LETTER_PX * (2 + longestName));
+    const diagram = spaceTime(paxosState, nodes.map(({ id }) => id), wanted);
     if (isSame && grows && diagram.messages.length < this.diagram.messages.length) return;
     const key = JSON.stringify([name, diagram]);
-    if (key === this.key) return;
-    this.key = key;
-    const before = this.diagram?.messages[this.highlighted];
+    if (key === this.drawnKey) return;
+    this.drawnKey = key;
+    const wasHighlighted = this.diagram?.messages[this.highlighted];
     this.diagram = diagram;
-    this.name = name;
-    this.highlighted = before ? diagram.messages.findIndex(({ mid, m }) => mid === before.mid && m === before.m) : -1;
+    this.selectionName = name;
+    this.highlighted = wasHighlighted
+      ? diagram.messages.findIndex(({ mid, m }) => mid === wasHighlighted.mid && m === wasHighlighted.m)
+      : -1;
     this.#draw();
     this.#tabulate();
   }
@@ -86,32 +89,32 @@ export class SpaceTime {
     if (!this.diagram || this.frame.clientWidth === 0) return;
     const { nodes, points, messages } = this.diagram;
     if (points.length === 0) {
-      this.frame.replaceChildren(make("p", { class: "empty muted" }, `No message of ${this.name} was recorded.`));
+      this.frame.replaceChildren(make("p", { class: "empty muted" }, `No message of ${this.selectionName} was recorded.`));
       this.#describeHighlight();
       return;
     }
     const width = Math.max(WIDTH_MIN, this.frame.clientWidth);
     const height = TOP_PX + nodes.length * LANE_PX;
     this.scale = axis(points.map(({ ts }) => ts));
-    const room = width - this.label - RIGHT_PX;
-    this.x = (ts) => this.label + 8 + this.scale.at(ts) * room;
+    const plotWidth = width - this.labelWidth - RIGHT_PX;
+    this.x = (ts) => this.labelWidth + 8 + this.scale.at(ts) * plotWidth;
     this.y = (node) => TOP_PX + nodes.indexOf(node) * LANE_PX + LANE_PX / 2;
-    const label = `Messages of ${this.name}: ${messages.length} over ${millis(this.scale.ms)} ms; the table below has each`;
+    const label = `Messages of ${this.selectionName}: ${messages.length} over ${millis(this.scale.ms)} ms; the table below has each`;
     const picture = svg("svg", { width, height, viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": label, class: "spacetime" });
     picture.append(
-      ...this.#waits(room, height), ...this.#lanes(width), ...messages.map((message, index) => this.#message(message, index)),
+      ...this.#waits(plotWidth, height), ...this.#lanes(width), ...messages.map((message, index) => this.#message(message, index)),
       ...points.map((point, index) => this.#point(point, index)),
     );
     this.picture = picture;
     this.frame.replaceChildren(picture);
-    this.#legend();
+    this.#drawLegend();
     this.#highlight(this.highlighted);
   }
 
   /** Idle periods are compressed and labelled with their duration. */
-  #waits(room, height) {
+  #waits(plotWidth, height) {
     return this.scale.waits.flatMap(({ from, to, ms }) => {
-      const [left, right] = [this.label + 8 + from * room, this.label + 8 + to * room];
+      const [left, right] = [this.labelWidth + 8 + from * plotWidth, this.labelWidth + 8 + to * plotWidth];
       const band = svg("rect", { class: "st-wait", x: left, y: TOP_PX - 6, width: right - left, height: height - TOP_PX + 2 });
       if (right - left < WAIT_PX) return [band];
       return [band, svg("text", { class: "st-tick", x: (left + right) / 2, y: 14, "text-anchor": "middle" }, `${millis(ms)} ms`)];
@@ -120,8 +123,8 @@ export class SpaceTime {
 
   #lanes(width) {
     return this.diagram.nodes.flatMap((node) => [
-      svg("line", { class: "st-lane", x1: this.label, x2: width, y1: this.y(node), y2: this.y(node) }),
-      svg("text", { class: "st-name", x: 8, y: this.y(node) + 4 }, this.names.get(node)),
+      svg("line", { class: "st-lane", x1: this.labelWidth, x2: width, y1: this.y(node), y2: this.y(node) }),
+      svg("text", { class: "st-name", x: 8, y: this.y(node) + 4 }, this.nodeNames.get(node)),
     ]);
   }
 
@@ -130,14 +133,14 @@ export class SpaceTime {
     const [y1, y2] = [this.y(message.n), this.y(message.to)];
     const start = message.sent || message.got;
     // Draw half a line if a message was lost or only one end reported it.
-    const isWhole = message.sent > 0 && message.got > 0;
-    const [x1, x2] = [this.x(start), isWhole ? this.x(message.got) : this.x(start)];
+    const hasBothEnds = message.sent > 0 && message.got > 0;
+    const [x1, x2] = [this.x(start), hasBothEnds ? this.x(message.got) : this.x(start)];
     const from = message.sent ? y1 : (y1 + y2) / 2;
-    const to = isWhole || !message.sent ? y2 : y1 + (y2 - y1) * 0.4;
+    const to = hasBothEnds || !message.sent ? y2 : y1 + (y2 - y1) * 0.4;
     const ends = { x1, y1: from, x2, y2: to };
-    group.append(svg("line", { class: "st-hit", ...ends }), svg("line", { class: isWhole ? "st-line" : "st-line st-half", ...ends }));
+    group.append(svg("line", { class: "st-hit", ...ends }), svg("line", { class: hasBothEnds ? "st-line" : "st-line st-half", ...ends }));
     if (message.lost) group.append(svg("text", { class: "st-lost", x: x2, y: to + 4, "text-anchor": "middle" }, "×"));
-    else if (message.got) group.append(svg("path", { class: "st-tip", d: tip(x1, from, x2, to) }));
+    else if (message.got) group.append(svg("path", { class: "st-tip", d: arrowHead(x1, from, x2, to) }));
     group.append(svg("title", {}, this.#describe(message)));
     return group;
   }
@@ -147,32 +150,35 @@ export class SpaceTime {
     if (!(what in GLYPHS)) return svg("circle", { class: "st-point", "data-point": index, cx: x, cy: this.y(node), r: 2 });
     const y = this.y(node) + (what === "applied" ? 19 : -9);
     return svg("text", { class: `st-event st-is-${what}`, "data-point": index, x, y, "text-anchor": "middle" }, GLYPHS[what],
-      svg("title", {}, `${this.names.get(node)}: ${what} ${label}`));
+      svg("title", {}, `${this.nodeNames.get(node)}: ${what} ${label}`));
   }
 
   /** Class and colour of a kind of message. */
-  #styleOf(kind, more) {
-    if (kind in NAMES) return { class: `${more} st-${kind}` };
+  #styleOf(kind, baseClass) {
+    if (kind in MESSAGE_NAMES) return { class: `${baseClass} st-${kind}` };
     const request = kind.replace(REPLY_SUFFIX, "");
     if (!this.hues.has(request)) this.hues.set(request, (this.hues.size % HUES) + 1);
-    return { class: `${more} st-other${REPLY_SUFFIX.test(kind) ? " st-answer" : ""}`, "data-hue": this.hues.get(request) };
+    return { class: `${baseClass} st-other${REPLY_SUFFIX.test(kind) ? " st-answer" : ""}`, "data-hue": this.hues.get(request) };
   }
 
   #describe({ m, n, to, s, b, sent, got, lost, body }) {
-    const about = `${s ? ` of slot ${s}` : ""}${body ? "" : `, ballot ${ballot(b)}`}`;
-    const way = lost ? `lost: ${lost}` : sent && got ? `${millis((got - sent) / 1000)} ms on the way`
-      : got ? "its sending was not recorded" : "its arrival was not recorded";
-    const text = body ? `. ${body.slice(0, BODY_CHARS)}` : "";
-    return `${NAMES[m] ?? m}${about}, ${this.names.get(n)} to ${this.names.get(to)}: ${way}${text}`;
+    const subject = `${s ? ` of slot ${s}` : ""}${body ? "" : `, ballot ${ballot(b)}`}`;
+    let delivery = "its arrival was not recorded";
+    if (lost) delivery = `lost: ${lost}`;
+    else if (sent && got) delivery = `${millis((got - sent) / 1000)} ms on the way`;
+    else if (got) delivery = "its sending was not recorded";
+    const excerpt = body ? `. ${body.slice(0, BODY_CHARS)}` : "";
+    return `${MESSAGE_NAMES[m] ?? m}${subject}, ${this.nodeNames.get(n)} to ${this.nodeNames.get(to)}: ${delivery}${excerpt}`;
   }
 
-  #legend() {
+  #drawLegend() {
     const used = [...new Set(this.diagram.messages.map(({ m }) => m))];
-    const listed = [...Object.keys(NAMES).filter((m) => used.includes(m)), ...used.filter((m) => !(m in NAMES)).sort()];
+    const external = used.filter((m) => !(m in MESSAGE_NAMES)).sort();
+    const listed = [...Object.keys(MESSAGE_NAMES).filter((m) => used.includes(m)), ...external];
     this.legend.replaceChildren(...listed.map((m) => {
       const line = svg("svg", { width: 28, height: 8, "aria-hidden": "true", ...this.#styleOf(m, "spacetime") },
         svg("line", { class: "st-line", x1: 0, x2: 28, y1: 4, y2: 4 }));
-      return make("li", {}, line, NAMES[m] ?? m);
+      return make("li", {}, line, MESSAGE_NAMES[m] ?? m);
     }));
   }
 
@@ -183,7 +189,7 @@ export class SpaceTime {
     if (group) this.#highlight(Number(group.dataset.message));
   }
 
-  #key(event) {
+  #onKey(event) {
     const steps = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
     const last = (this.diagram?.messages.length ?? 0) - 1;
     if (event.key in steps) this.#highlight(Math.min(last, Math.max(0, this.highlighted < 0 ? 0 : this.highlighted + steps[event.key])));
@@ -201,20 +207,20 @@ export class SpaceTime {
     const message = this.diagram.messages[index];
     this.highlighted = message ? index : -1;
     attribute(this.picture, "data-lit", message ? "" : null);
-    const lit = message ? cone(this.diagram, index) : null;
+    const causalCone = message ? cone(this.diagram, index) : null;
     for (const group of this.picture.querySelectorAll("[data-message]")) {
       const other = this.diagram.messages[Number(group.dataset.message)];
-      const is = !message ? null : other === message ? "self" : isIn(lit.past, other) ? "past" : isIn(lit.future, other) ? "future" : null;
-      attribute(group, "data-cone", is);
+      const side = sideOf(causalCone, (points) => isIn(points, other));
+      attribute(group, "data-cone", message && other === message ? "self" : side);
     }
     for (const point of this.picture.querySelectorAll("[data-point]")) {
       const number = Number(point.dataset.point);
-      attribute(point, "data-cone", !message ? null : lit.past.has(number) ? "past" : lit.future.has(number) ? "future" : null);
+      attribute(point, "data-cone", sideOf(causalCone, (points) => points.has(number)));
     }
-    this.#describeHighlight(lit);
+    this.#describeHighlight(causalCone);
   }
 
-  #describeHighlight(lit = null) {
+  #describeHighlight(causalCone = null) {
     const { messages, points } = this.diagram;
     const message = messages[this.highlighted];
     if (!message) {
@@ -223,26 +229,35 @@ export class SpaceTime {
       return;
     }
     const others = messages.filter((other) => other !== message);
-    const before = others.filter((other) => isIn(lit.past, other)).length;
-    const after = others.filter((other) => isIn(lit.future, other)).length;
-    text(this.caption, `${this.highlighted + 1} of ${messages.length}. ${this.#describe(message)}. Messages that led to it: ${before}. Messages that it led to: ${after}.`);
+    const causeCount = others.filter((other) => isIn(causalCone.past, other)).length;
+    const effectCount = others.filter((other) => isIn(causalCone.future, other)).length;
+    text(this.caption, `${this.highlighted + 1} of ${messages.length}. ${this.#describe(message)}. `
+      + `Messages that led to it: ${causeCount}. Messages that it led to: ${effectCount}.`);
   }
 
   #tabulate() {
     if (!this.table.open || !this.diagram) return;
     const { points, messages } = this.diagram;
     const start = points[0]?.ts ?? 0;
-    const at = (ts) => (ts ? millis((ts - start) / 1000) : "–");
+    const sinceStart = (ts) => (ts ? millis((ts - start) / 1000) : "–");
     this.rows.replaceChildren(...messages.map((message) => make("tr", {},
-      make("td", { class: "num" }, at(message.sent)), make("td", { class: "num" }, at(message.got)),
-      make("td", {}, `${this.names.get(message.n)} → ${this.names.get(message.to)}`), make("td", {}, NAMES[message.m] ?? message.m),
+      make("td", { class: "num" }, sinceStart(message.sent)), make("td", { class: "num" }, sinceStart(message.got)),
+      make("td", {}, `${this.nodeNames.get(message.n)} → ${this.nodeNames.get(message.to)}`),
+      make("td", {}, MESSAGE_NAMES[message.m] ?? message.m),
       make("td", { class: "num" }, message.s ? String(message.s) : "–"), make("td", { class: "num" }, ballot(message.b)),
       make("td", {}, message.lost ? `lost: ${message.lost}` : (message.body ?? "")))));
   }
 }
 
+/** Which half of a cone() satisfies `contains`: "past", "future", or null for neither or without a cone. */
+function sideOf(causalCone, contains) {
+  if (!causalCone) return null;
+  if (contains(causalCone.past)) return "past";
+  return contains(causalCone.future) ? "future" : null;
+}
+
 /** A small arrow head at the end of a line. */
-function tip(x1, y1, x2, y2) {
+function arrowHead(x1, y1, x2, y2) {
   const angle = Math.atan2(y2 - y1, x2 - x1);
   const wing = (turn) => `${x2 - 7 * Math.cos(angle + turn)},${y2 - 7 * Math.sin(angle + turn)}`;
   return `M${wing(0.42)} L${x2},${y2} L${wing(-0.42)}`;

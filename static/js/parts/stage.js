@@ -17,12 +17,12 @@ const LINE_GAP = 3;
 export class Stage {
   /**
    * The stage inside the element `root`.
-   * @param {((a: string, b: string) => void) | null} picked called with the two nodes of a link when the visitor
+   * @param {((a: string, b: string) => void) | null} onPick called with the two nodes of a link when the visitor
    *   selects it. If it is null, links cannot be selected.
    */
-  constructor(root, picked = null) {
+  constructor(root, onPick = null) {
     this.root = root;
-    this.picked = picked;
+    this.onPick = onPick;
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.clusters = findAll("[data-cluster]", root).map((element) => ({
       id: element.dataset.cluster, f: { ...fields(find(".cluster-head", element)), news: find("[data-f=news]", element) },
@@ -31,11 +31,11 @@ export class Stage {
       element.dataset.node, { element, f: fields(element) },
     ]));
     this.drawers = findAll("[data-drawer]").map((element) => ({
-      id: element.dataset.drawer, element, f: fields(element), acts: findAll("[data-act]", element),
+      id: element.dataset.drawer, element, f: fields(element), actionForms: findAll("[data-act]", element),
     }));
     this.svg = document.createElementNS(SVG, "svg");
     this.svg.setAttribute("class", "stage-links");
-    if (picked) {
+    if (onPick) {
       attribute(this.svg, "role", "group");
       attribute(this.svg, "aria-label", "Links between the nodes");
     } else {
@@ -66,15 +66,15 @@ export class Stage {
     }
     this.owners = view.owners;
     for (const [id, card] of this.cards) {
-      if (view.nodes[id]) this.#card(view, view.nodes[id], card);
+      if (view.nodes[id]) this.#updateCard(view, view.nodes[id], card);
     }
     for (const drawer of this.drawers) {
-      if (view.nodes[drawer.id]) this.#drawer(view, view.nodes[drawer.id], drawer);
+      if (view.nodes[drawer.id]) this.#updateDrawer(view, view.nodes[drawer.id], drawer);
     }
-    this.#links(view);
+    this.#updateLinks(view);
   }
 
-  #card(view, node, { element, f }) {
+  #updateCard(view, node, { element, f }) {
     const word = stateWord(view, node);
     attribute(element, "data-state", node.up);
     attribute(element, "data-role", node.role);
@@ -87,7 +87,7 @@ export class Stage {
     text(f.queue, count(node.queue));
   }
 
-  #drawer(view, node, { element, f, acts }) {
+  #updateDrawer(view, node, { element, f, actionForms }) {
     const word = stateWord(view, node);
     attribute(element, "data-state", node.up);
     text(f["state-tag"], word);
@@ -99,29 +99,30 @@ export class Stage {
     }
     text(f.lag, count(lagOf(view, node)));
     const available = actionsFor(node);
-    const losesFocus = acts.some((form) => !form.hidden && !available.includes(form.dataset.act) && form.contains(document.activeElement));
-    for (const form of acts) show(form, available.includes(form.dataset.act));
+    const losesFocus = actionForms.some((form) =>
+      !form.hidden && !available.includes(form.dataset.act) && form.contains(document.activeElement));
+    for (const form of actionForms) show(form, available.includes(form.dataset.act));
     // The pressed button is now hidden; keep the focus in the node's panel.
     if (losesFocus) element.focus({ preventScroll: true });
   }
 
-  #links(view) {
+  #updateLinks(view) {
     const rates = this.reducedMotion.matches ? linkRates(view) : null;
     for (const [key, { group, line, label, a, b }] of this.lines) {
-      const off = [a, b].some((id) => view.nodes[id] && view.nodes[id].up !== "up");
+      const hasDownEnd = [a, b].some((id) => view.nodes[id] && view.nodes[id].up !== "up");
       const faults = [faultOf(view, a, b), faultOf(view, b, a)];
-      const words = faults[0] === faults[1] ? faults[0] : faults.filter(Boolean).join(", one way; ") + (faults.every(Boolean) ? "" : ", one way");
-      attribute(line, "data-off", off ? "" : null);
-      attribute(line, "data-cut", words ? "" : null);
-      attribute(label, "data-cut", words ? "" : null);
-      const labelText = words || (rates ? this.#rateText(rates, key, `${b}>${a}`) : "");
+      const faultText = describeFaults(...faults);
+      attribute(line, "data-off", hasDownEnd ? "" : null);
+      attribute(line, "data-cut", faultText ? "" : null);
+      attribute(label, "data-cut", faultText ? "" : null);
+      const labelText = faultText || (rates ? this.#rateText(rates, key, `${b}>${a}`) : "");
       text(label, labelText);
-      if (this.picked) attribute(group, "aria-label", `Link n${a} to n${b}${labelText ? `: ${labelText}` : ""}`);
+      if (this.onPick) attribute(group, "aria-label", `Link n${a} to n${b}${labelText ? `: ${labelText}` : ""}`);
     }
   }
 
-  #rateText(rates, one, other) {
-    const sum = [rates[one], rates[other]]
+  #rateText(rates, forwardKey, backwardKey) {
+    const sum = [rates[forwardKey], rates[backwardKey]]
       .filter(Boolean)
       .reduce((total, row) => total + Object.values(row).reduce((part, value) => part + value, 0), 0);
     return sum ? `${count(sum)}/s` : "";
@@ -134,48 +135,48 @@ export class Stage {
       const box = element.getBoundingClientRect();
       this.boxes.set(id, {
         x: box.left - origin.left + box.width / 2, y: box.top - origin.top + box.height / 2,
-        w: box.width / 2 + LINE_GAP, h: box.height / 2 + LINE_GAP,
+        halfWidth: box.width / 2 + LINE_GAP, halfHeight: box.height / 2 + LINE_GAP,
       });
     }
     this.svg.replaceChildren();
     this.lines.clear();
     for (const group of findAll("[data-cluster]", this.root)) {
       const ids = findAll("[data-node]", group).map((element) => element.dataset.node);
-      ids.forEach((a, index) => ids.slice(index + 1).forEach((b) => this.#draw(a, b)));
+      ids.forEach((a, index) => ids.slice(index + 1).forEach((b) => this.#drawLink(a, b)));
     }
     this.listeners.forEach((listener) => listener(this));
   }
 
-  #draw(a, b) {
+  #drawLink(a, b) {
     const [from, to] = this.segment(a, b);
-    const [group, hit, line, label] = ["g", "line", "line", "text"].map((name) => document.createElementNS(SVG, name));
-    for (const one of [hit, line]) {
+    const [group, clickTarget, line, label] = ["g", "line", "line", "text"].map((name) => document.createElementNS(SVG, name));
+    for (const stroke of [clickTarget, line]) {
       for (const [name, value] of [["x1", from.x], ["y1", from.y], ["x2", to.x], ["y2", to.y]]) {
-        one.setAttribute(name, value.toFixed(1));
+        stroke.setAttribute(name, value.toFixed(1));
       }
     }
     label.setAttribute("x", ((from.x + to.x) / 2).toFixed(1));
     label.setAttribute("y", ((from.y + to.y) / 2 + 4).toFixed(1));
     attribute(group, "data-link", `${a}-${b}`);
     group.append(line, label);
-    if (this.picked) this.#pickable(group, hit, a, b);
+    if (this.onPick) this.#makePickable(group, clickTarget, a, b);
     this.svg.append(group);
     this.lines.set(`${a}>${b}`, { group, line, label, a, b });
   }
 
   /** A wide invisible stroke is the click target; Tab reaches the link, too. */
-  #pickable(group, hit, a, b) {
-    attribute(hit, "class", "link-hit");
-    group.prepend(hit);
+  #makePickable(group, clickTarget, a, b) {
+    attribute(clickTarget, "class", "link-hit");
+    group.prepend(clickTarget);
     for (const [name, value] of [["role", "button"], ["tabindex", "0"], ["aria-label", `Link n${a} to n${b}`]]) {
       group.setAttribute(name, value);
     }
-    group.addEventListener("click", () => this.picked(a, b));
+    group.addEventListener("click", () => this.onPick(a, b));
     group.addEventListener("keydown", (event) => {
       if (event.key !== "Enter" && event.key !== " ") return;
       event.preventDefault();
       event.stopPropagation();
-      this.picked(a, b);
+      this.onPick(a, b);
     });
   }
 
@@ -183,18 +184,25 @@ export class Stage {
   segment(a, b) {
     const from = this.boxes.get(String(a));
     const to = this.boxes.get(String(b));
-    return [edge(from, to), edge(to, from)];
+    return [borderPoint(from, to), borderPoint(to, from)];
   }
 }
 
+/** Describe the faults of a link's two directions. A direction without a fault has "". */
+function describeFaults(forward, backward) {
+  if (forward === backward) return forward;
+  if (forward && backward) return `${forward}, one way; ${backward}`;
+  return `${forward || backward}, one way`;
+}
+
 /** The point on the border of `box` towards the centre of `other`. */
-function edge(box, other) {
+function borderPoint(box, other) {
   const dx = other.x - box.x;
   const dy = other.y - box.y;
-  const reach = Math.min(
-    dx === 0 ? Infinity : box.w / Math.abs(dx),
-    dy === 0 ? Infinity : box.h / Math.abs(dy),
+  const fraction = Math.min(
+    dx === 0 ? Infinity : box.halfWidth / Math.abs(dx),
+    dy === 0 ? Infinity : box.halfHeight / Math.abs(dy),
     0.5,
   );
-  return { x: box.x + dx * reach, y: box.y + dy * reach };
+  return { x: box.x + dx * fraction, y: box.y + dy * fraction };
 }

@@ -8,16 +8,20 @@
 import { attribute, find, findAll, show, text } from "../dom.js";
 import { count } from "../format.js";
 
-/** The index in the page's list of steps for each kind of partitioner event. */
-const STEP_OF = { snapshot: 1, level: 1, moves: 2, quality: 3 };
+/** Indices in the page's list of steps. */
+const COARSEN = 1;
+const PLACE = 2;
+const REFINE = 3;
+/** The step for each kind of partitioner event (`hg.is`). */
+const STEP_OF = { snapshot: COARSEN, level: COARSEN, moves: PLACE, quality: REFINE };
 
 /** Describe what the partitioner is doing now. */
 export function said(hg) {
-  const which = hg.trial ? "Trial on a part of the traffic" : "Plan for all of the traffic";
+  const subject = hg.trial ? "Trial on a part of the traffic" : "Plan for all of the traffic";
   switch (hg.is) {
-    case "level": return `${which}: grouping accounts that trade often, ${count(hg.vertices ?? 0)} groups so far.`;
-    case "moves": return `${which}: ${count(hg.moved)} accounts tried in other clusters.`;
-    case "quality": return `${which}: found a placement; others may be better.`;
+    case "level": return `${subject}: grouping accounts that trade often, ${count(hg.vertices ?? 0)} groups so far.`;
+    case "moves": return `${subject}: ${count(hg.moved)} accounts tried in other clusters.`;
+    case "quality": return `${subject}: found a placement; others may be better.`;
     default: return "Reading the traffic to see who trades with whom.";
   }
 }
@@ -25,7 +29,7 @@ export function said(hg) {
 /** The index of the current step. Moves on any level finer than the coarsest count as refinement. */
 export function stepOf(hg, coarsest) {
   const step = STEP_OF[hg.is] ?? 0;
-  return step === 2 && hg.level < coarsest ? 3 : step;
+  return step === PLACE && hg.level < coarsest ? REFINE : step;
 }
 
 export class Stepper {
@@ -39,12 +43,13 @@ export class Stepper {
     const { hg } = view;
     if (hg?.plan !== this.plan || find("#state")?.dataset.status !== "planning") return;
     this.coarsest = hg.is === "level" ? hg.level : Math.max(this.coarsest, hg.level);
-    const now = stepOf(hg, this.coarsest);
+    const currentStep = stepOf(hg, this.coarsest);
     findAll("#state .stepper li").forEach((item, index) => {
-      attribute(item, "data-step", index < now ? "done" : index === now ? "now" : "later");
+      if (index === currentStep) attribute(item, "data-step", "now");
+      else attribute(item, "data-step", index < currentStep ? "done" : "later");
     });
-    const words = find("[data-partitioner]");
-    show(words, true);
-    text(words, said(hg));
+    const statusLine = find("[data-partitioner]");
+    show(statusLine, true);
+    text(statusLine, said(hg));
   }
 }

@@ -16,32 +16,34 @@ export class Steps {
   constructor(root, { store, narrate, moves }) {
     this.root = root;
     this.store = store;
-    this.began = Infinity;
+    /** The time of the first step; Infinity while no transaction is shown. */
+    this.startedAt = Infinity;
     this.chart = null;
-    this.picture = new Waterfall(root, narrate);
+    this.waterfall = new Waterfall(root, narrate);
     this.microscope = new Microscope(find("[data-microscope]", root),
-      (at, row) => this.picture.showTime(at, row), (playing) => this.picture.muteAnnouncements(playing));
-    this.picture.onstep = (at) => this.microscope.showTime(at);
-    this.moment = find("[data-steps-moment]", root);
-    this.moment.addEventListener("click", () => moves.goto(this.began, null));
+      (at, row) => this.waterfall.showTime(at, row), (playing) => this.waterfall.muteAnnouncements(playing));
+    this.waterfall.onstep = (at) => this.microscope.showTime(at);
+    this.goToStartButton = find("[data-steps-moment]", root);
+    this.goToStartButton.addEventListener("click", () => moves.goto(this.startedAt, null));
     // While the view is paused or replaying, the waterfall's cursor follows the time bar.
-    this.clock = null;
+    this.followedClock = null;
     store.subscribe(() => {
-      show(this.moment, store.source !== null && store.source.start <= this.began && this.began !== Infinity);
-      const held = store.held ? store.timeline.clock : null;
-      if (held !== null && held !== this.clock) this.picture.follow(held);
-      this.clock = held;
+      const isRecorded = store.source !== null && store.source.start <= this.startedAt && this.startedAt !== Infinity;
+      show(this.goToStartButton, isRecorded);
+      const heldClock = store.held ? store.timeline.clock : null;
+      if (heldClock !== null && heldClock !== this.followedClock) this.waterfall.follow(heldClock);
+      this.followedClock = heldClock;
     });
   }
 
   /** Show a transaction's known steps; returns the result of waterfall(). */
   update(steps, clusters) {
     this.chart = waterfall(steps, clusters);
-    this.picture.update(this.chart);
+    this.waterfall.update(this.chart);
     this.microscope.update(this.chart);
-    this.began = Math.min(...steps.map(({ ts }) => ts));
+    this.startedAt = Math.min(...steps.map(({ ts }) => ts));
     const clock = this.store.held ? this.store.timeline.clock : -Infinity;
-    if (clock >= this.began && clock <= this.began + 1_000 * this.chart.span) this.picture.follow(clock);
+    if (clock >= this.startedAt && clock <= this.startedAt + 1_000 * this.chart.span) this.waterfall.follow(clock);
     this.store.wake();
     return this.chart;
   }
@@ -56,14 +58,14 @@ export class Steps {
 
   /** Redraw after the detail level has changed. */
   redrawText() {
-    if (this.chart) this.picture.update(this.chart);
+    if (this.chart) this.waterfall.update(this.chart);
   }
 
   /** Clear the current transaction. */
   clear() {
-    this.microscope.leave();
-    this.picture.leave();
-    this.began = Infinity;
+    this.microscope.clear();
+    this.waterfall.clear();
+    this.startedAt = Infinity;
     this.chart = null;
     this.store.wake();
   }

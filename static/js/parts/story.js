@@ -18,45 +18,45 @@ export function runningStory(view) {
 
 /** Scroll the panel's top out from under the sticky header, unless the visitor has scrolled past the panel. */
 function keepInView(panel) {
-  const frame = find(".shell-top").getBoundingClientRect().bottom;
+  const headerBottom = find(".shell-top").getBoundingClientRect().bottom;
   const { top, bottom } = panel.getBoundingClientRect();
-  if (top < frame && bottom > frame) scrollBy(0, top - frame - GAP_PX);
+  if (top < headerBottom && bottom > headerBottom) scrollBy(0, top - headerBottom - GAP_PX);
 }
 
 /** If the URL points to the panel, keep its heading visible while the header grows, until the visitor interacts. */
 function followAnchor(root) {
   if (location.hash !== `#${root.id}`) return;
-  const frame = new ResizeObserver(() => {
+  const headerObserver = new ResizeObserver(() => {
     const panel = find("#scenario-panel", root);
     if (panel) keepInView(panel);
   });
-  frame.observe(find(".shell-top"));
+  headerObserver.observe(find(".shell-top"));
   for (const kind of ["wheel", "touchmove", "pointerdown", "keydown"]) {
-    addEventListener(kind, () => frame.disconnect(), { once: true, passive: true });
+    addEventListener(kind, () => headerObserver.disconnect(), { once: true, passive: true });
   }
 }
 
 /** Keep the panel in view after each step. */
 function followSteps(root) {
-  let before = "";
+  let previousText = "";
   root.addEventListener("htmx:afterSwap", () => {
     const panel = find("#scenario-panel", root);
     const stepText = panel?.dataset.say ?? "";
-    if (!stepText || stepText === before) return;
-    before = stepText;
+    if (!stepText || stepText === previousText) return;
+    previousText = stepText;
     keepInView(panel);
   });
 }
 
 /** When another visitor starts a scenario, load its panel. A queued scenario on this page is not replaced. */
 function followLive(root, store) {
-  let shown = "";
+  let loadedPath = "";
   store.subscribe((view) => {
     const path = runningStory(view);
-    if (!path || path === shown || find(".story-ahead", root)) return;
-    shown = path;
-    const own = find("#scenario-panel", root)?.getAttribute("hx-get") ?? "";
-    if (!own.startsWith(path)) window.htmx.ajax("GET", `${path}panel/`, { target: root, swap: "innerHTML" });
+    if (!path || path === loadedPath || find(".story-ahead", root)) return;
+    loadedPath = path;
+    const panelUrl = find("#scenario-panel", root)?.getAttribute("hx-get") ?? "";
+    if (!panelUrl.startsWith(path)) window.htmx.ajax("GET", `${path}panel/`, { target: root, swap: "innerHTML" });
   });
 }
 
@@ -67,12 +67,12 @@ class RecordedStory {
     this.moves = moves;
     this.steps = [];
     /** The index of the step after which playback stops, or -1 if all steps are played. */
-    this.alone = -1;
+    this.soloStep = -1;
     /** The last wait that was skipped: the index of the step after it, and its length in microseconds. */
     this.skipped = { before: -1, us: 0 };
     /** The step being shown, and when it first appeared. */
     this.shown = { index: -1, since: 0 };
-    this.moving = false;
+    this.isSeeking = false;
     for (const button of findAll("[data-story-do]", root)) {
       button.addEventListener("click", () => this.#playAdjacent(button.dataset.storyDo === "next" ? 1 : -1));
     }
@@ -81,9 +81,9 @@ class RecordedStory {
   }
 
   async #loadSteps() {
-    const answer = await fetch(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`);
-    if (!answer.ok) return;
-    this.steps = stepsOf((await answer.json()).events);
+    const response = await fetch(`${document.body.dataset.replay}events?kinds=mark&limit=${MARKS_MAX}`);
+    if (!response.ok) return;
+    this.steps = stepsOf((await response.json()).events);
     this.store.wake();
   }
 
@@ -94,11 +94,11 @@ class RecordedStory {
     if (index < this.steps.length) await this.#playFrom(index, true);
   }
 
-  async #playFrom(index, isAlone) {
-    this.moving = true;
+  async #playFrom(index, isSolo) {
+    this.isSeeking = true;
     await this.moves.goto(this.steps[index].ts, null);
-    this.alone = isAlone ? index : -1;
-    this.moving = false;
+    this.soloStep = isSolo ? index : -1;
+    this.isSeeking = false;
     this.moves.play(true);
   }
 
@@ -118,8 +118,8 @@ class RecordedStory {
 
   /** Stop playback at the end of a step that is played alone. Otherwise, skip the wait until the next step. */
   #stopOrSkip(timeline) {
-    if (!timeline.playing) this.alone = -1;
-    const action = timeline.playing ? onward(this.steps, timeline.clock, this.alone) : null;
+    if (!timeline.playing) this.soloStep = -1;
+    const action = timeline.playing ? onward(this.steps, timeline.clock, this.soloStep) : null;
     if (action?.stop) {
       this.moves.seek(action.stop);
     } else if (action) {
@@ -131,7 +131,7 @@ class RecordedStory {
   #update() {
     const { timeline } = this.store;
     show(this.root, this.steps.length > 0);
-    if (!timeline || this.moving || this.steps.length === 0) return;
+    if (!timeline || this.isSeeking || this.steps.length === 0) return;
     this.#stopOrSkip(timeline);
     this.#allowReadingTime(timeline);
     const index = stepAt(this.steps, timeline.clock);
@@ -147,12 +147,12 @@ class RecordedStory {
 
 /** @param {{store: import("../store.js").Store, moves: import("../moves.js").Moves}} shell */
 export function startStory(shell) {
-  const live = find("[data-story]");
-  const recorded = find("[data-story-recorded]");
-  if (live) {
-    followAnchor(live);
-    followSteps(live);
-    followLive(live, shell.store);
+  const livePanel = find("[data-story]");
+  const recordedPanel = find("[data-story-recorded]");
+  if (livePanel) {
+    followAnchor(livePanel);
+    followSteps(livePanel);
+    followLive(livePanel, shell.store);
   }
-  if (recorded) new RecordedStory(recorded, shell);
+  if (recordedPanel) new RecordedStory(recordedPanel, shell);
 }

@@ -2,11 +2,11 @@
 
 import { find, text } from "../dom.js";
 
-const NEXT = { system: "light", light: "dark", dark: "system" };
+const NEXT_THEME = { system: "light", light: "dark", dark: "system" };
 
-const current = () => document.documentElement.dataset.theme ?? "system";
+const currentTheme = () => document.documentElement.dataset.theme ?? "system";
 
-function set(theme) {
+function setTheme(theme) {
   if (theme === "system") delete document.documentElement.dataset.theme;
   else document.documentElement.dataset.theme = theme;
   try {
@@ -17,20 +17,20 @@ function set(theme) {
   }
 }
 
-/** Calls `changed` whenever the switch or the system changes the colours. */
-export function startTheme(changed) {
+/** Calls `onChange` whenever the switch or the system changes the colours. */
+export function startTheme(onChange) {
   const button = find("[data-do=theme]");
-  const label = () => {
-    const words = `Theme: ${current()}`;
-    text(find("[data-theme-text]"), words);
-    if (button) button.title = words;
+  const updateLabel = () => {
+    const label = `Theme: ${currentTheme()}`;
+    text(find("[data-theme-text]"), label);
+    if (button) button.title = label;
   };
   button?.addEventListener("click", () => {
-    set(NEXT[current()]);
-    label();
-    changed();
+    setTheme(NEXT_THEME[currentTheme()]);
+    updateLabel();
+    onChange();
   });
-  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", changed);
+  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", onChange);
   if (button) button.hidden = false;
-  label();
+  updateLabel();
 }

@@ -17,7 +17,7 @@ const MARK_POSITIONS = 120;
 /** How often the marks are redrawn while the bar's range advances. */
 const MARKS_EVERY_MS = 1_000;
 /** Marks stand still for this time after the pointer moved over them, so that they can be clicked. */
-const STILL_MS = 2_000;
+const FREEZE_MARKS_MS = 2_000;
 
 export class TimeBar {
   /**
@@ -39,7 +39,7 @@ export class TimeBar {
   }
 
   #listen(root) {
-    const { bar, speed, marks } = this.parts;
+    const { bar, speed, marks: markStrip } = this.parts;
     root.addEventListener("click", (event) => {
       const name = event.target.closest("button[data-time]")?.dataset.time;
       if (name in this.moves.acts) this.moves.acts[name]();
@@ -49,10 +49,10 @@ export class TimeBar {
       this.moves.setSpeed(Number(speed.value));
       this.showSpeed();
     });
-    marks.addEventListener("pointermove", () => {
+    markStrip.addEventListener("pointermove", () => {
       this.pointedAt = performance.now();
     });
-    marks.addEventListener("click", (event) => {
+    markStrip.addEventListener("click", (event) => {
       const mark = event.target.closest("[data-q]");
       if (mark) this.moves.goto(Number(mark.dataset.t), Number(mark.dataset.q));
     });
@@ -61,9 +61,9 @@ export class TimeBar {
   showSpeed() {
     const { speed } = this.parts;
     speed.value = String(this.moves.speedPosition);
-    const words = pace(speedOf(this.moves.speedPosition));
-    text(this.parts["speed-text"], words);
-    attribute(speed, "aria-valuetext", words);
+    const speedText = pace(speedOf(this.moves.speedPosition));
+    text(this.parts["speed-text"], speedText);
+    attribute(speed, "aria-valuetext", speedText);
   }
 
   /** The bar's time range. */
@@ -71,9 +71,10 @@ export class TimeBar {
     const { timeline, live, source, head } = this.store;
     if (!live) return [timeline.start, timeline.end];
     const to = head.ts;
-    const start = source ? source.start : (timeline?.start ?? to);
+    const runStart = source ? source.start : (timeline?.start ?? to);
     const clock = timeline ? timeline.clock : to;
-    return [Math.max(start, Math.min(to - RANGE_US, clock - RANGE_US * MARGIN_SHARE)), to];
+    const from = Math.min(to - RANGE_US, clock - RANGE_US * MARGIN_SHARE);
+    return [Math.max(runStart, from), to];
   }
 
   update() {
@@ -87,15 +88,15 @@ export class TimeBar {
     this.to = to;
     attribute(parts.bar, "max", Math.max(1, to - from));
     parts.bar.value = String(clock - from);
-    const words = moment(clock, store.view.src, store.timeline?.start ?? 0);
-    attribute(parts.bar, "aria-valuetext", store.held ? words : `${words}, live`);
-    text(parts.clock, store.held ? words : timeOfDay(to));
+    const timeText = moment(clock, store.view.src, store.timeline?.start ?? 0);
+    attribute(parts.bar, "aria-valuetext", store.held ? timeText : `${timeText}, live`);
+    text(parts.clock, store.held ? timeText : timeOfDay(to));
     attribute(parts.play, "aria-pressed", String(store.paused));
     text(parts["play-text"], store.paused ? "Play" : "Pause");
     attribute(parts["play-icon"], "href", iconAddress(store.paused ? "play" : "paused"));
     attribute(parts.link, "href", this.moves.link());
     const now = performance.now();
-    if (now - this.pointedAt < STILL_MS) return;
+    if (now - this.pointedAt < FREEZE_MARKS_MS) return;
     if (this.marks.version !== this.drawnVersion || (rangeChanged && now - this.drawnAt >= MARKS_EVERY_MS)) {
       this.drawnAt = now;
       this.drawnVersion = this.marks.version;
@@ -105,14 +106,14 @@ export class TimeBar {
 
   #drawMarks() {
     const { from, to, store } = this;
-    const width = Math.max(1, to - from);
-    const shown = this.marks.between(from, to, MARK_POSITIONS).map(([cls, event, eventCount]) => {
+    const duration = Math.max(1, to - from);
+    const markElements = this.marks.between(from, to, MARK_POSITIONS).map(([cls, event, eventCount]) => {
       const when = moment(event.ts, store.view.src, store.timeline?.start ?? 0);
-      const words = `${when} ${this.narrate(event) ?? MARK_WORDS[cls]}${eventCount > 1 ? ` and ${count(eventCount - 1)} more` : ""}`;
-      const mark = make("i", { class: `time-mark mark-of-${cls}`, title: words, "data-t": event.ts, "data-q": event.q });
-      mark.style.left = `${((100 * (event.ts - from)) / width).toFixed(2)}%`;
+      const title = `${when} ${this.narrate(event) ?? MARK_WORDS[cls]}${eventCount > 1 ? ` and ${count(eventCount - 1)} more` : ""}`;
+      const mark = make("i", { class: `time-mark mark-of-${cls}`, title, "data-t": event.ts, "data-q": event.q });
+      mark.style.left = `${((100 * (event.ts - from)) / duration).toFixed(2)}%`;
       return mark;
     });
-    this.parts.marks.replaceChildren(...shown);
+    this.parts.marks.replaceChildren(...markElements);
   }
 }

@@ -2,14 +2,14 @@
 
 import { find, icon, make } from "../dom.js";
 
-const STAY_MS = 6_000;
+const VISIBLE_MS = 6_000;
 const TOASTS_MAX = 4;
 
 /** @param {"info"|"good"|"warn"|"bad"} tone */
-export function toast(words, tone = "info") {
+export function toast(message, tone = "info") {
   const button = make("button", { class: "icon-button", type: "button", "data-do": "dismiss" });
   button.append(icon("close"), make("span", { class: "unseen" }, "Dismiss"));
-  find("#toasts").append(make("div", { class: `toast toast-${tone}`, "data-toast": "" }, make("p", {}, words), button));
+  find("#toasts").append(make("div", { class: `toast toast-${tone}`, "data-toast": "" }, make("p", {}, message), button));
 }
 
 const isError = (element) => /toast-(bad|error)/.test(element.className);
@@ -23,7 +23,7 @@ export function startToasts() {
     for (const element of box.children) {
       if (element.dataset.timed) continue;
       element.dataset.timed = "yes";
-      if (!isError(element)) setTimeout(() => element.remove(), STAY_MS);
+      if (!isError(element)) setTimeout(() => element.remove(), VISIBLE_MS);
     }
   };
   new MutationObserver(prune).observe(box, { childList: true });

@@ -10,15 +10,15 @@ export function startTransfer() {
   const update = () => {
     const form = find("[data-transfer]");
     if (!form || !view) return;
-    const value = (name) => Number(form.elements[name].value || NaN);
-    text(find("[data-preview]"), preview(view, value("sender"), value("receiver")));
+    const numberIn = (name) => Number(form.elements[name].value || NaN);
+    text(find("[data-preview]"), preview(view, numberIn("sender"), numberIn("receiver")));
   };
   document.addEventListener("input", (event) => {
     if (event.target.closest("[data-transfer]")) update();
   });
   document.addEventListener("htmx:afterSwap", update);
-  return (next) => {
-    view = next;
+  return (nextView) => {
+    view = nextView;
     const wasFaulty = isFaulty;
     isFaulty = activeFaults(view).length > 0;
     // A transfer refused because a node was unavailable can be retried now.
@@ -29,11 +29,11 @@ export function startTransfer() {
 
 /** The sentence under the form. */
 export function preview(view, sender, receiver) {
-  const last = Math.max(0, ...Object.values(view.clusters).map((cluster) => cluster.last));
-  if (!Number.isFinite(sender) && !Number.isFinite(receiver)) return `Any two of the accounts 1–${last}.`;
+  const lastAccount = Math.max(0, ...Object.values(view.clusters).map((cluster) => cluster.last));
+  if (!Number.isFinite(sender) && !Number.isFinite(receiver)) return `Any two of the accounts 1–${lastAccount}.`;
   for (const account of [sender, receiver]) {
     if (Number.isFinite(account) && !(Number.isInteger(account) && clusterOf(view, account))) {
-      return `There is no account ${account}; accounts are 1–${last}.`;
+      return `There is no account ${account}; accounts are 1–${lastAccount}.`;
     }
   }
   if (sender === receiver) return "Sender and receiver are the same account.";

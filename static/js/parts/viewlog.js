@@ -18,8 +18,8 @@ export class ViewLog {
   }
 
   /** Pass the cluster's newest ballot. The list is fetched again when it changes. */
-  update(ballot) {
-    this.newestBallot = String(ballot);
+  update(newestBallot) {
+    this.newestBallot = String(newestBallot);
     this.#refresh();
   }
 
@@ -30,7 +30,7 @@ export class ViewLog {
     try {
       const { results } = await read("views/");
       const views = results.find(({ cluster }) => cluster === this.cluster)?.views ?? [];
-      find("[data-viewlog=rows]", this.root).replaceChildren(...[...views].reverse().map(row));
+      find("[data-viewlog=rows]", this.root).replaceChildren(...[...views].reverse().map(viewRow));
       text(note, views.length === 0 ? "None: the cluster still has its first leader." : "");
     } catch (error) {
       text(note, `The log could not be read: ${error.message}`);
@@ -38,7 +38,7 @@ export class ViewLog {
   }
 }
 
-function row(view) {
+function viewRow(view) {
   const reproposed = view.slots.map((slot) => (slot.bytes ? `${count(slot.slot)} of ${ballot(slot.ballot)}` : `${count(slot.slot)} no-op`));
   return make("tr", {}, make("th", { scope: "row", class: "num" }, ballot(view.ballot)), make("td", {}, `n${view.leader}`),
     make("td", { class: "num" }, count(view.slot)), make("td", { class: "num" }, count(view.watermark)),

@@ -28,12 +28,12 @@ const GLYPH_LEGEND = {
 const LATE_VOTE_NOTE = "Another cluster has already refused. Both were asked at the same time, "
   + "and this one had already logged the request, so its vote changes nothing";
 
-/** Scroll only the table, so that `line` is visible. */
-function keepInView(table, line) {
-  const head = find("thead", table).offsetHeight;
-  if (line.offsetTop - head < table.scrollTop) table.scrollTop = line.offsetTop - head;
-  const below = line.offsetTop + line.offsetHeight - table.clientHeight;
-  if (below > table.scrollTop) table.scrollTop = below;
+/** Scroll only the table, so that `tableRow` is visible. */
+function keepInView(table, tableRow) {
+  const headerHeight = find("thead", table).offsetHeight;
+  if (tableRow.offsetTop - headerHeight < table.scrollTop) table.scrollTop = tableRow.offsetTop - headerHeight;
+  const minScrollTop = tableRow.offsetTop + tableRow.offsetHeight - table.clientHeight;
+  if (minScrollTop > table.scrollTop) table.scrollTop = minScrollTop;
 }
 
 export class Waterfall {
@@ -42,14 +42,14 @@ export class Waterfall {
     this.root = root;
     this.narrate = narrate;
     this.chart = null;
-    this.index = -1;
+    this.stepIndex = -1;
     /** Called with a step's time, in milliseconds, when the cursor moves to that step. */
     this.onstep = () => {};
     this.frame = find("[data-waterfall-frame]", root);
     this.hint = find("[data-waterfall-step]", root).textContent;
-    this.frame.addEventListener("keydown", (event) => this.#key(event));
-    find("[data-waterfall-back]", root).addEventListener("click", () => this.#goToStep(this.index - 1));
-    find("[data-waterfall-on]", root).addEventListener("click", () => this.#goToStep(this.index + 1));
+    this.frame.addEventListener("keydown", (event) => this.#onKey(event));
+    find("[data-waterfall-back]", root).addEventListener("click", () => this.#goToStep(this.stepIndex - 1));
+    find("[data-waterfall-on]", root).addEventListener("click", () => this.#goToStep(this.stepIndex + 1));
     new ResizeObserver(() => this.#draw()).observe(this.frame);
   }
 
@@ -57,14 +57,14 @@ export class Waterfall {
   update(chart) {
     this.chart = chart;
     this.#draw();
-    this.#table();
-    this.#legend();
+    this.#fillTable();
+    this.#fillLegend();
   }
 
   /** Clear the current transaction. */
-  leave() {
+  clear() {
     this.chart = null;
-    this.index = -1;
+    this.stepIndex = -1;
     this.frame.replaceChildren();
     find("[data-waterfall-rows]", this.root).replaceChildren();
     text(find("[data-waterfall-step]", this.root), this.hint);
@@ -88,12 +88,12 @@ export class Waterfall {
     this.cursor = svg("line", { class: "wf-cursor", y1: TOP_PX - 6, y2: height - 4 });
     picture.append(this.cursor);
     this.frame.replaceChildren(picture);
-    this.#point();
+    this.#showCurrentStep();
   }
 
   #axis(width, height) {
-    const most = Math.min(TICKS_MAX, Math.max(2, Math.floor((width - LABEL_PX) / TICK_PX)));
-    return ticks(this.chart.span, most).flatMap((ms) => {
+    const maxTicks = Math.min(TICKS_MAX, Math.max(2, Math.floor((width - LABEL_PX) / TICK_PX)));
+    return ticks(this.chart.span, maxTicks).flatMap((ms) => {
       const x = this.#x(ms);
       return [
         svg("line", { class: "wf-grid", x1: x, x2: x, y1: TOP_PX - 6, y2: height - 4 }),
@@ -105,17 +105,18 @@ export class Waterfall {
   #y = (lane) => TOP_PX + lane * ROW_PX + ROW_PX / 2;
 
   #lanes(width) {
-    const wide = this.chart.lanes.some(({ node }) => node > 9);
+    const hasLongIds = this.chart.lanes.some(({ node }) => node > 9);
     return this.chart.lanes.flatMap((lane, index) => {
       const y = this.#y(index);
-      const starts = index > 0 && lane.cluster !== this.chart.lanes[index - 1].cluster;
+      const startsCluster = index > 0 && lane.cluster !== this.chart.lanes[index - 1].cluster;
       const name = lane.cluster ? `n${lane.node}` : "client";
       const roleLabels = { coordinator: lane.first ? "leader" : "coordinates", participant: "takes part", replica: "replica", client: "" };
       const group = svg("g", lane.cluster ? { "data-hue": lane.cluster } : {});
       if (lane.cluster) group.append(svg("rect", { class: "wf-stripe", x: 0, y: y - ROW_PX / 2 + 1, width: 4, height: ROW_PX - 2 }));
       group.append(svg("text", { class: "wf-name", x: 10, y: y + 4 }, name));
-      group.append(svg("text", { class: "wf-role", x: wide ? ROLE_WIDE_PX : ROLE_PX, y: y + 4 }, lane.cluster ? roleLabels[lane.role] : ""));
-      const line = svg("line", { class: starts ? "wf-lane wf-first" : "wf-lane", x1: 0, x2: width, y1: y - ROW_PX / 2, y2: y - ROW_PX / 2 });
+      group.append(svg("text", { class: "wf-role", x: hasLongIds ? ROLE_WIDE_PX : ROLE_PX, y: y + 4 },
+        lane.cluster ? roleLabels[lane.role] : ""));
+      const line = svg("line", { class: startsCluster ? "wf-lane wf-first" : "wf-lane", x1: 0, x2: width, y1: y - ROW_PX / 2, y2: y - ROW_PX / 2 });
       return [line, group];
     });
   }
@@ -123,29 +124,30 @@ export class Waterfall {
   #bars() {
     return this.chart.bars.map((bar) => {
       const x = this.#x(bar.from);
-      const thin = bar.phase === "locks";
-      const high = thin ? 4 : BAR_PX;
-      const y = this.#y(bar.lane) + (thin ? BAR_PX / 2 + 1 : -BAR_PX / 2 - 1);
+      const isThin = bar.phase === "locks";
+      const height = isThin ? 4 : BAR_PX;
+      const y = this.#y(bar.lane) + (isThin ? BAR_PX / 2 + 1 : -BAR_PX / 2 - 1);
       const lane = this.chart.lanes[bar.lane];
-      const what = `${lane.cluster ? `n${lane.node}` : "client"}: ${PHASES[bar.phase] ?? "waits for the answer"}, ${millis(bar.to - bar.from)} ms`;
+      const name = lane.cluster ? `n${lane.node}` : "client";
+      const tooltip = `${name}: ${PHASES[bar.phase] ?? "waits for the answer"}, ${millis(bar.to - bar.from)} ms`;
       const attributes = {
-        class: `wf-bar wf-${bar.phase}`, x, y, width: Math.max(2, this.#x(bar.to) - x), height: high, rx: 2,
+        class: `wf-bar wf-${bar.phase}`, x, y, width: Math.max(2, this.#x(bar.to) - x), height, rx: 2,
       };
       if (lane.cluster) attributes["data-hue"] = lane.cluster;
-      return svg("rect", attributes, svg("title", {}, what));
+      return svg("rect", attributes, svg("title", {}, tooltip));
     });
   }
 
   #arrows() {
     return this.chart.arrows.flatMap((arrow) => {
       const [x1, x2] = [this.#x(arrow.sent), this.#x(arrow.got)];
-      const down = arrow.to > arrow.from ? 1 : -1;
-      const y1 = this.#y(arrow.from) + down * (BAR_PX / 2);
-      const y2 = this.#y(arrow.to) - down * (BAR_PX / 2 + 3);
-      const what = `${MESSAGES[arrow.m] ?? arrow.m}: ${millis(arrow.got - arrow.sent)} ms on the way`;
-      const head = `M${x2 - 3.5},${y2 - down * 5} L${x2},${y2} L${x2 + 3.5},${y2 - down * 5}`;
+      const direction = arrow.to > arrow.from ? 1 : -1;
+      const y1 = this.#y(arrow.from) + direction * (BAR_PX / 2);
+      const y2 = this.#y(arrow.to) - direction * (BAR_PX / 2 + 3);
+      const tooltip = `${MESSAGES[arrow.m] ?? arrow.m}: ${millis(arrow.got - arrow.sent)} ms on the way`;
+      const head = `M${x2 - 3.5},${y2 - direction * 5} L${x2},${y2} L${x2 + 3.5},${y2 - direction * 5}`;
       return [
-        svg("line", { class: `wf-arrow wf-${arrow.m.replace(".", "-")}`, x1, x2, y1, y2 }, svg("title", {}, what)),
+        svg("line", { class: `wf-arrow wf-${arrow.m.replace(".", "-")}`, x1, x2, y1, y2 }, svg("title", {}, tooltip)),
         svg("path", { class: "wf-head", d: head }),
       ];
     });
@@ -159,15 +161,15 @@ export class Waterfall {
     });
   }
 
-  #table() {
+  #fillTable() {
     const body = find("[data-waterfall-rows]", this.root);
     body.replaceChildren(...this.chart.rows.map((row, index) => {
-      const line = make("tr", {},
+      const tableRow = make("tr", {},
         make("td", { class: "num" }, millis(row.at)),
         make("td", {}, `n${row.node}`),
         make("td", {}, this.#sentence(row)));
-      line.addEventListener("click", () => this.#goToStep(index));
-      return line;
+      tableRow.addEventListener("click", () => this.#goToStep(index));
+      return tableRow;
     }));
     show(find("[data-waterfall-table]", this.root), this.chart.rows.length > 0);
   }
@@ -177,22 +179,22 @@ export class Waterfall {
     return late ? `${sentence}. ${LATE_VOTE_NOTE}` : sentence;
   }
 
-  #legend() {
+  #fillLegend() {
     const used = [...new Set(this.chart.bars.map((bar) => bar.phase))].filter((phase) => phase in PHASES);
     find("[data-waterfall-legend]", this.root).replaceChildren(...Object.keys(PHASES).filter((phase) => used.includes(phase)).map((phase) =>
       make("li", {}, make("span", { class: `wf-swatch wf-${phase}`, "aria-hidden": "true" }), PHASES[phase])));
     const { marks } = this.chart;
-    const signs = Object.keys(GLYPH_LEGEND).filter((name) => marks.some(({ mark, no }) => mark === name && !no));
-    const words = signs.map((name) => `${GLYPHS[name]} ${GLYPH_LEGEND[name]}`);
+    const usedMarks = Object.keys(GLYPH_LEGEND).filter((name) => marks.some(({ mark, no }) => mark === name && !no));
+    const words = usedMarks.map((name) => `${GLYPHS[name]} ${GLYPH_LEGEND[name]}`);
     if (marks.some(({ no }) => no)) words.push("× no, or aborted");
     text(find("[data-waterfall-signs]", this.root), `${words.join(" · ")}. Each node measures times by its own clock.`);
   }
 
   // --- the cursor -------------------------------------------------------------------------------------
 
-  #key(event) {
-    const moves = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
-    if (event.key in moves) this.#goToStep(this.index + moves[event.key]);
+  #onKey(event) {
+    const keySteps = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
+    if (event.key in keySteps) this.#goToStep(this.stepIndex + keySteps[event.key]);
     else if (event.key === "Home") this.#goToStep(0);
     else if (event.key === "End") this.#goToStep(this.chart.rows.length - 1);
     else return;
@@ -210,23 +212,23 @@ export class Waterfall {
     attribute(find("[data-waterfall-step]", this.root), "aria-live", quiet ? "off" : "polite");
   }
 
-  /** Move the cursor to the time `at` of the slow-motion playback. `row` is the last step before that time, or -1. */
-  showTime(at, row) {
+  /** Move the cursor to the time `at` of the slow-motion playback. `step` is the last step before that time, or -1. */
+  showTime(at, step) {
     this.#placeCursor(Math.min(this.chart.span, Math.max(0, at)));
-    if (row === this.index) return;
-    this.index = row;
+    if (step === this.stepIndex) return;
+    this.stepIndex = step;
     this.#describeStep();
   }
 
   #goToStep(index) {
     if (!this.chart?.rows.length) return;
-    this.index = Math.min(this.chart.rows.length - 1, Math.max(0, index));
-    this.#point();
-    this.onstep(this.chart.rows[this.index].at);
+    this.stepIndex = Math.min(this.chart.rows.length - 1, Math.max(0, index));
+    this.#showCurrentStep();
+    this.onstep(this.chart.rows[this.stepIndex].at);
   }
 
-  #point() {
-    const row = this.chart.rows[this.index];
+  #showCurrentStep() {
+    const row = this.chart.rows[this.stepIndex];
     attribute(this.cursor, "visibility", row ? null : "hidden");
     if (!row) return;
     this.#placeCursor(row.at);
@@ -241,15 +243,15 @@ export class Waterfall {
   }
 
   #describeStep() {
-    const row = this.chart.rows[this.index];
+    const row = this.chart.rows[this.stepIndex];
     const words = row
-      ? `Step ${this.index + 1} of ${this.chart.rows.length}, ${millis(row.at)} ms: ${this.#sentence(row)}`
+      ? `Step ${this.stepIndex + 1} of ${this.chart.rows.length}, ${millis(row.at)} ms: ${this.#sentence(row)}`
       : "Before the first step: the request is on its way.";
     text(find("[data-waterfall-step]", this.root), words);
     const table = find("[data-waterfall-table]", this.root);
-    for (const [number, line] of [...find("[data-waterfall-rows]", this.root).children].entries()) {
-      attribute(line, "aria-current", number === this.index ? "step" : null);
-      if (number === this.index) keepInView(table, line);
+    for (const [step, tableRow] of [...find("[data-waterfall-rows]", this.root).children].entries()) {
+      attribute(tableRow, "aria-current", step === this.stepIndex ? "step" : null);
+      if (step === this.stepIndex) keepInView(table, tableRow);
     }
   }
 }

@@ -10,7 +10,7 @@ import { lockWords, whyNode, whySlot, whyTransaction } from "../why.js";
 import { markTerms } from "./terms.js";
 
 /** How many recent events are searched for the steps of a transaction. */
-const LOOK_BACK = 20_000;
+const SEARCHED_EVENTS = 20_000;
 /**
  * The states in which a node cannot list its locks. A "failed" node still can: it only simulates a disconnection.
  */
@@ -20,12 +20,12 @@ export class Why {
   /**
    * @param {import("../store.js").Store} store
    * @param {Function} narrate
-   * @param {string} page the URL of the page that shows a recording at a given time
+   * @param {string} replayUrl the URL of the page that shows a recording at a given time
    */
-  constructor(store, narrate, page) {
+  constructor(store, narrate, replayUrl) {
     this.store = store;
     this.narrate = narrate;
-    this.page = page;
+    this.replayUrl = replayUrl;
     this.chain = null;
     this.dialog = find("#why-dialog");
     document.addEventListener("click", (event) => {
@@ -36,17 +36,17 @@ export class Why {
     });
   }
 
-  /** @param {string} what the question, in the format of `data-why` */
-  open(what) {
-    const [kind, ...rest] = what.split(" ");
-    this.chain = this.#chain(kind, rest);
+  /** @param {string} question in the format of `data-why` */
+  open(question) {
+    const [kind, ...ids] = question.split(" ");
+    this.chain = this.#computeChain(kind, ids);
     if (!this.chain) return;
     this.#render();
     // Each question gets a new element, so that a late response to an earlier question is not shown.
-    const locks = make("div");
-    find("[data-why-locks]", this.dialog).replaceChildren(locks);
-    const canListLocks = kind === "node" && !UNRESPONSIVE.has(this.store.view.nodes[rest[0]]?.up);
-    if (canListLocks && this.store.live && !this.store.held) this.#locks(Number(rest[0]), locks);
+    const locksBox = make("div");
+    find("[data-why-locks]", this.dialog).replaceChildren(locksBox);
+    const canListLocks = kind === "node" && !UNRESPONSIVE.has(this.store.view.nodes[ids[0]]?.up);
+    if (canListLocks && this.store.live && !this.store.held) this.#showLocks(Number(ids[0]), locksBox);
     if (this.dialog.open) this.dialog.close();
     this.dialog.showModal();
   }
@@ -60,33 +60,34 @@ export class Why {
     const { title, links } = this.chain;
     find("[data-why-title]", this.dialog).textContent = title;
     const list = find("[data-why-links]", this.dialog);
-    list.replaceChildren(...links.map((link) => this.#link(link)));
+    list.replaceChildren(...links.map((link) => this.#chainItem(link)));
     if (!links.length) list.append(make("li", { class: "muted" }, "The history on this page does not reach back that far."));
+    // Reset markTerms()'s list of the terms that already have a tab stop.
     delete list.dataset.focusing;
     markTerms(list);
   }
 
-  #chain(kind, rest) {
+  #computeChain(kind, ids) {
     const { view } = this.store;
-    if (kind === "node") return whyNode(view, Number(rest[0]));
-    if (kind === "slot") return whySlot(view, Number(rest[0]), Number(rest[1]));
-    if (kind === "tx") return whyTransaction(view, rest[0], this.store.recent(LOOK_BACK));
+    if (kind === "node") return whyNode(view, Number(ids[0]));
+    if (kind === "slot") return whySlot(view, Number(ids[0]), Number(ids[1]));
+    if (kind === "tx") return whyTransaction(view, ids[0], this.store.recent(SEARCHED_EVENTS));
     return null;
   }
 
-  #link(link) {
+  #chainItem(link) {
     const sentence = link.event ? this.narrate(link.event) : link.words;
     const ts = link.event?.ts ?? link.ts;
-    return make("li", {}, make("p", {}, sentence), this.#moment(ts, link.event?.q));
+    return make("li", {}, make("p", {}, sentence), this.#momentLink(ts, link.event?.q));
   }
 
-  #moment(ts, q) {
-    const address = new URL(this.page, location.href);
-    address.search = new URLSearchParams({ recording: this.store.view.run, t: ts, ...(q ? { q } : {}) });
-    return make("a", { class: "small", href: address.href }, timeOfDay(ts));
+  #momentLink(ts, q) {
+    const url = new URL(this.replayUrl, location.href);
+    url.search = new URLSearchParams({ recording: this.store.view.run, t: ts, ...(q ? { q } : {}) });
+    return make("a", { class: "small", href: url.href }, timeOfDay(ts));
   }
 
-  async #locks(node, root) {
+  async #showLocks(node, root) {
     try {
       const locks = lockWords(this.store.view, await read(`nodes/${node}/locks/`));
       if (!locks.length) return;
@@ -99,6 +100,6 @@ export class Why {
 }
 
 /** A button that opens the dialog. */
-export const whyButton = (what, label) => make("button", {
-  class: "why-button", type: "button", "data-why": what, "aria-label": label,
+export const whyButton = (question, label) => make("button", {
+  class: "why-button", type: "button", "data-why": question, "aria-label": label,
 }, "Why?");
