@@ -19,9 +19,9 @@ from consensus.course.judge.set_run import RETRY_TIMEOUT_S, repeat, send, start_
 from consensus.course.testset.parser import Command
 from consensus.protocol.topology import Topology
 
-DISTURBED_AFTER: Final = 6
+ANSWERS_BEFORE_FAULTS: Final = 6
 """Node processes are killed and paused after this many answers."""
-PAUSED_S: Final = 1.0
+NODE_PAUSE_S: Final = 1.0
 
 
 class BurstRun:
@@ -33,8 +33,8 @@ class BurstRun:
         self._topology = topology
         self._marks = marks
         self._log = BurstLog(burst.accounts, topology.initial_balance)
-        self._answers = 0
-        self._disturbed = asyncio.Event()
+        self._answer_count = 0
+        self._faults_due = asyncio.Event()
 
     async def run(self) -> None:
         """Run the burst, read every account, and judge all answers together.
@@ -45,18 +45,19 @@ class BurstRun:
         """
         nodes = list(self._topology.nodes)
         pids = await start_bank(self._program, self._topology, nodes, self._marks)
-        disturbing = asyncio.create_task(self._disturb(pids))
+        injecting = asyncio.create_task(self._inject_faults(pids))
         try:
             async with asyncio.TaskGroup() as group:
                 for commands in self._burst.clients:
-                    group.create_task(self._client(commands))
+                    group.create_task(self._run_client(commands))
         except* ProgramError as errors:
             raise errors.exceptions[0] from None
         finally:
-            self._disturbed.set()
-            await disturbing
+            self._faults_due.set()  # in case the clients finished with fewer answers
+            await injecting
         balances = await self._read_all()
-        if len(self._log.open()) > OPEN_MAX:
+        without_outcome = self._log.open()
+        if len(without_outcome) > OPEN_MAX:
             rule = f"a burst was not judged: more than {OPEN_MAX} of its transfers have no outcome"
             self._program.remarks.add(rule)
             return
@@ -66,12 +67,12 @@ class BurstRun:
         else:
             await self._print_all(balances)
 
-    async def _client(self, commands: Sequence[Command]) -> None:
+    async def _run_client(self, commands: Sequence[Command]) -> None:
         for command in commands:
             await self._ask(command)
-            self._answers += 1
-            if self._answers == DISTURBED_AFTER:
-                self._disturbed.set()
+            self._answer_count += 1
+            if self._answer_count == ANSWERS_BEFORE_FAULTS:
+                self._faults_due.set()
 
     async def _ask(self, command: Command) -> Reply:
         sent_ns = time.monotonic_ns()
@@ -82,21 +83,22 @@ class BurstRun:
         self._log.add(command, sent_ns, reply)
         return reply
 
-    async def _disturb(self, pids: Sequence[int]) -> None:
+    async def _inject_faults(self, pids: Sequence[int]) -> None:
         """Kill one node's process, and pause another node's for a second."""
         if not self._burst.killed:
             return
         processes = self._program.node_processes(pids, len(self._topology.nodes))
-        await self._disturbed.wait()
+        await self._faults_due.wait()
         if processes:
-            witness, killed, paused = self._program.witness, self._burst.killed, self._burst.paused
+            witness = self._program.witness
+            killed, paused = self._burst.killed, self._burst.paused  # node ids, which start at 1
             with contextlib.suppress(psutil.NoSuchProcess):
                 processes[killed - 1].kill()
                 witness.on_process("node.down", killed)
             with contextlib.suppress(psutil.NoSuchProcess):
                 processes[paused - 1].suspend()
                 witness.on_process("node.pause", paused)
-                await asyncio.sleep(PAUSED_S)
+                await asyncio.sleep(NODE_PAUSE_S)
                 processes[paused - 1].resume()
                 witness.on_process("node.up", paused)
 
@@ -106,7 +108,7 @@ class BurstRun:
         """Read the accounts one by one; these reads are part of the history."""
         balances: dict[int, int] = {}
         for account in self._burst.accounts:
-            command = Command(f"({account})", "read", 0, 0, (account,))
+            command = Command(f"({account})", "read", line=0, column=0, accounts=(account,))
 
             async def attempt(command: Command = command) -> tuple[Reply, Wrong | None]:
                 reply = await self._ask(command)

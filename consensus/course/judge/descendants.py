@@ -11,7 +11,7 @@ import psutil
 from consensus.supervisor.process_lifetime import ADOPTS, adopting
 
 KILL_TIMEOUT_S: Final = 3.0
-ROUNDS_MAX: Final = 5
+KILL_ROUNDS_MAX: Final = 5
 
 
 class Descendants:
@@ -21,13 +21,13 @@ class Descendants:
     traced to the program that started it.
 
     Attributes:
-        awaited: the PIDs of children that asyncio started and will reap; this class must not reap them.
+        reaped_by_asyncio: the PIDs of children that asyncio started; this class must not reap them.
     """
 
     def __init__(self) -> None:
-        self.awaited: set[int] = set()
-        self._this = psutil.Process()
-        self._earlier_pids = {child.pid for child in self._this.children()}
+        self.reaped_by_asyncio: set[int] = set()
+        self._this_process = psutil.Process()
+        self._earlier_pids = {child.pid for child in self._this_process.children()}
 
     @classmethod
     @contextlib.contextmanager
@@ -49,17 +49,17 @@ class Descendants:
 
     def kill(self) -> None:
         """Send SIGKILL to all descendants, including any that start in the meantime."""
-        for _ in range(ROUNDS_MAX):
+        for _ in range(KILL_ROUNDS_MAX):
             for process in self._all():
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.kill()
-            ended = [child for child in self._children() if child.pid not in self.awaited]
-            if not ended:
+            to_reap = [child for child in self._children() if child.pid not in self.reaped_by_asyncio]
+            if not to_reap:
                 return
-            psutil.wait_procs(ended, timeout=KILL_TIMEOUT_S)
+            psutil.wait_procs(to_reap, timeout=KILL_TIMEOUT_S)
 
     def _children(self) -> list[psutil.Process]:
-        return [child for child in self._this.children() if child.pid not in self._earlier_pids]
+        return [child for child in self._this_process.children() if child.pid not in self._earlier_pids]
 
     def _all(self) -> list[psutil.Process]:
         processes: list[psutil.Process] = []

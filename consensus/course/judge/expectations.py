@@ -26,7 +26,7 @@ class Expectations:
         self.live = set(live)
         self._effects: list[Transfer] = []
         """Transfers that some node may have applied, including those that were later undone by an abort."""
-        self._missed = {node: 0 for node in topology.nodes if node not in self.live}
+        self._effects_before_failure = {node: 0 for node in topology.nodes if node not in self.live}
         """For each failed node, how many of ``_effects`` were sent before it failed."""
         self._behind: set[int] = set()
         """Nodes that may lag until their cluster's next commit, because one of its members has recovered."""
@@ -55,11 +55,11 @@ class Expectations:
     def fail(self, node: int) -> None:
         if node in self.live:
             self.live.discard(node)
-            self._missed[node] = len(self._effects)
+            self._effects_before_failure[node] = len(self._effects)
 
     def recover(self, node: int) -> None:
         self.live.add(node)
-        self._missed.pop(node, None)
+        self._effects_before_failure.pop(node, None)
         self._behind.update(self.topology.cluster_by_node[node].members)
 
     # --- transfers --------------------------------------------------------
@@ -75,29 +75,35 @@ class Expectations:
         ``outcome`` is ``committed`` or ``unknown``. Any other value means that the transfer never takes
         effect.
         """
-        crosses = self.members(transfer.sender) != self.members(transfer.receiver)
+        is_cross_cluster = self.members(transfer.sender) != self.members(transfer.receiver)
+        accounts = (transfer.sender, transfer.receiver)
         if outcome == "committed":
             # The commit proves that earlier locks on these accounts were released. Only a transfer with an
             # unknown outcome may still run and lock them again.
-            for account in transfer[:2]:
+            for account in accounts:
                 self._behind.difference_update(self.members(account))
-                self._lockers[account] = [locker for locker in self._lockers.get(account, []) if locker[1]]
-        if crosses or outcome in ("committed", "unknown"):
+                self._lockers[account] = [
+                    (earlier, is_unknown)
+                    for earlier, is_unknown in self._lockers.get(account, [])
+                    if is_unknown
+                ]
+        if is_cross_cluster or outcome in ("committed", "unknown"):
             self._effects.append(transfer)
-        if crosses or outcome == "unknown":
-            for account in transfer[:2]:
+        if is_cross_cluster or outcome == "unknown":
+            for account in accounts:
                 self._lockers.setdefault(account, []).append((transfer, outcome == "unknown"))
 
     def may_be_locked(self, accounts: Iterable[int]) -> bool:
         """Whether one of the accounts may be locked by a transfer that is waiting for a majority."""
-        waiting, seen = list(accounts), set(accounts)
-        while waiting:
-            for transfer, unknown in self._lockers.get(waiting.pop(), ()):
-                if self.without_majority(transfer[:2]):
+        to_visit, seen = list(accounts), set(accounts)
+        while to_visit:
+            for transfer, is_unknown in self._lockers.get(to_visit.pop(), ()):
+                touched = (transfer.sender, transfer.receiver)
+                if self.without_majority(touched):
                     return True
-                if unknown:
-                    waiting += {*transfer[:2]} - seen
-                    seen.update(transfer[:2])
+                if is_unknown:  # it may in turn be waiting for a lock on its other account
+                    to_visit += set(touched) - seen
+                    seen.update(touched)
         return False
 
     def can_decide(self, accounts: Iterable[int]) -> bool:
@@ -111,7 +117,8 @@ class Expectations:
         """The balances that a node may print for an account of its cluster; None if there are too many."""
         if node in self.live and node not in self._behind and self.can_decide((account,)):
             return self.states.balances(account)
-        return self._partly_applied(account, self._effects[: self._missed.get(node)])
+        end = self._effects_before_failure.get(node)  # None for a live node, which may have applied any
+        return self._partly_applied(account, self._effects[:end])
 
     def _partly_applied(self, account: int, transfers: list[Transfer]) -> set[int] | None:
         """The possible balances after applying any subset of ``transfers``."""

@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-NOBODY: Final = 65_534
+NOBODY_ID: Final = 65_534
+"""The user and group id of ``nobody``."""
 PROBE_TIMEOUT_S: Final = 10.0
-HIDDEN: Final = ("/home", "/root", "/tmp")
+HIDDEN_FOLDERS: Final = ("/home", "/root", "/tmp")
 """Folders that appear empty to the program."""
 
 
@@ -24,12 +25,15 @@ def isolated(command: Sequence[str], own: Path, others: Path | None = None) -> l
         others: the folder with all students' programs, which is also hidden.
     """
     working_dir = own if own.is_dir() else own.parent
-    args = ["bwrap", "--unshare-user", "--uid", f"{NOBODY}", "--gid", f"{NOBODY}"]
+    args = ["bwrap", "--unshare-user", "--uid", f"{NOBODY_ID}", "--gid", f"{NOBODY_ID}"]
     if os.geteuid() == 0:  # otherwise the sandboxed user would have root's privileges
-        args = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", *args]
+        args = ["setpriv", f"--reuid={NOBODY_ID}", f"--regid={NOBODY_ID}", "--clear-groups", *args]
     args += ["--unshare-net", "--unshare-ipc", "--unshare-uts", "--die-with-parent"]
     args += ["--ro-bind", "/", "/", "--dev", "/dev"]
-    for path in (*map(Path, HIDDEN), *([others] if others else [])):
+    hidden = [Path(folder) for folder in HIDDEN_FOLDERS]
+    if others:
+        hidden.append(others)
+    for path in hidden:
         if path.is_dir():
             args += ["--tmpfs", str(path)]
     return [*args, "--ro-bind", str(own), str(own), "--chdir", str(working_dir), "--", *command]
@@ -41,7 +45,9 @@ def why_not() -> str:
         return "bwrap was not found; install the package bubblewrap"
     command = isolated(["/bin/true"], Path("/usr"))
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PROBE_TIMEOUT_S)
+        probe = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PROBE_TIMEOUT_S)
     except (OSError, subprocess.TimeoutExpired) as error:
         return str(error)
-    return " ".join(done.stderr.split()) or f"bwrap ended with {done.returncode}" if done.returncode else ""
+    if probe.returncode == 0:
+        return ""
+    return " ".join(probe.stderr.split()) or f"bwrap ended with {probe.returncode}"

@@ -28,7 +28,7 @@ from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import generate
 
-STARTS_MAX: Final = 2
+UNANSWERED_RESETS_MAX: Final = 2
 """After this many consecutive sets whose reset goes unanswered, the remaining sets are skipped."""
 
 
@@ -44,7 +44,8 @@ class Bank(msgspec.Struct, frozen=True):
 
     def size_for(self, test_set: TestSet) -> BankSize:
         """The size of the bank that a set runs on."""
-        return bank_for(test_set, self.size)[0]
+        size, _remark = bank_for(test_set, self.size)
+        return size
 
     def topology(self, size: BankSize) -> Topology:
         """A bank of this size, with accounts in equal ranges.
@@ -84,7 +85,7 @@ class Plan(msgspec.Struct, frozen=True):
         memory_gb: the memory limit for all of a program's processes combined.
         minutes: after this time no further set begins.
         save: saves the recording of a set that lost a mark, given the program's name. It returns the file
-        name to show to the user. If ``save`` is None, nothing is recorded.
+            name to show to the user. If ``save`` is None, nothing is recorded.
     """
 
     sets: Sequence[TestSet]
@@ -100,7 +101,7 @@ async def judge(
     command: Sequence[str],
     plan: Plan,
     on_set: Callable[[SetMarks], None] = lambda marks: None,
-    on_line: OnLine = lambda way, line: None,
+    on_line: OnLine = lambda direction, line: None,
 ) -> Judged:
     """Run each set on the program.
 
@@ -115,7 +116,9 @@ async def judge(
         on_line: called with each line that is sent or received.
     """
     judged, remarks, waiting = Judged(name), Remarks(), deque(plan.sets)
-    unanswered_resets, skip_reason, until_s = 0, "", time.monotonic() + 60 * plan.minutes
+    unanswered_resets = 0
+    skip_reason = ""
+    deadline_s = time.monotonic() + 60 * plan.minutes
 
     def conclude(test_set: TestSet, marks: SetMarks) -> None:
         marks.again = plan.again(name, test_set)
@@ -132,24 +135,27 @@ async def judge(
                     test_set = waiting.popleft()
                     marks = await _judge_set(name, program, test_set, plan)
                     conclude(test_set, marks)
-                    # A program need not restart killed processes.
-                    must_restart = bool(marks.ended) or (isinstance(test_set, Burst) and test_set.killed > 0)
+                    # After a kill the judge restarts the program, which need not replace the killed process.
+                    killed_a_node = isinstance(test_set, Burst) and test_set.killed > 0
+                    must_restart = bool(marks.ended) or killed_a_node
                     unanswered_resets = 0 if marks.began else unanswered_resets + 1
-                    if unanswered_resets == STARTS_MAX:
-                        skip_reason = f"not run, because {STARTS_MAX} resets in a row got no answer"
-                    elif time.monotonic() > until_s:
+                    if unanswered_resets == UNANSWERED_RESETS_MAX:
+                        skip_reason = (
+                            f"not run, because {UNANSWERED_RESETS_MAX} resets in a row got no answer"
+                        )
+                    elif time.monotonic() > deadline_s:
                         skip_reason = f"not run, because the program has used up its {plan.minutes:g} minutes"
         except ProgramError as error:
             skip_reason = str(error)
     for test_set in waiting:
-        conclude(test_set, SetMarks(test_set.number, "", marks_of(test_set), ended=skip_reason))
+        conclude(test_set, SetMarks(test_set.number, "", max_marks(test_set), ended=skip_reason))
     judged.remarks = remarks.take()
     return judged
 
 
 async def _judge_set(name: str, program: Program, test_set: TestSet, plan: Plan) -> SetMarks:
     topology = plan.bank.topology(plan.bank.size_for(test_set))
-    marks = SetMarks(test_set.number, title(test_set, topology), marks_of(test_set))
+    marks = SetMarks(test_set.number, title(test_set, topology), max_marks(test_set))
     recording = None
     if plan.save is not None:
         program.witness = recording = SetRecording(name, topology, test_set.live, marks)
@@ -179,6 +185,6 @@ def title(test_set: TestSet, topology: Topology) -> str:
     return text
 
 
-def marks_of(test_set: TestSet) -> int:
+def max_marks(test_set: TestSet) -> int:
     """A set is worth one mark per command, up to ten; a burst is worth one mark in total."""
     return 1 if isinstance(test_set, Burst) else min(max(len(test_set.commands), 1), MARKS_MAX)

@@ -49,7 +49,9 @@ def _exceeded_limit(program: Limited, memory_gb: float) -> str:
     processes = program.descendants.alive()
     if len(processes) > PROCESSES_MAX:
         return f"it had {len(processes)} processes; at most {PROCESSES_MAX} are allowed"
-    if _rss_bytes(processes) > memory_gb * 2**30 and _pss_bytes(processes) > memory_gb * 2**30:
+    limit_bytes = memory_gb * 2**30
+    # RSS is never below PSS, so the slower PSS is measured only when RSS is over the limit.
+    if _rss_bytes(processes) > limit_bytes and _pss_bytes(processes) > limit_bytes:
         return f"its processes used more than {memory_gb:g} GB of memory together"
     return ""
 

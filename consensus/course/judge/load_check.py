@@ -12,12 +12,12 @@ from consensus.course.judge.load_requests import Requests
 from consensus.course.judge.protocol import LATE, UNAVAILABLE, UNSUPPORTED, Database, Held
 from consensus.protocol.topology import Topology
 
-CHECK_S: Final = 30.0
+READ_ALL_TIMEOUT_S: Final = 30.0
 """Accounts that have not been read within this time are left out."""
 SETTLE_S: Final = 12.0
 """Timeout for replicas to agree, and for an account to become readable."""
-PAUSE_S: Final = 0.2
-FAULTS_NAMED: Final = 3
+RETRY_PAUSE_S: Final = 0.2
+ERRORS_DESCRIBED_MAX: Final = 3
 """Maximum number of wrong balances that are described individually."""
 PRINTED_MAX: Final = 200_000
 """``print_db`` is skipped if it would return more balances than this, because its answer is one line."""
@@ -43,11 +43,12 @@ class LoadCheck:
         accounts, initial = self._topology.accounts, self._topology.initial_balance
         balances = await self._read_all()
         errors = [error for account in balances if (error := self._ledger.fault(account, balances[account]))]
-        notes = [f"{error}." for error in errors[:FAULTS_NAMED]]
-        if len(errors) > FAULTS_NAMED:
-            notes.append(f"{len(errors) - FAULTS_NAMED:,} more accounts have a wrong balance.")
+        notes = [f"{error}." for error in errors[:ERRORS_DESCRIBED_MAX]]
+        if len(errors) > ERRORS_DESCRIBED_MAX:
+            notes.append(f"{len(errors) - ERRORS_DESCRIBED_MAX:,} more accounts have a wrong balance.")
         total, expected = sum(balances.values()), len(balances) * initial
-        conserved = total == expected if balances.keys() >= set(self._ledger.used) else None
+        has_all_used = balances.keys() >= set(self._ledger.used)
+        conserved = (total == expected) if has_all_used else None
         if len(balances) < accounts:
             notes.append(
                 f"{accounts - len(balances):,} of {accounts:,} accounts could not be read in time"
@@ -71,49 +72,49 @@ class LoadCheck:
         used = self._ledger.used
         others = sorted(set(range(1, self._topology.accounts + 1)).difference(used))
         balances: dict[int, int] = {}
-        until_s = time.monotonic() + CHECK_S
-        await self._read([*used, *others], balances, until_s)
+        deadline_s = time.monotonic() + READ_ALL_TIMEOUT_S
+        await self._read([*used, *others], balances, deadline_s)
         # A transfer without an outcome may run between the reads of its two accounts.
-        until_s = min(until_s, time.monotonic() + SETTLE_S)
+        deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
         while (
             self._ledger.unsettled
             and sum(balances.values()) != len(balances) * self._topology.initial_balance
         ):
-            if time.monotonic() + PAUSE_S > until_s:
+            if time.monotonic() + RETRY_PAUSE_S > deadline_s:
                 break
-            await asyncio.sleep(PAUSE_S)
-            await self._read(self._ledger.unsettled, balances, until_s)
+            await asyncio.sleep(RETRY_PAUSE_S)
+            await self._read(self._ledger.unsettled, balances, deadline_s)
         return balances
 
-    async def _read(self, accounts: Iterable[int], balances: dict[int, int], until_s: float) -> None:
+    async def _read(self, accounts: Iterable[int], balances: dict[int, int], deadline_s: float) -> None:
         """Read accounts into ``balances``, with the maximum number of concurrent requests."""
-        waiting = iter(accounts)
+        unread = iter(accounts)  # shared by all readers
 
         async def read_remaining() -> None:
-            for account in waiting:
-                if time.monotonic() > until_s:
+            for account in unread:
+                if time.monotonic() > deadline_s:
                     return
-                balance = await self._balance(account, until_s)
+                balance = await self._balance(account, deadline_s)
                 if balance is not None:
                     balances[account] = balance
 
-        readers = [asyncio.create_task(read_remaining()) for _ in range(self._requests.most)]
+        readers = [asyncio.create_task(read_remaining()) for _ in range(self._requests.outstanding_max)]
         try:
             await asyncio.gather(*readers)
         finally:
             for reader in readers:
                 reader.cancel()
 
-    async def _balance(self, account: int, until_s: float) -> int | None:
+    async def _balance(self, account: int, deadline_s: float) -> int | None:
         """Read an account; None if it is not available in time."""
-        until_s = min(until_s, time.monotonic() + SETTLE_S)
-        while time.monotonic() <= until_s:
+        deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
+        while time.monotonic() <= deadline_s:
             reply = await self._requests.ask("balance", account=account)
             if isinstance(reply.value, Held):
                 return reply.value.balance
             if reply.error not in (LATE, UNAVAILABLE):
-                raise self._requests.impossible(f"the balance of {account}", reply)
-            await asyncio.sleep(PAUSE_S)
+                raise self._requests.kill_for_impossible_answer(f"the balance of {account}", reply)
+            await asyncio.sleep(RETRY_PAUSE_S)
         return None
 
     # --- replicas ---------------------------------------------------------
@@ -121,22 +122,23 @@ class LoadCheck:
     async def _replicas_agree(self) -> tuple[bool | None, str]:
         """Whether all nodes of each cluster print the same balances. If unknown, returns None and why."""
         used = self._ledger.used
-        nodes = len(self._topology.clusters[0].members)
-        if len(used) * nodes > PRINTED_MAX:
+        cluster_size = len(self._topology.clusters[0].members)
+        if len(used) * cluster_size > PRINTED_MAX:
             return None, f"{len(used):,} accounts are too many for print_db"
-        until_s = time.monotonic() + SETTLE_S
+        deadline_s = time.monotonic() + SETTLE_S
         while True:
             reply = await self._requests.ask("print_db")
             if not isinstance(reply.value, Database):
-                unsupported = reply.error == UNSUPPORTED
-                return None, "the program has no print_db" if unsupported else f"print_db gave {reply}"
-            if self._agree(reply.value, used):
+                if reply.error == UNSUPPORTED:
+                    return None, "the program has no print_db"
+                return None, f"print_db gave {reply}"
+            if self._printed_balances_match(reply.value, used):
                 return True, ""
-            if time.monotonic() > until_s:
+            if time.monotonic() > deadline_s:
                 return False, ""
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_PAUSE_S)
 
-    def _agree(self, printed: Database, used: Sequence[int]) -> bool:
+    def _printed_balances_match(self, printed: Database, used: Sequence[int]) -> bool:
         initial = self._topology.initial_balance
         for account in used:
             cluster = self._topology.home(account)

@@ -22,7 +22,7 @@ from consensus.course.judge.protocol import (
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 
-REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
+ABORT_REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
 """Maps the program's abort reasons to the names used in this bank's own results."""
 
 
@@ -48,8 +48,8 @@ class ProgramClient(EngineClient):
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
         assert not versions, "the judge's protocol has no versions"
-        sender, change, receiver, amount = legs
-        assert change == -amount
+        sender, sender_delta, receiver, amount = legs
+        assert sender_delta == -amount
         fields = {"from": sender, "to": receiver, "amount": amount}
         reply = await self._requests.ask("transfer", **fields)
         if isinstance(reply.value, Transferred):
@@ -57,25 +57,26 @@ class ProgramClient(EngineClient):
                 self._ledger.committed(legs)
                 return None
             if reply.value.result != UNKNOWN:
-                return REASONS.get(reply.value.reason or "", "other")
+                return ABORT_REASONS.get(reply.value.reason or "", "other")
         if reply.value is not None or reply.error == LATE:
             self._ledger.unknown(legs)
             raise NoOutcomeError(LATE if reply.error else UNKNOWN)
-        raise self._refused(f"the transfer of {amount} from {sender} to {receiver}", reply)
+        raise self._error_for(f"the transfer of {amount} from {sender} to {receiver}", reply)
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
         (account,) = accounts
         reply = await self._requests.ask("balance", account=account)
         if isinstance(reply.value, Held):
-            return {account: (0, reply.value.balance)}
+            return {account: (0, reply.value.balance)}  # (version, balance); a program has no versions
         if reply.error == LATE:
             raise NoOutcomeError(LATE)
-        raise self._refused(f"the balance of {account}", reply)
+        raise self._error_for(f"the balance of {account}", reply)
 
     def named(self, failure: Exception) -> str:
         return str(failure)
 
-    def _refused(self, request: str, reply: Reply) -> Exception:
+    def _error_for(self, request: str, reply: Reply) -> Exception:
         """The error for an answer without a result."""
-        is_refusal = reply.error == UNAVAILABLE
-        return RefusedError(UNAVAILABLE) if is_refusal else self._requests.impossible(request, reply)
+        if reply.error == UNAVAILABLE:
+            return RefusedError(UNAVAILABLE)
+        return self._requests.kill_for_impossible_answer(request, reply)

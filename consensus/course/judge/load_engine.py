@@ -39,19 +39,18 @@ async def program_engine(
     assert task is not None
     loop.add_signal_handler(signal.SIGTERM, task.cancel)
     name, remarks = shlex.join([Path(command[0]).name, *command[1:]]), Remarks()
-    errors: list[str] = []
+    stderr_tail: list[str] = []
     try:
         async with running(command, remarks) as program, limited(program, memory_gb):
             try:
                 yield await _engine(program, name, topology, remarks)
             except ProgramError:
-                errors = program.errors()
+                stderr_tail = program.errors()
                 raise
     except ProgramError as error:
-        lines = [f"{name}: {error}", *(f"  standard error: {line}" for line in errors)]
-        raise EngineError(
-            "\n".join([*lines, *(f"  remark: {remark}" for remark in remarks.take())])
-        ) from None
+        lines = [f"{name}: {error}", *(f"  standard error: {line}" for line in stderr_tail)]
+        lines += [f"  remark: {remark}" for remark in remarks.take()]
+        raise EngineError("\n".join(lines)) from None
     finally:
         loop.remove_signal_handler(signal.SIGTERM)
 

@@ -19,17 +19,17 @@ class Requests:
     Requests beyond :data:`OUTSTANDING_MAX` wait for a free slot.
 
     Attributes:
-        most: the maximum number of concurrent requests.
+        outstanding_max: the maximum number of concurrent requests.
         ended: a future that fails with :class:`ProgramError` once the program cannot answer any more.
     """
 
-    most = OUTSTANDING_MAX
+    outstanding_max = OUTSTANDING_MAX
 
     def __init__(self, program: Program) -> None:
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._program = program
-        self._free = asyncio.Semaphore(self.most)
-        self._answered_s = 0.0
+        self._free_slots = asyncio.Semaphore(self.outstanding_max)
+        self._last_answer_s = 0.0
 
     async def ask(self, op: str, **fields: Any) -> Reply:
         """Send a request with :meth:`Program.ask` and wait for its answer.
@@ -37,20 +37,20 @@ class Requests:
         Raises:
             ProgramError: the program has exited or stopped responding.
         """
-        async with self._free:
+        async with self._free_slots:
             sent_s = time.monotonic()
             try:
                 reply = await self._program.ask(op, **fields)
-                if reply.error == LATE and self._answered_s < sent_s:
+                if reply.error == LATE and self._last_answer_s < sent_s:
                     raise ProgramError(f"it fell silent: {reply.text}; flush standard output after each line")
             except ProgramError as error:
                 self.end(str(error))
                 raise
         if reply.error != LATE:
-            self._answered_s = time.monotonic()
+            self._last_answer_s = time.monotonic()
         return reply
 
-    def impossible(self, request: str, reply: Reply) -> ProgramError:
+    def kill_for_impossible_answer(self, request: str, reply: Reply) -> ProgramError:
         """Kill the program for an answer that no correct bank gives; returns the error to raise."""
         cause = f"it answered a request for {request} with {reply}"
         self.end(cause)

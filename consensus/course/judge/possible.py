@@ -28,13 +28,16 @@ class Transfer(NamedTuple):
 
 @dataclass(eq=False)
 class _Group:
-    """Transfers without a known outcome. ``ran`` has a bitmask for each subset that may have run."""
+    """Transfers without a known outcome.
+
+    ``masks`` has a bitmask for each subset that may have run; bit ``i`` stands for ``transfers[i]``.
+    """
 
     transfers: list[Transfer] = field(default_factory=list)
-    ran: set[int] = field(default_factory=lambda: {0})
+    masks: set[int] = field(default_factory=lambda: {0})
 
     @property
-    def judged(self) -> bool:
+    def is_tracked(self) -> bool:
         return len(self.transfers) <= UNKNOWN_MAX
 
     def change(self, account: int, mask: int) -> int:
@@ -52,13 +55,13 @@ class PossibleStates:
 
     def __init__(self, initial: int) -> None:
         self._initial = initial
-        self._known: dict[int, int] = {}
+        self._settled_balances: dict[int, int] = {}
         self._groups: dict[int, _Group] = {}
 
     def balances(self, account: int) -> set[int] | None:
         """The possible balances of an account; None if there are too many to track."""
         group = self._group(account)
-        return {self._balance(account, group, mask) for mask in group.ran} if group.judged else None
+        return {self._balance(account, group, mask) for mask in group.masks} if group.is_tracked else None
 
     def read(self, account: int, balance: int) -> bool:
         """Record that a read of the account returned ``balance``."""
@@ -77,31 +80,31 @@ class PossibleStates:
         """Record that the transfer committed."""
         if not self._narrow(transfer.sender, lambda balance: balance >= transfer.amount):
             return False
-        self._add(transfer)
-        for account in transfer[:2]:
+        self._apply(transfer)
+        for account in (transfer.sender, transfer.receiver):
             self._add_reachable_states(self._group(account))
         return True
 
     def unknown(self, transfer: Transfer) -> None:
         """Record that the transfer may run at any time from now on, or never."""
-        first, second = (self._group(account) for account in transfer[:2])
+        first, second = self._group(transfer.sender), self._group(transfer.receiver)
         if first is not second:
             shift = len(first.transfers)
             first.transfers += second.transfers
-            if first.judged:
-                first.ran = {one | other << shift for one in first.ran for other in second.ran}
+            if first.is_tracked:
+                first.masks = {low | (high << shift) for low in first.masks for high in second.masks}
             for account, group in self._groups.items():
                 if group is second:
                     self._groups[account] = first
         first.transfers.append(transfer)
-        self._groups |= dict.fromkeys(transfer[:2], first)
+        self._groups |= dict.fromkeys((transfer.sender, transfer.receiver), first)
         self._add_reachable_states(first)
 
     def _group(self, account: int) -> _Group:
         return self._groups.get(account) or _Group()
 
     def _balance(self, account: int, group: _Group, mask: int) -> int:
-        return self._known.get(account, self._initial) + group.change(account, mask)
+        return self._settled_balances.get(account, self._initial) + group.change(account, mask)
 
     def _narrow(self, account: int, fits: Callable[[int], bool]) -> bool:
         """Keep the states in which the balance of ``account`` satisfies ``fits``.
@@ -109,11 +112,11 @@ class PossibleStates:
         Returns False if none does.
         """
         group = self._group(account)
-        if not group.judged:
+        if not group.is_tracked:
             return True
-        remaining = {mask for mask in group.ran if fits(self._balance(account, group, mask))}
+        remaining = {mask for mask in group.masks if fits(self._balance(account, group, mask))}
         if remaining:
-            group.ran = remaining
+            group.masks = remaining
             self._settle(group)
             self._add_reachable_states(group)
         return bool(remaining)
@@ -121,26 +124,29 @@ class PossibleStates:
     def _settle(self, group: _Group) -> None:
         """Remove from a group the transfers that have run in all of its possible states."""
         for index in reversed(range(len(group.transfers))):
-            if all(mask >> index & 1 for mask in group.ran):
-                self._add(group.transfers.pop(index))
-                low = (1 << index) - 1
-                group.ran = {mask & low | mask >> 1 & ~low for mask in group.ran}
+            if all(mask >> index & 1 for mask in group.masks):
+                self._apply(group.transfers.pop(index))
+                # Delete bit `index` from each mask: the bits above it move down by one.
+                low_bits = (1 << index) - 1
+                group.masks = {(mask & low_bits) | ((mask >> 1) & ~low_bits) for mask in group.masks}
 
-    def _add(self, transfer: Transfer) -> None:
-        for account in transfer[:2]:
-            self._known[account] = self._known.get(account, self._initial) + transfer.delta(account)
+    def _apply(self, transfer: Transfer) -> None:
+        for account in (transfer.sender, transfer.receiver):
+            balance = self._settled_balances.get(account, self._initial)
+            self._settled_balances[account] = balance + transfer.delta(account)
 
     def _add_reachable_states(self, group: _Group) -> None:
         """Add the states that follow when further transfers of the group run."""
-        if not group.judged:
+        if not group.is_tracked:
             return
-        new: Iterable[int] = list(group.ran)
-        while new:
+        frontier: Iterable[int] = list(group.masks)
+        while frontier:
             reachable = set()
-            for mask in new:
+            for mask in frontier:
                 for index, transfer in enumerate(group.transfers):
-                    enough = self._balance(transfer.sender, group, mask) >= transfer.amount
-                    if not mask >> index & 1 and enough:
-                        reachable.add(mask | 1 << index)
-            new = reachable - group.ran
-            group.ran |= reachable
+                    has_funds = self._balance(transfer.sender, group, mask) >= transfer.amount
+                    has_run = mask >> index & 1
+                    if has_funds and not has_run:
+                        reachable.add(mask | (1 << index))
+            frontier = reachable - group.masks
+            group.masks |= reachable

@@ -38,7 +38,7 @@ STRAY_BYTES_MAX: Final = 16 << 20
 """The program is stopped if its stray output (anything but answers) exceeds either limit."""
 ERRORS_KEPT: Final = 64 << 10
 """Bytes kept from the tail of standard error."""
-EXCERPT: Final = 80
+EXCERPT_BYTES: Final = 80
 _GRACE_S: Final = 0.1
 _DRAIN_S: Final = 0.5
 """How long to keep reading output after the process has exited."""
@@ -69,10 +69,11 @@ class Program:
         self._on_line = on_line
         self._ids = itertools.count(1)
         self._waiting: dict[int, tuple[str, asyncio.Future[Reply]]] = {}
-        self._answered: dict[int, None] = {}
-        self._late: dict[int, None] = {}
+        self._answered_ids: dict[int, None] = {}
+        self._timed_out_ids: dict[int, None] = {}
+        """Both dicts are ordered sets of recent request ids."""
         self._stray_lines = self._stray_bytes = 0
-        self._errors = bytearray()
+        self._stderr_tail = bytearray()
         self._failure = ""
         """Why the program can no longer answer; empty while it can."""
         self._was_reset = False
@@ -84,35 +85,36 @@ class Program:
         Raises:
             ProgramError: the program has exited or was killed.
         """
-        limit_s = ANSWER_S
+        timeout_s = ANSWER_S
         if op == "reset":
-            first_s = max(FIRST_RESET_S, NODE_START_S * fields.get("clusters", 1) * fields.get("nodes", 1))
-            limit_s, self._was_reset = RESET_S if self._was_reset else first_s, True
+            node_count = fields.get("clusters", 1) * fields.get("nodes", 1)
+            timeout_s = RESET_S if self._was_reset else max(FIRST_RESET_S, NODE_START_S * node_count)
+            self._was_reset = True
         if self._failure:
             raise ProgramError(self._failure)
-        number = next(self._ids)
+        request_id = next(self._ids)
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[Reply] = loop.create_future()
-        self._waiting[number] = op, answer
-        line, sent_us = msgspec.json.encode({"id": number, "op": op, **fields}), now_us()
-        reply = Reply(error=LATE, text=f"no answer to {op}")
+        self._waiting[request_id] = op, answer
+        line, sent_us = msgspec.json.encode({"id": request_id, "op": op, **fields}), now_us()
+        reply = Reply(error=LATE, text=f"no answer to {op}")  # what the witness gets if the wait raises
         self._on_line(">", line.decode())
         self._send(line)
 
-        def end_wait() -> None:
+        def time_out() -> None:
             if not answer.done():
-                _remember(self._late, number)
-                answer.set_result(Reply(error=LATE, text=f"no answer to {op} within {limit_s:g} s"))
+                _remember_id(self._timed_out_ids, request_id)
+                answer.set_result(Reply(error=LATE, text=f"no answer to {op} within {timeout_s:g} s"))
 
         # If this process stalled, an answer may be waiting unread at the timeout, so add a grace period.
-        timer = loop.call_later(limit_s, lambda: answer.done() or loop.call_later(_GRACE_S, end_wait))
+        timer = loop.call_later(timeout_s, lambda: answer.done() or loop.call_later(_GRACE_S, time_out))
         try:
             reply = await answer
             return reply
         finally:
             timer.cancel()
             self.witness.on_answer(op, fields, sent_us, reply)
-            self._waiting.pop(number, None)
+            self._waiting.pop(request_id, None)
 
     def _send(self, line: bytes) -> None:
         """Write a request. The few pending requests fit in the buffer even if the program does not read."""
@@ -143,15 +145,15 @@ class Program:
     async def _read(self) -> None:
         """Read answers until EOF, or until the process exits, since its children may keep stdout open."""
         reading = asyncio.create_task(self._read_lines())
-        ending = asyncio.create_task(exited(self._process))
+        exiting = asyncio.create_task(exited(self._process))
         try:
-            await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.wait((reading, ending), timeout=_DRAIN_S)
-            fault = reading.result() if reading.done() else ""
-            self._fail_pending(fault or self._exit_reason())
+            await asyncio.wait((reading, exiting), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((reading, exiting), timeout=_DRAIN_S)
+            violation = reading.result() if reading.done() else ""
+            self._fail_pending(violation or self._exit_reason())
         finally:
             reading.cancel()
-            ending.cancel()
+            exiting.cancel()
 
     async def _read_lines(self) -> str:
         """Handle output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
@@ -171,34 +173,36 @@ class Program:
                 )
 
     def _handle_line(self, line: bytes) -> None:
-        excerpt = line[:EXCERPT].decode(errors="replace").strip()
+        excerpt = line[:EXCERPT_BYTES].decode(errors="replace").strip()
         self._on_line("<", line.decode(errors="replace").rstrip("\r\n"))
         try:
             head = decode(line, Head)
         except msgspec.ValidationError as error:
-            self._stray(line, f"an answer has no valid id and ok: {error}", excerpt)
+            self._note_stray(line, f"an answer has no valid id and ok: {error}", excerpt)
             return
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
             rule = (
                 "a line was not an answer; write only answers to standard output, and logs to standard error"
             )
-            self._stray(line, rule, excerpt)
+            self._note_stray(line, rule, excerpt)
             return
         waiting = self._waiting.pop(head.id, None)
         if waiting is not None:
-            _remember(self._answered, head.id)
+            _remember_id(self._answered_ids, head.id)
             op, answer = waiting
             if not answer.done():
                 answer.set_result(read_reply(op, line, head))
-        elif head.id in self._late:
-            del self._late[head.id]
+        elif head.id in self._timed_out_ids:
+            del self._timed_out_ids[head.id]
             self.remarks.add("an answer arrived after the timeout and did not count", excerpt)
-        elif head.id in self._answered:
-            self._stray(line, "a request was answered twice; only the first answer counts", excerpt)
+        elif head.id in self._answered_ids:
+            self._note_stray(line, "a request was answered twice; only the first answer counts", excerpt)
         else:
-            self._stray(line, "an answer has an id that no request had; copy the id of the request", excerpt)
+            self._note_stray(
+                line, "an answer has an id that no request had; copy the id of the request", excerpt
+            )
 
-    def _stray(self, line: bytes, rule: str, excerpt: str) -> None:
+    def _note_stray(self, line: bytes, rule: str, excerpt: str) -> None:
         self._stray_lines += 1
         self._stray_bytes += len(line)
         self.remarks.add(rule, excerpt)
@@ -206,12 +210,12 @@ class Program:
     async def _read_errors(self) -> None:
         assert self._process.stderr is not None
         while data := await self._process.stderr.read(1 << 16):
-            self._errors += data
-            del self._errors[:-ERRORS_KEPT]
+            self._stderr_tail += data
+            del self._stderr_tail[:-ERRORS_KEPT]
 
     def errors(self, lines: int = 8) -> list[str]:
         """The last lines of standard error."""
-        return self._errors.decode(errors="replace").splitlines()[-lines:]
+        return self._stderr_tail.decode(errors="replace").splitlines()[-lines:]
 
     # --- the end ----------------------------------------------------------
 
@@ -245,10 +249,10 @@ class Program:
                     await asyncio.sleep(_POLL_S)
         remaining = self.descendants.alive()
         if remaining and not has_failed:
-            names = ", ".join(sorted({f"{process.pid}" for process in remaining})[:5])
+            some_pids = ", ".join(sorted({f"{process.pid}" for process in remaining})[:5])
             self.remarks.add(
                 f"processes were still running {ANSWER_S:g} s after standard input closed; all must exit",
-                f"{len(remaining)}, with the ids {names}",
+                f"{len(remaining)}, with the ids {some_pids}",
             )
         self.descendants.kill()
         for task in self._tasks:
@@ -274,16 +278,16 @@ def how_ended(status: int) -> str:
     return f"ended by {signal.Signals(-status).name}" if status < 0 else f"ended with exit status {status}"
 
 
-def _remember(ids: dict[int, None], number: int) -> None:
-    """Add ``number`` to ``ids``, keeping only the latest thousand."""
-    ids[number] = None
+def _remember_id(ids: dict[int, None], request_id: int) -> None:
+    """Add ``request_id`` to ``ids``, keeping only the latest thousand."""
+    ids[request_id] = None
     if len(ids) > 1_000:
         del ids[next(iter(ids))]
 
 
 @contextlib.asynccontextmanager
 async def running(
-    command: Sequence[str], remarks: Remarks, on_line: OnLine = lambda way, line: None
+    command: Sequence[str], remarks: Remarks, on_line: OnLine = lambda direction, line: None
 ) -> AsyncIterator[Program]:
     """Run a program during the block; then close its stdin and stop all its processes.
 
@@ -302,7 +306,7 @@ async def running(
             )
         except OSError as error:
             raise ProgramError(f"{command[0]} cannot be started: {error.strerror}") from error
-        descendants.awaited.add(process.pid)
+        descendants.reaped_by_asyncio.add(process.pid)
         program = Program(process, descendants, remarks, on_line)
         try:
             yield program

@@ -29,6 +29,7 @@ LATE: Final = "late"
 MALFORMED: Final = "malformed"
 """The value of :attr:`Reply.error` if the answer lacks a field, or has one of a wrong type."""
 TEXT_MAX: Final = 200
+"""Text from a program is truncated to this many characters."""
 
 
 class Head(msgspec.Struct):
@@ -129,36 +130,36 @@ class Reply(msgspec.Struct, frozen=True):
 
 
 _Answer = TypeVar("_Answer", bound=msgspec.Struct)
-_EMPTY: Final[dict[str, Any]] = {"pids": [], "nodes": {}, "views": []}
+_EMPTY_FOR_NULL: Final[dict[str, Any]] = {"pids": [], "nodes": {}, "views": []}
 
 
-def decode(line: bytes, answer: type[_Answer]) -> _Answer:
+def decode(line: bytes, answer_type: type[_Answer]) -> _Answer:
     """Decode an answer, tolerating 8.0 for 8, and null for an empty or missing value.
 
     Raises:
         msgspec.DecodeError: it is not JSON, lacks a field, or has one of a wrong type.
     """
     try:
-        return msgspec.json.decode(line, type=answer)
+        return msgspec.json.decode(line, type=answer_type)
     except msgspec.ValidationError:
         try:
-            fields = _whole_numbers(msgspec.json.decode(line))
+            fields = _whole_floats_to_ints(msgspec.json.decode(line))
         except (msgspec.DecodeError, RecursionError):
             fields = None
         if not isinstance(fields, dict):
             raise
-    fields = {name: _EMPTY.get(name) if value is None else value for name, value in fields.items()}
+    fields = {name: _EMPTY_FOR_NULL.get(name) if value is None else value for name, value in fields.items()}
     if isinstance(nodes := fields.get("nodes"), dict):
         fields["nodes"] = {node: {} if stored is None else stored for node, stored in nodes.items()}
-    given = {name: value for name, value in fields.items() if value is not None}
-    return msgspec.convert(given, answer, str_keys=True)
+    non_null = {name: value for name, value in fields.items() if value is not None}
+    return msgspec.convert(non_null, answer_type, str_keys=True)
 
 
-def _whole_numbers(value: Any) -> Any:
+def _whole_floats_to_ints(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _whole_numbers(item) for name, item in value.items()}
+        return {name: _whole_floats_to_ints(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_whole_numbers(item) for item in value]
+        return [_whole_floats_to_ints(item) for item in value]
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 

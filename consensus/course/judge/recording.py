@@ -33,9 +33,10 @@ out.
 """
 TEXT_MAX: Final = 600
 NAME_MAX: Final = 100
-JUDGE: Final = "The judge"
-FAULTS: Final = {"fail": "node.fail", "recover": "node.recover"}
+JUDGE_ACTOR: Final = "The judge"
+FAULT_EVENTS: Final = {"fail": "node.fail", "recover": "node.recover"}
 _SESSION: Final = KEPT_PREFIX.ljust(16, b"\0").hex()
+"""The session id of all recorded transfers. Its prefix marks a transaction as traced in full."""
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -53,25 +54,26 @@ class SetRecording(Witness):
         self._marks = marks
         name = "".join(char if char.isprintable() else " " for char in Path(program).name)[:NAME_MAX]
         self._title = f"Set {marks.number} of {name}"
-        self._began_us = self._last_us = now_us()
+        self._began_us = self._last_answer_us = now_us()
         self._events: list[dict[str, Any]] = []
-        self._left_out = self._lost = self._transfers = 0
+        self._left_out_count = self._lost_marks_added = self._transfer_count = 0
         self._live = set(live)
 
     # --- while the set runs -----------------------------------------------
 
     def on_answer(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
         self._add_lost_marks()
-        is_concurrent, self._last_us = sent_us < self._last_us, now_us()
+        is_concurrent = sent_us < self._last_answer_us
+        self._last_answer_us = now_us()
         if op == "reset" and not reply.error:
             self._start()
         elif op == "transfer":
             self._transfer(fields, sent_us, reply)
-        elif op in FAULTS and not reply.error:
-            self._add(FAULTS[op], self._last_us, n=fields["node"])
+        elif op in FAULT_EVENTS and not reply.error:
+            self._add(FAULT_EVENTS[op], self._last_answer_us, n=fields["node"])
         else:
-            waited = f" (after {(self._last_us - sent_us) / 1e3:.1f} ms)" if is_concurrent else ""
-            self._add_request(_request(op, fields), f"{_text(reply)}{waited}")
+            waited = f" (after {(self._last_answer_us - sent_us) / 1e3:.1f} ms)" if is_concurrent else ""
+            self._add_request(_request_text(op, fields), f"{_answer_text(reply)}{waited}")
 
     def on_process(self, kind: str, node: int) -> None:
         why = {"node.down": "the judge killed its process", "node.up": "its process resumes"}.get(kind)
@@ -79,51 +81,61 @@ class SetRecording(Witness):
 
     def _start(self) -> None:
         """Start the recording after the reset, so that the bank's startup time is left out."""
-        self._began_us = self._last_us
+        self._began_us = self._last_answer_us
         states = {
             str(node): {"state": "up" if node in self._live else "failed"} for node in self._topology.nodes
         }
         self._add("agg", self._began_us, n=0, window=0, nodes=states)
 
     def _transfer(self, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
-        self._transfers += 1
+        self._transfer_count += 1
         cluster = self._topology.home(fields["from"])
         tx_fields = {
-            "tx": f"{_SESSION}-{self._transfers}",
+            "tx": f"{_SESSION}-{self._transfer_count}",
             "from": fields["from"],
             "to": fields["to"],
             "amt": fields["amount"],
             **({"cl": cluster.id} if cluster else {}),
         }
         self._add("tx.submit", sent_us, **tx_fields)
-        outcome, why = UNKNOWN if reply.error in (LATE, MALFORMED) else ABORTED, str(reply)
+        outcome: str
         if isinstance(reply.value, Transferred):
             outcome, why = reply.value.result, reply.value.reason or ""
-        ms = round((self._last_us - sent_us) / 1e3, 3)
+        elif reply.error in (LATE, MALFORMED):
+            outcome, why = UNKNOWN, str(reply)
+        else:
+            outcome, why = ABORTED, str(reply)
+        ms = round((self._last_answer_us - sent_us) / 1e3, 3)
         self._add(
-            "tx.reply", self._last_us, **tx_fields, outcome=outcome, ms=ms, **({"why": why} if why else {})
+            "tx.reply",
+            self._last_answer_us,
+            **tx_fields,
+            outcome=outcome,
+            ms=ms,
+            **({"why": why} if why else {}),
         )
 
     def _add_request(self, request: str, answer: str) -> None:
         """Record a request from the judge; consecutive repeats with the same answer are merged."""
-        event = {"actor": JUDGE, "cmd": request, "result": answer}
+        event = {"actor": JUDGE_ACTOR, "cmd": request, "result": answer}
         last = self._events[-1] if self._events else {}
         if event.items() <= last.items():
-            last["ts"] = self._last_us
+            last["ts"] = self._last_answer_us
         else:
-            self._add("ctl", self._last_us, **event)
+            self._add("ctl", self._last_answer_us, **event)
 
     def _add_lost_marks(self) -> None:
         """Add the marks that were lost since the last answer."""
-        for lost in self._marks.lost[self._lost :]:
-            self._add("mark", lost.at_us or self._last_us, text=f"Lost mark: {lost}")
-        self._lost = len(self._marks.lost)
+        for lost in self._marks.lost[self._lost_marks_added :]:
+            self._add("mark", lost.at_us or self._last_answer_us, text=f"Lost mark: {lost}")
+        self._lost_marks_added = len(self._marks.lost)
 
     def _add(self, kind: str, ts: int, **fields: Any) -> None:
+        # In a trace, an event of kind "mark" is a caption; it has nothing to do with a set's marks.
         if kind == "mark" or len(self._events) < EVENTS_MAX:
             self._events.append({"k": kind, "ts": ts, **fields})
         else:
-            self._left_out += 1
+            self._left_out_count += 1
 
     # --- afterwards -------------------------------------------------------
 
@@ -140,8 +152,8 @@ class SetRecording(Witness):
                 self._add("mark", now_us(), text=f"Standard error: {line}"[:TEXT_MAX])
         self._add("mark", now_us(), text=f"{self._marks.marks} of {self._marks.of} marks")
         events = sorted(self._events, key=lambda event: event["ts"])
-        if self._left_out:
-            text = f"{self._left_out:,} further events are left out"
+        if self._left_out_count:
+            text = f"{self._left_out_count:,} further events are left out"
             events.append({"k": "mark", "ts": now_us(), "text": text})
         clusters = trace.plain_topology(self._topology.clusters)
         head = trace.header(run=self._title, source=trace.JUDGED, t0=self._began_us, topology=clusters)
@@ -152,7 +164,7 @@ class SetRecording(Witness):
                 file.write(_encode(numbering.number(event)) + b"\n")
 
 
-def _request(op: str, fields: dict[str, Any]) -> str:
+def _request_text(op: str, fields: dict[str, Any]) -> str:
     """Format a request for display."""
     if op == "balance":
         return f"the balance of {fields['account']}"
@@ -162,15 +174,15 @@ def _request(op: str, fields: dict[str, Any]) -> str:
     return names.get(op, f"{op} of n{fields.get('node')}")
 
 
-def _text(reply: Reply) -> str:
+def _answer_text(reply: Reply) -> str:
     """Format an answer for display, truncating it if it is long."""
     text = str(reply)
     if isinstance(reply.value, Database):
-        text = "; ".join(
-            f"n{node} has "
-            + (", ".join(f"{a} : {held}" for a, held in sorted(changed.items())) or "no change")
-            for node, changed in sorted(reply.value.nodes.items())
-        )
+        per_node = []
+        for node, changed in sorted(reply.value.nodes.items()):
+            balances = ", ".join(f"{account} : {balance}" for account, balance in sorted(changed.items()))
+            per_node.append(f"n{node} has {balances or 'no change'}")
+        text = "; ".join(per_node)
     elif isinstance(reply.value, Views):
         text = ", ".join(
             f"n{view.leader} leads cluster {view.cluster} (ballot {view.ballot})"

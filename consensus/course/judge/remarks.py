@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-KINDS_MAX: Final = 20
+RULES_MAX: Final = 20
 
 
 class Remarks:
@@ -17,10 +17,10 @@ class Remarks:
         self._by_rule: dict[str, tuple[str, int]] = {}
 
     def add(self, rule: str, example: str = "") -> None:
-        """Count a remark; at most ``KINDS_MAX`` distinct rules are kept."""
-        first, count = self._by_rule.get(rule, (example, 0))
-        if count or len(self._by_rule) < KINDS_MAX:
-            self._by_rule[rule] = first, count + 1
+        """Count a remark; at most ``RULES_MAX`` distinct rules are kept."""
+        first_example, count = self._by_rule.get(rule, (example, 0))
+        if count or len(self._by_rule) < RULES_MAX:
+            self._by_rule[rule] = first_example, count + 1
 
     def take(self) -> list[str]:
         """Return the remarks so far as sentences, and clear them."""

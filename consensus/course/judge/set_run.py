@@ -7,6 +7,7 @@ the requests that show each node's stored balances.
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
@@ -51,8 +52,6 @@ PAUSE_MAX_S: Final = 1.0
 """The first and the longest pause before a request is repeated."""
 ACCOUNTS_MAX: Final = 40
 """Maximum accounts read and printed after a set; if there are more, they are sampled evenly."""
-
-
 VIEWS_MAX: Final = 100
 """Maximum number of entries that are kept from ``print_view``, which lists the elected leaders."""
 
@@ -88,7 +87,7 @@ class SetRun:
         for position, command in enumerate(self._set.commands, 1):
             if self._all_marks_lost:
                 return
-            wrong = await self._command(command)
+            wrong = await self._run_command(command)
             if wrong is not None:
                 self._marks.lost.append(Lost(f"command {position}", command.text, *wrong))
         await self._print_all()
@@ -103,10 +102,10 @@ class SetRun:
 
     # --- commands ---------------------------------------------------------
 
-    async def _command(self, command: Command) -> tuple[str, str] | None:
+    async def _run_command(self, command: Command) -> tuple[str, str] | None:
         """Run a command; if the answer is wrong, return the expected and the actual answer."""
         if command.is_fault:
-            await self._fault(command)
+            await self._fail_or_recover(command)
             return None
         if command.kind == "read":
             self._executed.append(("read", command.accounts))
@@ -115,8 +114,8 @@ class SetRun:
         self._executed.append(("transfer", transfer))
         return await self._transfer(transfer)
 
-    async def _fault(self, command: Command) -> None:
-        node = command.node or await self._leader()
+    async def _fail_or_recover(self, command: Command) -> None:
+        node = command.node or await self._leader()  # node 0 stands for the leader
         if node not in self._topology.nodes:
             self._program.remarks.add(f"the bank of set {self._set.number} has no node n{node}")
             return
@@ -124,7 +123,10 @@ class SetRun:
         reply = await self._program.ask(command.kind, node=node)
         if reply.error:
             raise ControlRequestError(f"{command.kind} of n{node} was answered with {reply}")
-        (self._expected.fail if command.kind == "fail" else self._expected.recover)(node)
+        if command.kind == "fail":
+            self._expected.fail(node)
+        else:
+            self._expected.recover(node)
 
     async def _leader(self) -> int:
         """The leader of a single-cluster bank, from ``print_view``; by default the lowest live node."""
@@ -186,12 +188,14 @@ class SetRun:
         if isinstance(reply.value, Views):
             self._marks.views = [msgspec.to_builtins(view) for view in reply.value.views[-VIEWS_MAX:]]
 
-    def _reference(self, named: Sequence[int]) -> dict[int, dict[int, int]]:
-        """The expected balances of the accounts ``named``, according to the test sets' reference model."""
-        clusters, accounts = self._topology.clusters, self._topology.accounts
-        oracle = Oracle(len(clusters), len(clusters[0].members), accounts, self._topology.initial_balance)
+    def _reference(self, accounts: Sequence[int]) -> dict[int, dict[int, int]]:
+        """The expected balances of ``accounts``, according to the test sets' reference model."""
+        clusters, account_count = self._topology.clusters, self._topology.accounts
+        oracle = Oracle(
+            len(clusters), len(clusters[0].members), account_count, self._topology.initial_balance
+        )
         balances = oracle.run(self._live, self._executed).balances
-        return {account: balances[account] for account in named}
+        return {account: balances[account] for account in accounts}
 
     async def _print(self, account: int) -> tuple[str, str] | None:
         async def attempt() -> tuple[Reply, Wrong | None]:
@@ -275,5 +279,5 @@ async def repeat(
 
 
 def _sample_evenly(accounts: list[int]) -> list[int]:
-    step = -(-len(accounts) // ACCOUNTS_MAX) or 1
+    step = math.ceil(len(accounts) / ACCOUNTS_MAX) or 1
     return accounts[::step]

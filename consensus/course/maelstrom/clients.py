@@ -29,34 +29,34 @@ class Client:
         self._remarks = remarks
         self._last_msg_id = 0
         self._waiting: dict[int, asyncio.Future[Body]] = {}
-        self._stray = 0
+        self._stray_count = 0
         network.join(name, self._receive, is_client=True)
 
     async def ask(self, node: str, body: Body, timeout_s: float) -> Body | None:
         """Send a request and return the answer's body, which may be an error; None on a timeout."""
         self._last_msg_id += 1
-        number = self._last_msg_id
+        msg_id = self._last_msg_id
         answer: asyncio.Future[Body] = asyncio.get_running_loop().create_future()
-        self._waiting[number] = answer
-        line = msgspec.json.encode({**body, "msg_id": number})
-        self._network.send(Message(self.name, node, msgspec.Raw(line)))
+        self._waiting[msg_id] = answer
+        encoded_body = msgspec.json.encode({**body, "msg_id": msg_id})
+        self._network.send(Message(self.name, node, msgspec.Raw(encoded_body)))
         try:
             await asyncio.wait((answer,), timeout=timeout_s)
             return answer.result() if answer.done() else None
         finally:
-            del self._waiting[number]
+            del self._waiting[msg_id]
 
     def _receive(self, message: Message) -> None:
         head = msgspec.json.decode(message.body, type=Head)
-        number = head.in_reply_to
-        answer = self._waiting.get(number) if type(number) is int else None
+        request_id = head.in_reply_to
+        answer = self._waiting.get(request_id) if type(request_id) is int else None
         if answer is not None and not answer.done():
             answer.set_result(msgspec.json.decode(message.body))
             return
-        self._stray += 1
-        if self._stray > STRAY_MAX:
+        self._stray_count += 1
+        if self._stray_count > STRAY_MAX:
             raise MessageError(f"{STRAY_MAX:,} messages to {self.name} were late, duplicate or unsolicited")
-        if type(number) is not int or not 0 < number <= self._last_msg_id:
+        if type(request_id) is not int or not 0 < request_id <= self._last_msg_id:
             rule = "a message to a client answers no request; copy the msg_id of the request to in_reply_to"
             self._remarks.add(rule, f"{message.src}: {short(msgspec.json.decode(message.body))}")
 
@@ -77,7 +77,7 @@ class Load:
         self._rng = rng
         self._clock_ns = clock_ns
         self._remarks = remarks
-        self._next_s = 0.0
+        self._next_request_s = 0.0
 
     async def run(self, clients: Sequence[Client], nodes: Sequence[str], rate: float, seconds: float) -> None:
         """Send ``rate`` requests per second in total; each client always uses the same node."""
@@ -85,14 +85,16 @@ class Load:
         if not rate:
             await asyncio.sleep(seconds)
             return
-        self._next_s = time.monotonic()
+        self._next_request_s = time.monotonic()
         pairs = zip(clients, itertools.cycle(nodes), strict=False)
-        await asyncio.gather(*(self._client(client, node, rate, end_s) for client, node in pairs))
+        await asyncio.gather(*(self._run_client(client, node, rate, end_s) for client, node in pairs))
 
-    async def _client(self, client: Client, node: str, rate: float, end_s: float) -> None:
+    async def _run_client(self, client: Client, node: str, rate: float, end_s: float) -> None:
         while True:
-            self._next_s = max(self._next_s, time.monotonic()) + self._rng.uniform(0, 2 / rate)
-            begin_s = self._next_s
+            # All clients share one schedule, whose gaps average 1 / rate.
+            gap_s = self._rng.uniform(0, 2 / rate)
+            self._next_request_s = max(self._next_request_s, time.monotonic()) + gap_s
+            begin_s = self._next_request_s
             if begin_s >= end_s:
                 return
             await asyncio.sleep(begin_s - time.monotonic())

@@ -16,15 +16,15 @@ from consensus.course.judge.program import exited, how_ended
 from consensus.course.maelstrom.network import Message, MessageError, Network
 from consensus.supervisor.process_lifetime import ending_with_this
 
-CHUNK: Final = 1 << 16
+CHUNK_BYTES: Final = 1 << 16
 LINE_MAX: Final = 8 << 20
 """Maximum bytes per message."""
 UNREAD_MAX: Final = 64 << 20
 """Maximum bytes buffered for a node that does not read its standard input."""
 LOG_MAX: Final = 64 << 20
 """Maximum bytes of standard error that are written to the log of a node."""
-LINES_SHOWN: Final = 8
-EXCERPT: Final = 120
+STDERR_LINES_SHOWN: Final = 8
+EXCERPT_MAX: Final = 120
 _DRAIN_S: Final = 0.5
 
 OnLog = Callable[[str, str], None]
@@ -70,21 +70,23 @@ class NodeProcess:
         self._cluster = cluster
         self._log = log
         self._on_log = on_log
-        self._last_lines: deque[str] = deque(maxlen=LINES_SHOWN)
+        self._stderr_tail: deque[str] = deque(maxlen=STDERR_LINES_SHOWN)
         cluster.network.join(name, self._receive)
         self._tasks = [asyncio.create_task(work) for work in (self._run(), self._read_errors())]
 
     def _fail(self, text: str) -> None:
-        end = "".join(f"\n  {line}" for line in self._last_lines)
-        self._cluster.fail(f"{self.name} {text}" + (f"\nThe end of its standard error:{end}" if end else ""))
+        tail = "".join(f"\n  {line}" for line in self._stderr_tail)
+        self._cluster.fail(
+            f"{self.name} {text}" + (f"\nThe end of its standard error:{tail}" if tail else "")
+        )
 
     def _receive(self, message: Message) -> None:
         """Write a message to the node's standard input."""
         if self._stdin.transport.get_write_buffer_size() > UNREAD_MAX:
-            size = (
+            backlog = (
                 f"{UNREAD_MAX >> 20} MB are waiting on its standard input, most recently from {message.src}"
             )
-            self._fail(f"reads less than it is sent: {size}")
+            self._fail(f"reads less than it is sent: {backlog}")
             return
         # If the node has just exited, the task that reads its output detects that.
         with contextlib.suppress(ConnectionError, RuntimeError):
@@ -92,10 +94,10 @@ class NodeProcess:
 
     async def _run(self) -> None:
         """Forward the node's output until it exits; waiting for EOF could hang if a child holds stdout."""
-        reading, ending = asyncio.create_task(self._read()), asyncio.create_task(exited(self.process))
+        reading, exiting = asyncio.create_task(self._read()), asyncio.create_task(exited(self.process))
         try:
-            await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.wait((reading, ending), timeout=_DRAIN_S)
+            await asyncio.wait((reading, exiting), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((reading, exiting), timeout=_DRAIN_S)
             if reading.done() and reading.result():
                 self._fail(reading.result())
             elif self.process.returncode is None:
@@ -104,19 +106,19 @@ class NodeProcess:
                 self._fail(f"{how_ended(self.process.returncode)}; a node runs until it is stopped")
         finally:
             reading.cancel()
-            ending.cancel()
+            exiting.cancel()
 
     async def _read(self) -> str:
         """Forward output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
-        rest = bytearray()
-        while chunk := await self._stdout.read(CHUNK):
-            rest += chunk
+        partial_line = bytearray()
+        while chunk := await self._stdout.read(CHUNK_BYTES):
+            partial_line += chunk
             if b"\n" in chunk:
-                *lines, rest = rest.split(b"\n")
+                *lines, partial_line = partial_line.split(b"\n")
                 for line in lines:
-                    if fault := self._forward_line(bytes(line)):
-                        return fault
-            if len(rest) > LINE_MAX:
+                    if violation := self._forward_line(bytes(line)):
+                        return violation
+            if len(partial_line) > LINE_MAX:
                 return f"wrote a line of more than {LINE_MAX >> 20} MB; each message is one line"
         return ""
 
@@ -124,9 +126,9 @@ class NodeProcess:
         """Send the message in ``line``. Returns the protocol rule that it breaks, or "" if it is valid."""
         if not line.strip():
             return ""
-        excerpt = line[:EXCERPT].decode(errors="replace").strip()
+        excerpt = line[:EXCERPT_MAX].decode(errors="replace").strip()
         try:
-            line.decode()  # the body is passed on as it is
+            line.decode()  # only to check the UTF-8, because the body is forwarded without being parsed
             self._cluster.network.send(msgspec.json.decode(line, type=Message))
         except MessageError as error:
             return f"wrote a message that cannot be delivered: {error}: {excerpt}"
@@ -137,17 +139,17 @@ class NodeProcess:
 
     async def _read_errors(self) -> None:
         written = 0
-        rest = b""
-        while chunk := await self._stderr.read(CHUNK):
+        partial_line = b""
+        while chunk := await self._stderr.read(CHUNK_BYTES):
             if written < LOG_MAX:
                 self._log.write(chunk)
                 self._log.flush()
             written += len(chunk)
-            *lines, rest = (rest + chunk).split(b"\n")
-            rest = rest[-CHUNK:]
+            *lines, partial_line = (partial_line + chunk).split(b"\n")
+            partial_line = partial_line[-CHUNK_BYTES:]
             for line in lines:
                 text = line.decode(errors="replace").rstrip()
-                self._last_lines.append(text[:EXCERPT])
+                self._stderr_tail.append(text[:EXCERPT_MAX])
                 self._on_log(self.name, text)
 
     async def finish(self) -> None:
@@ -190,7 +192,7 @@ async def running(
                 except OSError as error:
                     log.close()
                     raise NodeError(f"{command[0]} cannot be started: {error.strerror}") from error
-                descendants.awaited.add(process.pid)
+                descendants.reaped_by_asyncio.add(process.pid)
                 nodes.append(NodeProcess(name, process, cluster, log, on_log))
             yield cluster
         finally:
@@ -208,7 +210,7 @@ async def _start(command: Sequence[str]) -> asyncio.subprocess.Process:
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
-        limit=CHUNK,
+        limit=CHUNK_BYTES,
         start_new_session=True,
-        preexec_fn=ending_with_this(),
+        preexec_fn=ending_with_this(),  # the node dies when this process exits
     )

@@ -49,7 +49,9 @@ class Conditions(msgspec.Struct, frozen=True):
         mean_s = self.latency_ms / 1e3
         if self.distribution == UNIFORM:
             return rng.uniform(0, 2 * mean_s)
-        return rng.expovariate(1 / mean_s) if self.distribution == EXPONENTIAL and mean_s else mean_s
+        if self.distribution == EXPONENTIAL and mean_s:
+            return rng.expovariate(1 / mean_s)
+        return mean_s
 
 
 class Observer(Protocol):
@@ -86,7 +88,7 @@ class Network:
         self._receivers: dict[str, Callable[[Message], None]] = {}
         self._clients: set[str] = set()
         self._bytes_in_flight: dict[str, int] = {}
-        self._numbers = itertools.count()
+        self._message_ids = itertools.count()
         self._faults = {name: Faults() for name in nodes}
         self._held: dict[str, list[tuple[Message, str]]] = {name: [] for name in nodes}
         """Node-to-node messages held back because the receiver has not answered ``init`` yet."""
@@ -100,16 +102,21 @@ class Network:
 
     def partition(self, groups: Sequence[Sequence[str]]) -> None:
         """Allow messages only between nodes that share a group. One group of all nodes ends the partition."""
-        together = {(source, target) for group in groups for source in group for target in group}
+        connected = {(source, target) for group in groups for source in group for target in group}
         for source, target in itertools.permutations(self._node_indexes, 2):
-            is_cut = (source, target) not in together
+            is_cut = (source, target) not in connected
             self._faults[source].set_link(
                 self._node_indexes[target], LinkFault(cut=is_cut, loss=0 if is_cut else self._conditions.loss)
             )
-            if is_cut != ((source, target) in self._cuts):
-                self._cuts ^= {(source, target)}
+            was_cut = (source, target) in self._cuts
+            if is_cut and not was_cut:
+                self._cuts.add((source, target))
                 if self._observer is not None:
-                    (self._observer.cut if is_cut else self._observer.healed)(source, target)
+                    self._observer.cut(source, target)
+            elif was_cut and not is_cut:
+                self._cuts.remove((source, target))
+                if self._observer is not None:
+                    self._observer.healed(source, target)
 
     def send(self, message: Message) -> None:
         """Deliver a message now or later, or lose it.
@@ -122,29 +129,32 @@ class Network:
         if message.dest not in self._receivers or message.src not in self._receivers:
             missing = message.src if message.dest in self._receivers else message.dest
             raise MessageError(f"there is no node {missing!r}, only {', '.join(self._node_indexes)}")
-        message.id = next(self._numbers)
-        source, target = self._faults.get(message.src), self._node_indexes.get(message.dest)
-        why = ""
-        if source is not None and target is not None and message.src != message.dest:
+        message.id = next(self._message_ids)
+        # Each of these is None if that end of the message is a client or a service.
+        sender_faults, target_index = self._faults.get(message.src), self._node_indexes.get(message.dest)
+        why_lost = ""
+        if sender_faults is not None and target_index is not None and message.src != message.dest:
             self.between_nodes += 1
-            why, _ = source.decide(target, len(message.body))
+            why_lost, _ = sender_faults.decide(target_index, len(message.body))
         if self._observer is not None:
-            if why:
-                self._observer.lost(message, kind, why)
+            if why_lost:
+                self._observer.lost(message, kind, why_lost)
             else:
                 self._observer.sent(message, kind)
-        if why:
+        if why_lost:
             return
         involves_client = message.src in self._clients or message.dest in self._clients
         delay_s = 0.0 if involves_client else self._conditions.delay_s(self._rng)
-        is_held = message.dest in self._held and source is not None and message.src != message.dest
+        is_held = message.dest in self._held and sender_faults is not None and message.src != message.dest
         if not delay_s and not is_held:
             self._deliver(message, kind)
             return
-        waiting = self._bytes_in_flight.get(message.dest, 0) + len(message.body)
-        if waiting > IN_FLIGHT_BYTES_MAX:
-            raise MessageError(f"{waiting >> 20} MB are on their way to {message.dest}; send less at a time")
-        self._bytes_in_flight[message.dest] = waiting
+        in_flight = self._bytes_in_flight.get(message.dest, 0) + len(message.body)
+        if in_flight > IN_FLIGHT_BYTES_MAX:
+            raise MessageError(
+                f"{in_flight >> 20} MB are on their way to {message.dest}; send less at a time"
+            )
+        self._bytes_in_flight[message.dest] = in_flight
         if is_held:
             self._held[message.dest].append((message, kind))
             return

@@ -18,15 +18,14 @@ def draw_groups(nodes: Sequence[str], rng: random.Random) -> list[list[str]]:
     majority = len(nodes) // 2 + 1
     kind = rng.choice(("one", "minority", "ring") if len(nodes) > 3 else ("one",))
     if kind == "ring":  # each node reaches a majority, but no two reach the same majority
-        reach = majority // 2
-        indexes = range(len(nodes))
+        neighbours_per_side = majority // 2
         return [
             [shuffled[index], shuffled[(index + step) % len(nodes)]]
-            for index in indexes
-            for step in range(1, reach + 1)
+            for index in range(len(nodes))
+            for step in range(1, neighbours_per_side + 1)
         ]
-    size = 1 if kind == "one" else len(nodes) - majority
-    return [shuffled[:size], shuffled[size:]]
+    isolated_count = 1 if kind == "one" else len(nodes) - majority
+    return [shuffled[:isolated_count], shuffled[isolated_count:]]
 
 
 async def keep_partitioning(

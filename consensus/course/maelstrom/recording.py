@@ -19,7 +19,7 @@ from consensus.course.maelstrom.network import Message
 from consensus.trace import blocks
 from consensus.trace import events as trace
 
-OTHERS: Final = 1_000
+FIRST_NON_NODE_NUMBER: Final = 1_000
 """Numbers of services and clients begin here."""
 PARTICIPANTS_MAX: Final = 120
 """Maximum number of participants in a recording. Messages of further clients are left out."""
@@ -42,8 +42,8 @@ class Recording:
         self, title: str, nodes: Sequence[str], others: Sequence[str], clock_ns: Callable[[], int]
     ) -> None:
         self._numbers = {name: index for index, name in enumerate(nodes)}
-        more = others[: max(0, PARTICIPANTS_MAX - len(nodes))]
-        self._numbers |= {name: OTHERS + index for index, name in enumerate(more)}
+        recorded_others = others[: max(0, PARTICIPANTS_MAX - len(nodes))]
+        self._numbers |= {name: FIRST_NON_NODE_NUMBER + index for index, name in enumerate(recorded_others)}
         self._clock_ns = clock_ns
         self._t0_us = time.time_ns() // 1_000
         members = list(self._numbers.values())
@@ -74,7 +74,7 @@ class Recording:
             return
         body = message.body
         text = bytes(body)[:BODY_MAX].decode(errors="replace") + ("…" if len(body) > BODY_MAX else "")
-        fields |= {"m": one_line(kind)[:KIND_MAX], "mid": str(message.id), "bytes": len(body), "body": text}
+        fields |= {"m": printable(kind)[:KIND_MAX], "mid": str(message.id), "bytes": len(body), "body": text}
         self._add(event, n=source, to=target, **fields)
 
     # --- the network's observer ----------------------------------------------------------------
@@ -107,12 +107,14 @@ class Recording:
         Raises:
             OSError: it cannot be written.
         """
-        events = (b'{"q":%d,%b\n' % (q, line[1:]) for q, line in enumerate(self._lines, 1))
+        # Insert the sequence number "q" as the first field of each encoded event, right after its "{".
+        events = (b'{"q":%d,%b\n' % (sequence, line[1:]) for sequence, line in enumerate(self._lines, 1))
         with path.open("wb") as file:
+            # `members` is a generator that writes gzip members as it is consumed.
             for _ in blocks.members(chain([msgspec.json.encode(self._header) + b"\n"], events), file):
                 pass
 
 
-def one_line(text: str) -> str:
+def printable(text: str) -> str:
     """``text`` without control characters."""
     return "".join(char if char.isprintable() else " " for char in text)

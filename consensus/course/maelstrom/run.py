@@ -45,8 +45,8 @@ START_S: Final = 30.0
 RECOVERY_S: Final = 10.0
 """Time allowed after the load for all nodes to converge, plus ``RECOVERY_DELAYS`` network delays."""
 RECOVERY_DELAYS: Final = 20
-LAST_READ_EVERY_S: Final = 0.25
-FAULTS_MIN: Final = 4
+FINAL_READ_INTERVAL_S: Final = 0.25
+PARTITION_INTERVALS_MIN: Final = 4
 """The partition interval is shortened if necessary, so that a run lasts at least this many intervals."""
 
 
@@ -113,8 +113,8 @@ class Result(msgspec.Struct):
 class Run:
     """The network, clients and services of one run.
 
-    ``first`` is the client that initializes the nodes and makes the first round of final reads. ``offered``
-    maps the names of the services to their request handlers.
+    ``setup_client`` initializes the nodes and makes the first round of final reads. ``services`` maps the
+    names of the services to their request handlers.
     """
 
     def __init__(self, plan: Plan, workload: Workload, rng: random.Random) -> None:
@@ -124,18 +124,17 @@ class Run:
         self.remarks = Remarks()
         self.nodes = [f"n{index}" for index in range(plan.nodes)]
         self._begin_ns = time.monotonic_ns()
-        offered = services(rng)
-        names = [f"c{index}" for index in range(plan.clients + 1)]
+        self.services = services(rng)
+        client_names = [f"c{index}" for index in range(plan.clients + 1)]
         self.recording: Recording | None = None
         if plan.recorded:
             title = f"Maelstrom {plan.workload}, {plan.nodes} node{'s' if plan.nodes > 1 else ''}"
-            self.recording = Recording(title, self.nodes, [*offered, *names], self.clock_ns)
+            self.recording = Recording(title, self.nodes, [*self.services, *client_names], self.clock_ns)
         self.network = Network(self.nodes, plan.conditions, rng, self.recording)
-        self.first, *self.clients = (Client(name, self.network, self.remarks) for name in names)
-        self.again = Client("c", self.network, self.remarks)
+        self.setup_client, *self.clients = (Client(name, self.network, self.remarks) for name in client_names)
+        self.retry_client = Client("c", self.network, self.remarks)
         """The client that repeats the final reads; its messages are not recorded."""
         self.load = Load(workload, rng, self.clock_ns, self.remarks)
-        self.offered = offered
 
     def clock_ns(self) -> int:
         """The time since the start of the run."""
@@ -143,8 +142,8 @@ class Run:
 
     async def play(self, cluster: Cluster) -> None:
         """Initialize the nodes, send the load, and check their final values."""
-        for name, answer in self.offered.items():
-            self.network.join(name, partial(self._serve, cluster, answer))
+        for name, handler in self.services.items():
+            self.network.join(name, partial(self._serve, cluster, handler))
         await self._send_to_all(
             "init", {node: {"node_id": node, "node_ids": self.nodes} for node in self.nodes}
         )
@@ -152,22 +151,24 @@ class Run:
             neighbours = TOPOLOGIES[self.plan.topology](self.nodes)
             await self._send_to_all("topology", {node: {"topology": neighbours} for node in self.nodes})
         plan = self.plan
-        faults = None
+        partitioning = None
         if plan.partition_s:
-            interval_s = min(plan.partition_s, plan.seconds / FAULTS_MIN)
-            faults = asyncio.create_task(keep_partitioning(self.network, self.nodes, interval_s, self.rng))
+            interval_s = min(plan.partition_s, plan.seconds / PARTITION_INTERVALS_MIN)
+            partitioning = asyncio.create_task(
+                keep_partitioning(self.network, self.nodes, interval_s, self.rng)
+            )
         try:
             await self.load.run(self.clients, self.nodes, plan.rate, plan.seconds)
         finally:
-            if faults is not None:
-                faults.cancel()
-                await asyncio.gather(faults, return_exceptions=True)
+            if partitioning is not None:
+                partitioning.cancel()
+                await asyncio.gather(partitioning, return_exceptions=True)
         await self._settle()
 
-    def _serve(self, cluster: Cluster, answer: Any, message: Message) -> None:
+    def _serve(self, cluster: Cluster, handler: Any, message: Message) -> None:
         """Answer a request to a service."""
         body = msgspec.json.decode(message.body)
-        reply = answer(message.src, body)
+        reply = handler(message.src, body)
         if "msg_id" in body:
             reply["in_reply_to"] = body["msg_id"]
         try:
@@ -185,7 +186,7 @@ class Run:
         """
 
         async def send_one(node: str, body: Body) -> Body | None:
-            reply = await self.first.ask(node, {"type": kind, **body}, START_S)
+            reply = await self.setup_client.ask(node, {"type": kind, **body}, START_S)
             self.network.release(node)
             return reply
 
@@ -199,21 +200,25 @@ class Run:
 
     async def _settle(self) -> None:
         """Read from every node until all return correct values or the recovery time expires."""
-        if self.workload.last is None:
+        final_request = self.workload.last
+        if final_request is None:
             return
         delay_s = self.plan.conditions.latency_ms / 1e3
         end_s = time.monotonic() + RECOVERY_S + RECOVERY_DELAYS * delay_s
-        reader, last = self.first, self.workload.last
+        reader = self.setup_client
         while True:
-            is_repeated = reader is self.again
+            is_repeated = reader is self.retry_client
             reads = await asyncio.gather(
-                *(self.load.operate(reader, node, last, is_repeated=is_repeated) for node in self.nodes)
+                *(
+                    self.load.operate(reader, node, final_request, is_repeated=is_repeated)
+                    for node in self.nodes
+                )
             )
             findings = self.workload.settle(reads)
             if not findings.anomalies or time.monotonic() >= end_s:
                 break
-            await asyncio.sleep(LAST_READ_EVERY_S)
-            reader = self.again
+            await asyncio.sleep(FINAL_READ_INTERVAL_S)
+            reader = self.retry_client
         self.workload.findings.take(findings)
 
 
@@ -257,14 +262,17 @@ def _judged(run: Run, failure: str) -> Result:
         text = f"{succeeded:,} of {total:,} requests succeeded; at least {required:.1%} should have"
         findings.add("unavailable", text)
     result.anomalies, result.found = findings.anomalies, dict(findings.counts)
-    between = run.network.between_nodes
-    if total and between:
-        result.figures["messages between nodes"] = f"{between:,}, {between / total:.1f} for each request"
+    node_messages = run.network.between_nodes
+    if total and node_messages:
+        result.figures["messages between nodes"] = (
+            f"{node_messages:,}, {node_messages / total:.1f} for each request"
+        )
     result.figures |= run.workload.figures()
     result.remarks = run.remarks.take()
     if run.recording is not None:
         captions = [
-            (anomaly.text, at) for anomaly, at in zip(findings.anomalies, findings.moments, strict=True)
+            (anomaly.text, at_ns)
+            for anomaly, at_ns in zip(findings.anomalies, findings.times_ns, strict=True)
         ]
         run.recording.judged([(failure, 0), *captions] if failure else captions)
     return result

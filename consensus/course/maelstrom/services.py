@@ -9,13 +9,15 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.course.maelstrom.operations import MISSING, Body
+from consensus.course.maelstrom.operations import KEY_MISSING, Body
 
-PRECONDITION: Final = 22
+# Maelstrom's error codes.
+PRECONDITION_FAILED: Final = 22
 NOT_SUPPORTED: Final = 10
 MALFORMED: Final = 12
-STATES_KEPT: Final = 32
-"""``seq-kv`` may answer from any of this many most recent states."""
+
+VERSIONS_KEPT: Final = 32
+"""``seq-kv`` may answer from any of this many most recent versions of the store."""
 REPLICAS: Final = 5
 """Number of replicas of ``lww-kv``."""
 
@@ -49,11 +51,11 @@ def change(request: Request, stored: bytes | None) -> bytes | None:
     if request.type == "write":
         return _canonical(request.value)
     if stored is None and not (request.type == "cas" and request.create_if_not_exists):
-        raise Refused(MISSING, "key does not exist")
+        raise Refused(KEY_MISSING, "key does not exist")
     if request.type == "read":
         return stored
     if stored is not None and stored != _canonical(request.expected):
-        raise Refused(PRECONDITION, f"the value is {stored[:80].decode(errors='replace')}")
+        raise Refused(PRECONDITION_FAILED, f"the value is {stored[:80].decode(errors='replace')}")
     return _canonical(request.to)
 
 
@@ -96,34 +98,39 @@ class SequentialStore(Store):
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
-        self._state = 0
-        """The number of changes so far."""
+        self._latest_version = 0
+        """The version of the whole store, which is the number of changes so far."""
         self._values: dict[bytes, list[tuple[int, bytes | None]]] = {}
-        """The last values of each key, each with the number of the change that made it."""
-        self._seen: dict[str, int] = {}
+        """The last values of each key, as (version that wrote it, value)."""
+        self._version_seen_by: dict[str, int] = {}
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
-        oldest = max(self._seen.get(client, 0), self._state - STATES_KEPT)
-        state = self._rng.randint(oldest, self._state)
-        stored = self._value_at(key, state)
-        self._seen[client] = state
+        oldest = max(self._version_seen_by.get(client, 0), self._latest_version - VERSIONS_KEPT)
+        version = self._rng.randint(oldest, self._latest_version)
+        stored = self._value_at(key, version)
+        self._version_seen_by[client] = version
         value = change(request, stored)
         if value == stored:
             return value
-        self._seen[client] = self._state
-        newest = self._value_at(key, self._state)
+        # The request changes the value, so it must run on the latest version instead.
+        self._version_seen_by[client] = self._latest_version
+        newest = self._value_at(key, self._latest_version)
         value = change(request, newest)
         if value != newest:
-            self._state += 1
-            self._seen[client] = self._state
+            self._latest_version += 1
+            self._version_seen_by[client] = self._latest_version
             values = self._values.setdefault(key, [])
-            values.append((self._state, value))
-            while len(values) > 1 and values[1][0] <= self._state - STATES_KEPT:
+            values.append((self._latest_version, value))
+            # Drop the oldest value once no readable version has it.
+            while len(values) > 1 and values[1][0] <= self._latest_version - VERSIONS_KEPT:
                 del values[0]
         return value
 
-    def _value_at(self, key: bytes, state: int) -> bytes | None:
-        return next((value for made, value in reversed(self._values.get(key, [])) if made <= state), None)
+    def _value_at(self, key: bytes, version: int) -> bytes | None:
+        return next(
+            (value for written_at, value in reversed(self._values.get(key, [])) if written_at <= version),
+            None,
+        )
 
 
 class LastWriteWinsStore(Store):
@@ -133,6 +140,7 @@ class LastWriteWinsStore(Store):
         self._rng = rng
         self._clocks = [0] * REPLICAS
         self._replicas: list[dict[bytes, tuple[int, bytes | None]]] = [{} for _ in range(REPLICAS)]
+        """For each replica: key → (timestamp, value)."""
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
         self._gossip()

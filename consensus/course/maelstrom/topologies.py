@@ -30,10 +30,12 @@ def line(nodes: Sequence[str]) -> Neighbours:
 
 
 def total(nodes: Sequence[str]) -> Neighbours:
+    """Link every node to every other."""
     return _linked(nodes, lambda low, high: True)
 
 
 def tree(branches: int, nodes: Sequence[str]) -> Neighbours:
+    """Link each node to its parent in a tree that is numbered level by level, like a heap."""
     return _linked(nodes, lambda low, high: (high - 1) // branches == low)
 
 

@@ -26,11 +26,15 @@ class Filled(msgspec.Struct):
         sets: the reports of its test sets, in the format of ``manage.py testset --json``.
         benches: the results of its benchmarks, in the format of ``manage.py bench --json``.
         reshard: the account moves that PrintReshard lists, and the balances of some moved accounts
-        afterwards. seconds: how long the case took. asks: the parts that the form asks for. bank: the
-        clusters and nodes of its bank. notes: remarks about the run. tables: PrintBalance for each cluster,
-        or PrintDB. views: each new leader's NEW-VIEW message with all its parameters, and its cause in
-        ``why``. reasons: explanations for the outcome of each command and each balance. levels: the
-        comparison of two consistency levels.
+            afterwards.
+        seconds: how long the case took.
+        asks: the parts that the form asks for.
+        bank: the clusters and nodes of its bank.
+        notes: remarks about the run.
+        tables: PrintBalance for each cluster, or PrintDB.
+        views: each new leader's NEW-VIEW message with all its parameters, and its cause in ``why``.
+        reasons: explanations for the outcome of each command and each balance.
+        levels: the comparison of two consistency levels.
     """
 
     case: int

@@ -55,8 +55,8 @@ def _set_case(number: int, *parts: Part) -> Case:
     return Case(number, f"Test set {number} of the file", parts)
 
 
-def _load(transactions: int, reads: int, cross: int, **more: Any) -> BenchOptions:
-    return BenchOptions(transactions=transactions, read_pct=reads, cross_pct=cross, **more)
+def _load(transactions: int, read_pct: int, cross_pct: int, **more: Any) -> BenchOptions:
+    return BenchOptions(transactions=transactions, read_pct=read_pct, cross_pct=cross_pct, **more)
 
 
 CASES: Final = (
@@ -74,25 +74,25 @@ CASES: Final = (
         11,
         "200 transactions, 80 % read-write, 20 % of them across clusters, uniform",
         (Part.PERFORMANCE,),
-        _load(200, 20, 20),
+        _load(200, read_pct=20, cross_pct=20),
     ),
     Case(
         12,
         "One client, 90 % reads, at two consistency levels",
         (Part.LEVELS,),
-        _load(300, 90, 0, clients=1, warmup_s=0.5),
+        _load(300, read_pct=90, cross_pct=0, clients=1, warmup_s=0.5),
     ),
     Case(
         13,
         "2,000 transactions, 90 % read-write, 20 % of them across clusters, highly skewed",
         (Part.PERFORMANCE, Part.RESHARD),
-        _load(2_000, 10, 20, distribution=ZIPF, skewness=1.5),
+        _load(2_000, read_pct=10, cross_pct=20, distribution=ZIPF, skewness=1.5),
     ),
     Case(
         14,
         "30,000 transactions, all read-write, none across clusters, uniform",
         (Part.PERFORMANCE,),
-        _load(30_000, 0, 0),
+        _load(30_000, read_pct=0, cross_pct=0),
     ),
     _set_case(15, Part.BALANCES),
 )

@@ -30,7 +30,7 @@ from consensus.course.testset.runner import SetRunner, nodes_text
 from consensus.protocol.topology import Topology
 from consensus.redistribution.reshard import remembered
 from consensus.supervisor.launcher import LocalBank
-from consensus.trace.balances import names
+from consensus.trace.balances import names as node_names
 
 DEADLINE_S: Final = 2.0
 """The deadline of a command. In a cluster without a majority, every command takes this long."""
@@ -53,11 +53,11 @@ async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Fille
     )
     report = await SetRunner(topology, bank.secret, deadline_s=DEADLINE_S).run(test_set)
     filled.sets.append(report.to_json())
-    size = len(topology.clusters[0].members)
-    oracle = Oracle(len(topology.clusters), size, topology.accounts, topology.initial_balance)
+    cluster_size = len(topology.clusters[0].members)
+    oracle = Oracle(len(topology.clusters), cluster_size, topology.accounts, topology.initial_balance)
     # A set may name nodes that this bank does not have. That changes no result, so it is only a remark.
-    lacking = [node for node in test_set.live if node not in topology.nodes]
-    remarks = [f"this bank has no {nodes_text(lacking)}"] if lacking else []
+    unknown_nodes = [node for node in test_set.live if node not in topology.nodes]
+    remarks = [f"this bank has no {nodes_text(unknown_nodes)}"] if unknown_nodes else []
     filled.notes += remarks
     filled.wrong += (
         difference for difference in differences(report, test_set, oracle) if difference not in remarks
@@ -110,9 +110,10 @@ async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Fil
             filled.levels, filled.benches = await compare(load, measure)
         else:
             filled.benches.append(await measure(load))
-        filled.inputs += ({"bench": as_options(bench["parameters"])} for bench in filled.benches)
+        filled.inputs += ({"bench": bench_arguments(bench["parameters"])} for bench in filled.benches)
         if Part.RESHARD in case.parts:
-            filled.reshard, wrong = await print_reshard(admin, await remembered(admin))
+            logged_transactions = await remembered(admin)
+            filled.reshard, wrong = await print_reshard(admin, logged_transactions)
             filled.wrong += wrong
 
 
@@ -127,12 +128,13 @@ def summary(test_set: TestSet, topology: Topology) -> str:
     phrases = [" and ".join(parts) or "no transfers"]
     not_live = [node for node in topology.nodes if node not in test_set.live]
     if not_live:
-        phrases.append(f"{names(not_live)} {'is' if len(not_live) == 1 else 'are'} not live")
-    failing = list(dict.fromkeys(c.node for c in test_set.commands if c.kind == "fail" and c.node))
-    if any(c.kind == "fail" and not c.node for c in test_set.commands):
+        phrases.append(f"{node_names(not_live)} {'is' if len(not_live) == 1 else 'are'} not live")
+    fail_targets = [command.node for command in test_set.commands if command.kind == "fail"]
+    failing = list(dict.fromkeys(node for node in fail_targets if node))
+    if 0 in fail_targets:  # node 0 stands for the leader
         phrases.append("the leader fails")
     if failing:
-        phrases.append(f"{names(failing)} {'fails' if len(failing) == 1 else 'fail'}")
+        phrases.append(f"{node_names(failing)} {'fails' if len(failing) == 1 else 'fail'}")
     return "; ".join(phrases)
 
 
@@ -148,9 +150,9 @@ def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
     }
 
 
-def as_options(parameters: dict[str, Any]) -> str:
+def bench_arguments(parameters: dict[str, Any]) -> str:
     """The options of ``manage.py bench`` that repeat a load."""
-    parameter_of = {
+    parameter_by_option = {
         "transactions": "transactions",
         "read-only": "read_pct",
         "cross-shard": "cross_pct",
@@ -159,7 +161,7 @@ def as_options(parameters: dict[str, Any]) -> str:
         "distribution": "distribution",
         "seed": "seed",
     }
-    options = [f"--{option} {parameters[name]}" for option, name in parameter_of.items()]
+    options = [f"--{option} {parameters[name]}" for option, name in parameter_by_option.items()]
     if parameters["distribution"] == "zipf":
         options.append(f"--skewness {parameters['skewness']}")
     return " ".join(options)

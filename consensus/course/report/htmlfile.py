@@ -49,7 +49,7 @@ def text(document: dict[str, Any]) -> str:
             "follow from one rule: a transfer commits exactly when each cluster that it touches has a ",
             "majority and the sender has the money. Which node takes over from a failed leader, and every ",
             "figure of Performance, may differ from run to run.</p>",
-            table(("Case", "About", "Verdict", "Seconds"), rows, last_numbers=1),
+            table(("Case", "About", "Verdict", "Seconds"), rows, numeric_columns=1),
             *map(_case, cases),
             f'<p class="muted">Version {escape(document["commit"])}; {escape(machine)}.</p>',
             "</main></body></html>",
@@ -97,10 +97,11 @@ def _commands(set_report: dict[str, Any], reasons: dict[str, Any] | None) -> str
     rows = set_report["commands"]
     shown_count = len(rows) if len(rows) <= COMMANDS_MAX else COMMANDS_SHOWN
     items = [f"<li>{_command(row)} {_outcome_text(row)}</li>" for row in rows[:shown_count]]
-    omitted, more = rows[shown_count:], ""
+    omitted = rows[shown_count:]
+    omitted_html = ""
     if omitted:
         done = sum(row["outcome"] in ("committed", "ok") for row in omitted)
-        more = f"<p>and {len(omitted)} more, of which {done} committed or were answered.</p>"
+        omitted_html = f"<p>and {len(omitted)} more, of which {done} committed or were answered.</p>"
     live = ", ".join(f"n{node}" for node in set_report["live"])
     reason_texts = reasons["commands"] if reasons else [row["reason"] for row in rows]
     failed = [
@@ -108,14 +109,17 @@ def _commands(set_report: dict[str, Any], reasons: dict[str, Any] | None) -> str
         for row, reason in zip(rows, reason_texts, strict=True)
         if reason and row["outcome"] not in ("committed", "ok")
     ]
-    why_not = f"<h3>Why commands did nothing</h3>{pairs(failed[:COMMANDS_MAX])}" if failed else ""
-    return f'<p>Live at first: {live}.</p><ol class="commands">{"".join(items)}</ol>{more}{why_not}'
+    failures_html = f"<h3>Why commands did nothing</h3>{pairs(failed[:COMMANDS_MAX])}" if failed else ""
+    list_html = f'<ol class="commands">{"".join(items)}</ol>'
+    return f"<p>Live at first: {live}.</p>{list_html}{omitted_html}{failures_html}"
 
 
 def _command(row: dict[str, Any]) -> str:
     """Format a command as in the file, but undo a spreadsheet's change of ``(1002)`` to ``-1002``."""
     text = row["command"]
-    return f"<code>{escape(f'({text[1:].strip()})' if text.startswith('-') else text)}</code>"
+    if text.startswith("-"):
+        text = f"({text[1:].strip()})"
+    return f"<code>{escape(text)}</code>"
 
 
 def _outcome_text(row: dict[str, Any]) -> str:

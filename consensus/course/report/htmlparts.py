@@ -13,15 +13,15 @@ REASONS_SHOWN: Final = 100
 
 
 def table(
-    heads: Sequence[str], rows: Iterable[Sequence[str]], *, last_numbers: int = 0, caption: str = ""
+    headings: Sequence[str], rows: Iterable[Sequence[str]], *, numeric_columns: int = 0, caption: str = ""
 ) -> str:
-    """Render a table whose cells are already HTML. The last ``last_numbers`` columns hold numbers."""
-    first = len(heads) - last_numbers
+    """Render a table whose cells are already HTML. The last ``numeric_columns`` columns hold numbers."""
+    first_numeric = len(headings) - numeric_columns
 
     def align(i: int) -> str:
-        return ' class="num"' if i >= first else ""
+        return ' class="num"' if i >= first_numeric else ""
 
-    head = "".join(f'<th scope="col"{align(i)}>{name}</th>' for i, name in enumerate(heads))
+    head = "".join(f'<th scope="col"{align(i)}>{name}</th>' for i, name in enumerate(headings))
     body = "".join(
         "<tr>" + "".join(f"<td{align(i)}>{cell}</td>" for i, cell in enumerate(row)) + "</tr>" for row in rows
     )
@@ -40,14 +40,14 @@ def tables(case: dict[str, Any]) -> str:
     return f'<h3>{name}</h3><div class="tables">{"".join(map(balances, balance_tables))}</div>'
 
 
-def balances(found: dict[str, Any]) -> str:
+def balances(balance_table: dict[str, Any]) -> str:
     """Render one balance table, with a row per node (marked if it is down) and a column per account."""
-    accounts = found["accounts"]
+    accounts = balance_table["accounts"]
     parts = []
     for start in range(0, min(len(accounts), ACCOUNTS_SHOWN), COLUMNS_MAX):
         columns = slice(start, start + COLUMNS_MAX)
         head = "".join(f'<th scope="col" class="num">{account}</th>' for account in accounts[columns])
-        rows = "".join(_row(row, columns) for row in found["rows"])
+        rows = "".join(_row(row, columns) for row in balance_table["rows"])
         parts.append(
             f'<div class="scroll"><table><thead><tr><th scope="col">Node</th>{head}</tr></thead>'
             f"<tbody>{rows}</tbody></table></div>"
@@ -61,8 +61,8 @@ def _row(row: dict[str, Any], columns: slice) -> str:
     cells = "".join(
         f'<td class="num">{"–" if balance is None else balance}</td>' for balance in row["balances"][columns]
     )
-    mark, word = (' class="down"', " (down)") if row["down"] else ("", "")
-    return f'<tr{mark}><th scope="row">n{row["node"]}{word}</th>{cells}</tr>'
+    css_class, suffix = (' class="down"', " (down)") if row["down"] else ("", "")
+    return f'<tr{css_class}><th scope="row">n{row["node"]}{suffix}</th>{cells}</tr>'
 
 
 def why(reasons: dict[str, Any]) -> str:
@@ -73,9 +73,9 @@ def why(reasons: dict[str, Any]) -> str:
     return f"<h3>Why nodes hold these balances</h3>{pairs(explanations[:REASONS_SHOWN])}{footer}"
 
 
-def pairs(found: Iterable[tuple[str, str]]) -> str:
+def pairs(items: Iterable[tuple[str, str]]) -> str:
     """Render a list of names, each followed by its text."""
-    return f'<ul class="pairs">{"".join(f"<li><b>{name}</b> {text}</li>" for name, text in found)}</ul>'
+    return f'<ul class="pairs">{"".join(f"<li><b>{name}</b> {text}</li>" for name, text in items)}</ul>'
 
 
 def print_view(views: list[dict[str, Any]]) -> str:
@@ -99,7 +99,7 @@ def print_view(views: list[dict[str, Any]]) -> str:
         )
         for view in views
     ]
-    heads = (
+    headings = (
         "Cluster",
         "Leader",
         "Ballot",
@@ -109,25 +109,25 @@ def print_view(views: list[dict[str, Any]]) -> str:
         "Slots proposed again",
         "Why",
     )
-    return f"<h3>PrintView</h3>{table(heads, rows)}"
+    return f"<h3>PrintView</h3>{table(headings, rows)}"
 
 
-def reshard(found: dict[str, Any]) -> str:
+def reshard(result: dict[str, Any]) -> str:
     """Render the account moves of PrintReshard, and the balances of moved accounts afterwards."""
     parts = ["<h3>PrintReshard</h3>"]
-    if found["reason"]:
-        parts.append(f"<p>{escape(found['reason'])}</p>")
-    if found["moves"]:
+    if result["reason"]:
+        parts.append(f"<p>{escape(result['reason'])}</p>")
+    if result["moves"]:
         triplets = ", ".join(
-            f"({account}, c{source}, c{target})" for account, source, target in found["moves"]
+            f"({account}, c{source}, c{target})" for account, source, target in result["moves"]
         )
-        left = found["moved"] - len(found["moves"])
-        more = f" and {left} more" if left else ""
-        share = f"{found['before_pct']:.0f} % before, {found['predicted_pct']:.0f} % with these moves"
+        omitted_count = result["moved"] - len(result["moves"])
+        more = f" and {omitted_count} more" if omitted_count else ""
+        share = f"{result['before_pct']:.0f} % before, {result['predicted_pct']:.0f} % with these moves"
         parts.append(f"<p><code>{triplets}</code>{more}. Transfers across clusters: {share}.</p>")
     rows = [
         (str(moved["account"]), _printed(moved["table"]["rows"]), escape(moved["why"]))
-        for moved in found.get("balances", ())
+        for moved in result.get("balances", ())
     ]
     if rows:
         parts.append(table(("Account", "PrintBalance afterwards", "Why it moved"), rows))
@@ -147,21 +147,21 @@ def performance(case: dict[str, Any]) -> str:
     """Render throughput and latency. Latency is measured from a client's request to its answer."""
     figures = [("the set's commands", _set_metrics(result)) for result in case["sets"]]
     figures += [
-        (f"<code>{escape(given['bench'])}</code>", result)
-        for given, result in zip(case["inputs"], case["benches"], strict=False)
+        (f"<code>{escape(bench_input['bench'])}</code>", result)
+        for bench_input, result in zip(case["inputs"], case["benches"], strict=False)
     ]
     rows = [
         (
-            what,
+            label,
             f"{metrics['throughput_tps']:,.0f}",
             *(_ms(metrics["latency_ms"].get(name)) for name in ("mean", "p50", "p99")),
             str(metrics.get("committed", "")),
             str(sum(metrics["aborted"].values())) if "aborted" in metrics else "",
         )
-        for what, metrics in figures
+        for label, metrics in figures
     ]
-    heads = ("Load", "Per second", "Mean, ms", "p50, ms", "p99, ms", "Committed", "Aborted")
-    return f"<h3>Performance</h3>{table(heads, rows, last_numbers=6)}"
+    headings = ("Load", "Per second", "Mean, ms", "p50, ms", "p99, ms", "Committed", "Aborted")
+    return f"<h3>Performance</h3>{table(headings, rows, numeric_columns=6)}"
 
 
 def _set_metrics(set_report: dict[str, Any]) -> dict[str, Any]:
@@ -170,23 +170,27 @@ def _set_metrics(set_report: dict[str, Any]) -> dict[str, Any]:
         row["resolved"] or row["outcome"] for row in set_report["commands"] if row["kind"] == "transfer"
     ]
     committed = outcomes.count("committed")
-    return {**set_report["performance"], "committed": committed, "aborted": {"": len(outcomes) - committed}}
+    aborted_by_reason = {"": len(outcomes) - committed}  # shaped like a benchmark's result
+    return {**set_report["performance"], "committed": committed, "aborted": aborted_by_reason}
 
 
-def levels(found: dict[str, Any]) -> str:
+def levels(comparison: dict[str, Any]) -> str:
     """Render the comparison of two consistency levels: rounds, conclusion, and how each level works."""
-    names = list(found["rounds"])
+    level_names = list(comparison["rounds"])
     rows = [
-        (str(number), *(cell for name in names for cell in _cells(found["rounds"][name][number - 1])))
-        for number in range(1, len(found["rounds"][names[0]]) + 1)
+        (
+            str(number),
+            *(cell for name in level_names for cell in _cells(comparison["rounds"][name][number - 1])),
+        )
+        for number in range(1, len(comparison["rounds"][level_names[0]]) + 1)
     ]
-    heads = [
+    headings = [
         "Round",
-        *(f"{name}: {what}" for name in names for what in ("per second", "reads p50, ms", "p99, ms")),
+        *(f"{name}: {what}" for name in level_names for what in ("per second", "reads p50, ms", "p99, ms")),
     ]
-    how = pairs((name, escape(text)) for name, text in found["how"].items())
-    figures = table(heads, rows, last_numbers=len(heads) - 1)
-    return f"<h3>Performance</h3><p>{escape(found['text'])}</p>{figures}<h3>How</h3>{how}"
+    how = pairs((name, escape(text)) for name, text in comparison["how"].items())
+    figures = table(headings, rows, numeric_columns=len(headings) - 1)
+    return f"<h3>Performance</h3><p>{escape(comparison['text'])}</p>{figures}<h3>How</h3>{how}"
 
 
 def _cells(measurement: dict[str, Any]) -> tuple[str, str, str]:

@@ -12,7 +12,7 @@ from consensus.benchmark.options import BenchOptions
 
 ROUNDS: Final = 6
 """If both levels were equally fast, the chance that either wins all six rounds would be 1 in 32."""
-HOW: Final = {
+LEVEL_DESCRIPTIONS: Final = {
     "linearizable": "The leader answers once a majority of its cluster has acknowledged it after the read "
     "arrived, and everything chosen by then is applied: the read sees every transfer that was answered "
     "before it.",
@@ -46,11 +46,12 @@ async def compare(
 
     ``measure`` runs a load and returns its metrics.
     """
-    rounds: dict[str, list[Round]] = {level: [] for level in HOW}
+    rounds: dict[str, list[Round]] = {level: [] for level in LEVEL_DESCRIPTIONS}
     results = []
     for number in range(ROUNDS):
         # Alternate the order, since a run may slow down the next one (for example by filling disk buffers).
-        for level in list(HOW) if number % 2 else list(reversed(HOW)):
+        order = list(LEVEL_DESCRIPTIONS) if number % 2 else list(reversed(LEVEL_DESCRIPTIONS))
+        for level in order:
             options = msgspec.structs.replace(load, consistency=level, seed=number + 1)
             result = await measure(options)
             reads = result["by_kind"]["read"]["latency_ms"]
@@ -61,17 +62,18 @@ async def compare(
 
 def judged(rounds: dict[str, list[Round]]) -> Comparison:
     """Draw the conclusion from the rounds."""
-    (first, ones), (second, others) = rounds.items()
-    faster = sum(one.p50_ms < other.p50_ms for one, other in zip(ones, others, strict=True))
-    slower = sum(one.p50_ms > other.p50_ms for one, other in zip(ones, others, strict=True))
-    times = {level: median(run.p50_ms for run in runs) for level, runs in rounds.items()}
-    figures = " and ".join(f"{time:.2f} ms at {level}" for level, time in times.items())
-    if len(ones) in (faster, slower):
-        level = first if faster else second
-        text = f"Reads at {level} were faster in each of {len(ones)} rounds; the median read took {figures}."
-        return Comparison(True, text, rounds, HOW)
+    (first, first_runs), (second, second_runs) = rounds.items()
+    pairs = list(zip(first_runs, second_runs, strict=True))
+    first_wins = sum(one.p50_ms < other.p50_ms for one, other in pairs)
+    second_wins = sum(one.p50_ms > other.p50_ms for one, other in pairs)
+    medians_ms = {level: median(run.p50_ms for run in runs) for level, runs in rounds.items()}
+    figures = " and ".join(f"{ms:.2f} ms at {level}" for level, ms in medians_ms.items())
+    if len(pairs) in (first_wins, second_wins):
+        level = first if first_wins else second
+        text = f"Reads at {level} were faster in each of {len(pairs)} rounds; the median read took {figures}."
+        return Comparison(True, text, rounds, LEVEL_DESCRIPTIONS)
     text = (
-        f"No difference that {len(ones)} rounds show: reads at {first} were faster in {faster} of them, at "
-        f"{second} in {slower}; the median read took {figures}."
+        f"No difference that {len(pairs)} rounds show: reads at {first} were faster in {first_wins} of them, "
+        f"at {second} in {second_wins}; the median read took {figures}."
     )
-    return Comparison(False, text, rounds, HOW)
+    return Comparison(False, text, rounds, LEVEL_DESCRIPTIONS)

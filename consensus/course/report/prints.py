@@ -54,44 +54,46 @@ def accounts_by_cluster(test_set: TestSet, topology: Topology) -> dict[Cluster, 
     return {topology.cluster_by_id[cluster]: accounts for cluster, accounts in sorted(by_cluster.items())}
 
 
-async def print_balances(fleet: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]) -> Table:
+async def print_balances(admin: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]) -> Table:
     """PrintBalance of each account: the balance stored on each node, including failed nodes.
 
     Raises:
         OperatorError: a node refused.
     """
     members, printed = list(nodes), list(accounts[:ACCOUNTS_MAX])
-    bodies = await fleet.ask(members, "accounts", ids=printed)
-    statuses = await fleet.statuses(members)
+    replies = await admin.ask(members, "accounts", ids=printed)
+    statuses = await admin.statuses(members)
     rows = []
     for node in members:
-        balances = {row[0]: row[1] for row in bodies[node]["accounts"]} if node in bodies else {}
+        stored = replies[node]["accounts"] if node in replies else []
+        balances = {account: balance for account, balance, *_ in stored}
         down = node not in statuses or statuses[node]["state"] != "up"
         rows.append(Row(node, down, [balances.get(account) for account in printed]))
     return Table(printed, rows)
 
 
-async def print_database(fleet: AdminClient) -> Table:
+async def print_database(admin: AdminClient) -> Table:
     """PrintDB: the accounts that changed on any node since the reset, with their balances on every node.
 
     Raises:
         OperatorError: a node refused.
     """
-    nodes = list(fleet.topology.nodes)
-    bodies = await fleet.ask(nodes, "accounts", after=0, limit=ACCOUNTS_MAX, changed=True)
-    changed = sorted({row[0] for body in bodies.values() for row in body["accounts"]})
-    return await print_balances(fleet, nodes, changed)
+    nodes = list(admin.topology.nodes)
+    replies = await admin.ask(nodes, "accounts", after=0, limit=ACCOUNTS_MAX, changed=True)
+    changed = sorted({account for reply in replies.values() for account, *_ in reply["accounts"]})
+    return await print_balances(admin, nodes, changed)
 
 
-async def print_views(fleet: AdminClient) -> list[dict[str, Any]]:
+async def print_views(admin: AdminClient) -> list[dict[str, Any]]:
     """PrintView: every new leader's NEW-VIEW message since the reset, with all its parameters.
 
     Raises:
         OperatorError: a node refused.
     """
-    bodies = await fleet.ask(fleet.topology.nodes, "views")
+    replies = await admin.ask(admin.topology.nodes, "views")
     views: list[dict[str, Any]] = []
-    for cluster in fleet.topology.clusters:
-        lists = [bodies[node]["views"] for node in cluster.members if node in bodies]
-        views += ({"cluster": cluster.id, **view} for view in max(lists, key=len, default=[]))
+    for cluster in admin.topology.clusters:
+        views_per_node = [replies[node]["views"] for node in cluster.members if node in replies]
+        # A node that was down may have missed some views, so take the longest list.
+        views += ({"cluster": cluster.id, **view} for view in max(views_per_node, key=len, default=[]))
     return views

@@ -11,7 +11,8 @@ from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, NodeId, majority
-from consensus.trace.balances import Absence, Change, history, names, why_balance
+from consensus.trace.balances import Absence, Change, history, why_balance
+from consensus.trace.balances import names as node_names
 from consensus.trace.words import in_words
 
 COMMITTED = "committed"
@@ -48,15 +49,20 @@ def explain(
     """
     replay = _Replay(test_set, topology)
     commands = [
-        replay.take(index, command, row)
+        replay.apply(index, command, row)
         for index, (command, row) in enumerate(zip(test_set.commands, rows, strict=True))
     ]
     by_account = {
-        int(a): {int(node): balance for node, balance in by_node.items()} for a, by_node in balances.items()
+        int(account): {int(node): balance for node, balance in by_node.items()}
+        for account, by_node in balances.items()
     }
     return Reasons(
         commands,
-        {account: replay.why(account, by_node) for account, by_node in sorted(by_account.items()) if by_node},
+        {
+            account: replay.explain_balances(account, by_node)
+            for account, by_node in sorted(by_account.items())
+            if by_node
+        },
     )
 
 
@@ -67,38 +73,40 @@ class _Replay:
         self._topology = topology
         self._up = set(test_set.live)
         self._absences = {
-            node: Absence(node, -1, BEFORE_THE_SET) for node in topology.nodes if node not in self._up
+            node: Absence(node, since=-1, cause=BEFORE_THE_SET)
+            for node in topology.nodes
+            if node not in self._up
         }
         self._changes: dict[AccountId, list[Change]] = {}
 
-    def why(self, account: AccountId, held: Mapping[NodeId, int]) -> str:
-        first = self._topology.initial_balance
-        return why_balance(held, first, self._changes.get(account, []), self._absences.values())
+    def explain_balances(self, account: AccountId, held: Mapping[NodeId, int]) -> str:
+        initial = self._topology.initial_balance
+        return why_balance(held, initial, self._changes.get(account, []), self._absences.values())
 
-    def take(self, at: int, command: Command, row: CommandResult) -> str:
+    def apply(self, index: int, command: Command, row: CommandResult) -> str:
         """Replay one command; returns why it failed, or an empty string."""
         if command.is_fault:
             node = command.node or row.node
             if row.outcome != "ok" or node not in self._topology.nodes:
                 return row.reason or "the bank has no such node"
             if command.kind == "fail":
-                self._fail(at, node)
+                self._fail(index, node)
             else:
                 self._recover(node)
             return ""
         if row.outcome == "ok":
             return ""
         if COMMITTED not in (row.outcome, row.resolved):
-            return self._why_not(command, row)
+            return self._explain_failure(command, row)
         sender, receiver = command.accounts
         for account, amount in ((sender, -command.amount), (receiver, command.amount)):
-            self._changes.setdefault(account, []).append(Change(at, amount, command.text))
+            self._changes.setdefault(account, []).append(Change(index, amount, command.text))
         return ""
 
-    def _fail(self, at: int, node: NodeId) -> None:
+    def _fail(self, index: int, node: NodeId) -> None:
         if node in self._up:
             self._up.remove(node)
-            self._absences.setdefault(node, Absence(node, at))
+            self._absences.setdefault(node, Absence(node, index))
 
     def _recover(self, node: NodeId) -> None:
         """Bring a node back; it catches up if its cluster then has a majority."""
@@ -115,15 +123,16 @@ class _Replay:
     def _has_majority(self, cluster: Cluster) -> bool:
         return sum(node in self._up for node in cluster.members) >= majority(len(cluster.members))
 
-    def _why_not(self, command: Command, row: CommandResult) -> str:
+    def _explain_failure(self, command: Command, row: CommandResult) -> str:
         for account in command.accounts:
             cluster = self._topology.home(account)
             if cluster is None:
                 return f"there is no account {account}"
             if not self._has_majority(cluster):
                 up = [node for node in cluster.members if node in self._up]
-                alive = f"only {names(up)}" if up else "none"
-                return f"cluster {cluster.id} had no majority: {alive} of {names(cluster.members)} took part"
+                alive = f"only {node_names(up)}" if up else "none"
+                members = node_names(cluster.members)
+                return f"cluster {cluster.id} had no majority: {alive} of {members} took part"
         if command.kind == "transfer":
             sender, receiver = command.accounts
             if command.amount < 1 or sender == receiver:

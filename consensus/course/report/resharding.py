@@ -24,7 +24,7 @@ BALANCES_SHOWN: Final = 5
 
 
 async def print_reshard(
-    fleet: AdminClient, transactions: Sequence[Sequence[AccountId]]
+    admin: AdminClient, transactions: Sequence[Sequence[AccountId]]
 ) -> tuple[dict[str, Any], list[str]]:
     """Move accounts so that fewer of ``transactions`` cross clusters. Each is a list of accounts.
 
@@ -34,26 +34,26 @@ async def print_reshard(
         PlanError: no plan could be made.
         OperatorError: a node refused.
     """
-    result = await reshard(fleet, transactions=transactions)
+    result = await reshard(admin, transactions=transactions)
     document: dict[str, Any] = msgspec.to_builtins(result)
     document |= {"moved": len(result.moves), "moves": document["moves"][:MOVES_SHOWN], "balances": []}
     if not result.moves:
         return document, [f"PrintReshard moved nothing: {result.reason or result.status}"]
-    errors = await _missing_moves(fleet)
-    moved = {account: target for account, _, target in result.moves}
+    errors = await _wait_for_moves(admin)
+    new_homes = {account: target for account, _, target in result.moves}
     for account, _, target in result.moves[:BALANCES_SHOWN]:
-        table = await print_balances(fleet, fleet.topology.cluster_by_id[target].members, [account])
+        table = await print_balances(admin, admin.topology.cluster_by_id[target].members, [account])
         balances = [row.balances[0] for row in table.rows if row.balances[0] is not None]
         if not balances:
             errors.append(f"account {account} moved to cluster {target}, but no node there holds it")
             continue
         document.setdefault("balance_of_moved", {"account": account, "balance": balances[0]})
-        why = f"{why_moved(transactions, account, moved, fleet.topology)}{_missed_move_note(table.rows)}"
+        why = f"{why_moved(transactions, account, new_homes, admin.topology)}{_missed_move_note(table.rows)}"
         document["balances"].append({"account": account, "table": msgspec.to_builtins(table), "why": why})
     return document, errors
 
 
-async def _missing_moves(admin: AdminClient) -> list[str]:
+async def _wait_for_moves(admin: AdminClient) -> list[str]:
     """Wait for the live nodes to apply the moves, in each cluster that has a majority.
 
     Returns a list with an error message on timeout, and an empty list otherwise.
@@ -61,7 +61,7 @@ async def _missing_moves(admin: AdminClient) -> list[str]:
     majority_clusters, live = await with_majority(admin)
     clusters = [cluster for cluster in admin.topology.clusters if cluster.id in majority_clusters]
     try:
-        await settle(admin, clusters, live, set(), SETTLE_TIMEOUT_S)
+        await settle(admin, clusters, live, answered=set(), timeout_s=SETTLE_TIMEOUT_S)
     except TimeoutError:
         return [f"after {SETTLE_TIMEOUT_S:g} s not every live replica had applied the moves"]
     return []
@@ -74,17 +74,22 @@ def why_moved(
     topology: Topology,
 ) -> str:
     """Say how many of an account's transactions crossed clusters before the moves, and how many would now."""
-    homes = [
+    homes_per_transaction = [
         {member: cluster.id for member in accounts if (cluster := topology.home(member)) is not None}
         for accounts in transactions
         if account in accounts
     ]
-    before = sum(len(set(owners.values())) > 1 for owners in homes)
-    after = sum(len({moved.get(member, home) for member, home in owners.items()}) > 1 for owners in homes)
-    return f"of its {len(homes)} transfers {before} went across clusters, and {after} would now"
+    before = sum(len(set(homes.values())) > 1 for homes in homes_per_transaction)
+    after = sum(
+        len({moved.get(member, home) for member, home in homes.items()}) > 1
+        for homes in homes_per_transaction
+    )
+    return (
+        f"of its {len(homes_per_transaction)} transfers {before} went across clusters, and {after} would now"
+    )
 
 
 def _missed_move_note(rows: Iterable[Row]) -> str:
     """Name the nodes of the new cluster that lack the account because they are down."""
-    away = [row.node for row in rows if row.balances[0] is None and row.down]
-    return f"; {names(away)} missed the move while down" if away else ""
+    down_nodes = [row.node for row in rows if row.balances[0] is None and row.down]
+    return f"; {names(down_nodes)} missed the move while down" if down_nodes else ""

@@ -85,7 +85,7 @@ async def fill(
         for stage in planned:
             if any(case.measured for case in stage.cases):
                 await compiling
-            await form.carry_out(stage)
+            await form.run_stage(stage)
     finally:
         compiling.cancel()
     return [form.filled[case.number] for case in cases]
@@ -105,7 +105,8 @@ def stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
     for case in cases:
         shape = Shape(SIZE, LOAD_BALANCE)
         if case.load is None:
-            shape = Shape(bank_for(sets[case.number], SIZE)[0], BALANCE)
+            size, _remark = bank_for(sets[case.number], SIZE)
+            shape = Shape(size, BALANCE)
         (alone if case.measured else together).setdefault(shape, []).append(case)
     return [
         *(Stage(shape, min(PARALLEL_BANKS, len(group)), group) for shape, group in together.items()),
@@ -130,7 +131,7 @@ class _Form:
         self._fail(case, f"the file has no set {case.number}; it has {set_numbers}", time.monotonic())
         return False
 
-    async def carry_out(self, stage: Stage) -> None:
+    async def run_stage(self, stage: Stage) -> None:
         """Run the cases of a stage; each of its banks takes the next waiting case."""
         waiting = deque(stage.cases)
         async with asyncio.TaskGroup() as group:
@@ -146,12 +147,12 @@ class _Form:
                         case, began = waiting.popleft(), time.monotonic()
                         await self._fill(case, bank, began)
                         case = None
-            except _CASE_ERRORS as fault:
+            except _CASE_ERRORS as error:
                 _raise_if_cancelled()
-                if case is None and waiting:
+                if case is None and waiting:  # the bank did not start, so the next case takes the error
                     case = waiting.popleft()
                 if case is not None:
-                    self._fail(case, str(fault) or type(fault).__name__, began)
+                    self._fail(case, str(error) or type(error).__name__, began)
 
     async def _fill(self, case: Case, bank: LocalBank, began: float) -> None:
         self._listener.begins(case)
@@ -162,7 +163,9 @@ class _Form:
             await fill_load(case, case.load, bank, filled)
         else:
             test_set = self.sets[case.number]
-            filled.notes += filter(None, (bank_for(test_set, SIZE)[1],))
+            _size, remark = bank_for(test_set, SIZE)
+            if remark:
+                filled.notes.append(remark)
             await fill_set(case, test_set, bank, filled)
         self._end(case, filled, began)
 

@@ -37,7 +37,8 @@ def missing(
     views: list[dict[str, Any]], test_set: TestSet, rows: list[CommandResult], topology: Topology
 ) -> list[str]:
     """Describe each cluster that lacks a NEW-VIEW although its leader failed and a majority was left."""
-    changed = {view["cluster"] for view in views}
+    # The clusters that have a NEW-VIEW, or whose error is already listed.
+    accounted_for = {view["cluster"] for view in views}
     up, errors = set(test_set.live), []
     first_leaders = {
         cluster.id: min(up.intersection(cluster.members), default=0) for cluster in topology.clusters
@@ -46,11 +47,13 @@ def missing(
         node = row.node or command.node
         up = up - {node} if command.kind == "fail" else up | {node}
         cluster = topology.cluster_by_node.get(node)
-        if cluster is None or cluster.id in changed or node != first_leaders[cluster.id] or node in up:
+        if cluster is None or cluster.id in accounted_for:
             continue
-        if sum(member in up for member in cluster.members) >= majority(len(cluster.members)):
+        leader_failed = node == first_leaders[cluster.id] and node not in up
+        has_majority = sum(member in up for member in cluster.members) >= majority(len(cluster.members))
+        if leader_failed and has_majority:
             errors.append(f"n{node}, which led cluster {cluster.id}, failed, but no other node took over")
-            changed.add(cluster.id)
+            accounted_for.add(cluster.id)
     return errors
 
 

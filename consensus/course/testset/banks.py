@@ -23,7 +23,7 @@ class BankSize(NamedTuple):
         return f"{self.clusters} cluster{'s' * (self.clusters != 1)} of {self.nodes}"
 
 
-_LARGER: Final = [
+_CANDIDATE_SIZES: Final = [
     BankSize(clusters, nodes) for nodes in (3, 5) for clusters in range(3, NODES_MAX // nodes + 1)
 ]
 
@@ -45,23 +45,25 @@ def bank_for(test_set: TestSet, chosen: BankSize) -> tuple[BankSize, str]:
     if test_set.one_cluster:
         if chosen.clusters == 1 and highest_node <= chosen.nodes:
             return chosen, ""
-        best = BankSize(1, max(FIRST_PROJECT_NODES, highest_node + 1 - highest_node % 2))
+        odd_size = highest_node if highest_node % 2 else highest_node + 1
+        best = BankSize(1, max(FIRST_PROJECT_NODES, odd_size))
         if best.nodes > NODES_MAX:
             return chosen, ""
         return best, f"runs on {best}, for which its file is written"
     if _fits(test_set, highest_node, chosen):
         return chosen, ""
-    fitting = [size for size in _LARGER if _fits(test_set, highest_node, size)]
+    fitting = [size for size in _CANDIDATE_SIZES if _fits(test_set, highest_node, size)]
     if not fitting:
         return chosen, ""
+    # Among banks with equally many nodes, prefer the default cluster size.
     best = min(fitting, key=lambda size: (size.clusters * size.nodes, size.nodes != chosen.nodes))
     return best, f"runs on {best}, because its live nodes do not fit {chosen}"
 
 
 def _fits(test_set: TestSet, highest_node: int, size: BankSize) -> bool:
-    live = [0] * size.clusters
+    live_per_cluster = [0] * size.clusters
     if highest_node > size.clusters * size.nodes:
         return False
     for node in test_set.live:
-        live[(node - 1) // size.nodes] += 1
-    return min(live) >= majority(size.nodes)
+        live_per_cluster[(node - 1) // size.nodes] += 1
+    return min(live_per_cluster) >= majority(size.nodes)

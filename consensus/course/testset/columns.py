@@ -19,8 +19,8 @@ SAMPLE_ROWS: Final = 300
 HEAD_ROWS: Final = TITLE_ROWS_MAX + SAMPLE_ROWS
 """The number of rows that are needed to find the columns."""
 
-_NODES: Final = r"(nodes?|servers?|replicas?|process(es)?|machines?|sites?)"
-_NAMES: Final = {
+_NODE_WORD: Final = r"(nodes?|servers?|replicas?|process(es)?|machines?|sites?)"
+_NAME_PATTERNS: Final = {
     NUMBER: re.compile(r"(tests?)?(sets?|cases?|scenarios?)?(numbers?|num|nr|no|id|index)?"),
     COMMANDS: re.compile(
         r"(listof|client|test|set)*"
@@ -29,19 +29,20 @@ _NAMES: Final = {
     ),
     LIVE: re.compile(
         r"(listof|initial(ly)?)*"
-        rf"((a?live|active|available|running|online|up|working){_NODES}?|{_NODES}(a?live|active|up)?)(list)?"
+        rf"((a?live|active|available|running|online|up|working){_NODE_WORD}?"
+        rf"|{_NODE_WORD}(a?live|active|up)?)(list)?"
     ),
 }
 """The usual names of the columns, in lower case and without spaces or punctuation."""
 _COMMAND: Final = re.compile(r"[\[{]?\s*(\(|(F|R|FAIL|RECOVER)\s*\(|LF\b|-\s*\d)", re.IGNORECASE)
-_LIST: Final = re.compile(
+_NODE_LIST: Final = re.compile(
     r"[\[{]\s*(['\"]?(node|server|replica|n|s)?[\s_-]*\d+\b|[\]}])|(node|server|replica|n|s)[\s_-]*\d+\b",
     re.IGNORECASE,
 )
-_LETTERS: Final = re.compile(r"[\[{]?\s*\(\s*[A-J]\s*[,)]", re.IGNORECASE)
-_DOWN: Final = re.compile(
+_LETTER_ACCOUNT: Final = re.compile(r"[\[{]?\s*\(\s*[A-J]\s*[,)]", re.IGNORECASE)
+_DOWN_COLUMN_NAME: Final = re.compile(
     r"(fail(ed|ing|ures?)?|down|dead|crash(ed|es)?|offline|disconnected|inactive|stopped|faulty|killed)"
-    rf"{_NODES}?(list)?"
+    rf"{_NODE_WORD}?(list)?"
 )
 """Names of a column that lists the nodes which are not live."""
 _HORIZONTAL_RULE: Final = re.compile(r"[\s:=_-]*")
@@ -71,44 +72,45 @@ def find_columns(table: list[Row]) -> Columns:
     Raises:
         FaultError: a column is missing or ambiguous, or the file is about Byzantine faults.
     """
-    top: Row | None = None
-    for at, row in enumerate(table[:TITLE_ROWS_MAX]):
-        names = _names(row)
+    first_title: Row | None = None
+    for row_index, row in enumerate(table[:TITLE_ROWS_MAX]):
+        names = _indexes_by_name(row)
         if len(names) >= 2:
             _refuse_byzantine(row)
-            places = _all_indexes(names, table[at + 1 :][:SAMPLE_ROWS], row)
-            named = max(i for i, cell in enumerate(row, 1) if cell.text.strip() or i - 1 in places)
-            return Columns(places, max(named, *(place + 1 for place in places)), at + 1)
+            places = _all_indexes(names, table[row_index + 1 :][:SAMPLE_ROWS], row)
+            headed = [i for i, cell in enumerate(row) if cell.text.strip()]
+            width = max(*headed, *places) + 1
+            return Columns(places, width, row_index + 1)
         texts = [tidy(cell).text for cell in row]
-        if any(_COMMAND.match(text) or _LIST.match(text) for text in texts):
-            places = _all_indexes({}, table[at:][:SAMPLE_ROWS], top or row)
-            return Columns(places, max(places) + 1, at)
-        if top is None and any(texts):
-            top = row
-    raise _missing_column_error(NUMBER, top or table[0])
+        if any(_COMMAND.match(text) or _NODE_LIST.match(text) for text in texts):
+            places = _all_indexes({}, table[row_index:][:SAMPLE_ROWS], first_title or row)
+            return Columns(places, max(places) + 1, row_index)
+        if first_title is None and any(texts):
+            first_title = row
+    raise _missing_column_error(NUMBER, first_title or table[0])
 
 
 def is_list(text: str) -> bool:
     """Whether a cell is a list of nodes. Some files have an extra column that lists the leaders."""
-    return text[:1] in ("[", "{") and _LIST.match(text) is not None
+    return text[:1] in ("[", "{") and _NODE_LIST.match(text) is not None
 
 
-def is_no_set(row: Row) -> bool:
+def is_decoration(row: Row) -> bool:
     """Whether a row below the header is a comment, a horizontal rule, or a repeated header."""
     first, *others = [text for cell in row if (text := tidy(cell).text)] or [""]
     return (
         (COMMENT.match(first) is not None and not any(_COMMAND.match(text) for text in others))
         or all(_HORIZONTAL_RULE.fullmatch(cell.text) for cell in row)
-        or len(_names(row)) == len(COLUMNS)
+        or len(_indexes_by_name(row)) == len(COLUMNS)
     )
 
 
-def _names(row: Row) -> dict[str, int]:
+def _indexes_by_name(row: Row) -> dict[str, int]:
     """Map the column names in a row to indexes. The first match wins, but "Set" is preferred to "Index"."""
     indexes: dict[str, int] = {}
     for i, cell in enumerate(row):
         name = _normalized(cell.text)
-        for column, pattern in _NAMES.items():
+        for column, pattern in _NAME_PATTERNS.items():
             if name and pattern.fullmatch(name):
                 if column not in indexes or (
                     "set" in name and "set" not in _normalized(row[indexes[column]].text)
@@ -125,35 +127,45 @@ def _normalized(name: str) -> str:
 def _all_indexes(names: dict[str, int], sample: list[Row], header: Row) -> tuple[int, int, int]:
     """The indexes of all three columns. A column missing from ``names`` is identified by its sample cells."""
     width = max(map(len, [header, *sample]))
-    named = [i for i, cell in enumerate(header) if names and cell.text.strip()]
+    headed = [i for i, cell in enumerate(header) if names and cell.text.strip()]
     texts = [[tidy(row[i]).text for row in sample if i < len(row)] for i in range(width)]
     values = [[text for text in column if text] for column in texts]
     unassigned = [i for i in range(width) if i not in names.values() and values[i]]
     if COMMANDS not in names:
-        fitting = [
-            i for i in unassigned if sum(map(bool, map(_COMMAND.match, values[i]))) * 2 > len(values[i])
-        ]
-        names = names | {COMMANDS: _single_index(fitting, COMMANDS, header)}
-    down = [i for i, cell in enumerate(header) if names and _DOWN.fullmatch(_normalized(cell.text))]
-    lists = [i for i in unassigned if i not in (*names.values(), *down) and all(map(_LIST.match, values[i]))]
+        command_columns = [i for i in unassigned if _is_mostly_commands(values[i])]
+        names = names | {COMMANDS: _single_index(command_columns, COMMANDS, header)}
+    down_columns = [
+        i for i, cell in enumerate(header) if names and _DOWN_COLUMN_NAME.fullmatch(_normalized(cell.text))
+    ]
+    list_columns = [
+        i
+        for i in unassigned
+        if i not in (*names.values(), *down_columns) and all(map(_NODE_LIST.match, values[i]))
+    ]
     if LIVE not in names:
-        if down:
-            cause = (
-                f"{header[down[0]].text.strip()!r:.40} lists nodes that are down; name those that are live"
-            )
-            raise fault(header[down[0]], f"{cause}: {HEADER}")
-        if not lists:
+        if down_columns:
+            heading = header[down_columns[0]]
+            cause = f"{heading.text.strip()!r:.40} lists nodes that are down; name those that are live"
+            raise fault(heading, f"{cause}: {HEADER}")
+        if not list_columns:
             raise _missing_column_error(LIVE, header)
         # If two columns list nodes, the shorter lists name the leaders and the longer ones the live nodes.
-        names = names | {LIVE: max(lists, key=lambda i: sum(map(len, values[i])))}
-    others = [i for i in lists if i != names[LIVE] and i not in named]
-    if others and any(map(_LETTERS.match, values[names[COMMANDS]])):
-        raise _byzantine(sample[0])
+        names = names | {LIVE: max(list_columns, key=lambda i: sum(map(len, values[i])))}
+    extra_list_columns = [i for i in list_columns if i != names[LIVE] and i not in headed]
+    # Letters as accounts, together with a second list of nodes without a heading, are taken for a PBFT file.
+    if extra_list_columns and any(map(_LETTER_ACCOUNT.match, values[names[COMMANDS]])):
+        raise _byzantine_error(sample[0])
     if NUMBER not in names:
         assigned = names.values()
-        numbers = [i for i in unassigned if i not in assigned and whole_number(values[i][0]) is not None]
-        names = names | {NUMBER: _single_index(numbers, NUMBER, header)}
+        number_columns = [
+            i for i in unassigned if i not in assigned and whole_number(values[i][0]) is not None
+        ]
+        names = names | {NUMBER: _single_index(number_columns, NUMBER, header)}
     return names[NUMBER], names[COMMANDS], names[LIVE]
+
+
+def _is_mostly_commands(texts: list[str]) -> bool:
+    return 2 * sum(_COMMAND.match(text) is not None for text in texts) > len(texts)
 
 
 def _single_index(places: list[int], column: str, header: Row) -> int:
@@ -175,10 +187,10 @@ def _missing_column_error(column: str, header: Row) -> FaultError:
 def _refuse_byzantine(header: Row) -> None:
     for cell in header:
         if _BYZANTINE.search(cell.text.lower()):
-            raise _byzantine([cell])
+            raise _byzantine_error([cell])
 
 
-def _byzantine(row: Row) -> FaultError:
+def _byzantine_error(row: Row) -> FaultError:
     return fault(
         row[0],
         "this file tests Byzantine faults (PBFT); the bank's nodes crash and recover, but never lie, "

@@ -24,7 +24,7 @@ from consensus.protocol.types import AccountId, NodeId
 from consensus.spreadsheets import whole_number
 
 LEVELS: Final = {level.name.lower(): level for level in Level}
-_OTHER_LEVELS: Final = {
+_LEVEL_SYNONYMS: Final = {
     Level.LINEARIZABLE: ("linearisable", "strong", "strict", "quorum", "majority"),
     Level.EVENTUAL: ("eventually", "weak", "local"),
     Level.RYW: ("readyourwrites", "session"),
@@ -32,28 +32,35 @@ _OTHER_LEVELS: Final = {
     Level.LEASE: ("leaderlease",),
 }
 """Names of these levels in other systems."""
-_LEVELS: Final = LEVELS | {name: level for level, names in _OTHER_LEVELS.items() for name in names}
+_LEVELS_WITH_SYNONYMS: Final = LEVELS | {
+    name: level for level, names in _LEVEL_SYNONYMS.items() for name in names
+}
 
-KNOWN: Final = "(s, r, amt), (s), F(n3), R(n3), LF"
+COMMAND_FORMS: Final = "(s, r, amt), (s), F(n3), R(n3), LF"
 
 USUAL: Final = r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *(?:, *([a-z]+) *)?\)"
 """Matches the common form of a transfer or a read, for the fast path. Other forms take longer to parse."""
-_USUAL: Final = re.compile(USUAL)
+_USUAL_COMMAND: Final = re.compile(USUAL)
 _USUAL_FAILURE: Final = re.compile(r"([FR])\(n([1-9]\d?)\)")
 _ONE_COMMAND: Final = re.compile(
     rf"{FAILURE}|(?:[a-z]+\s*)?\([^()]*\)|-\s*\d+(?:[.,]\d+)*(?:E\+?\d+)?", re.IGNORECASE
 )
-_NAMED: Final = re.compile(r"(?:(transfer|send|pay|tx|t)|balance|getbalance|read|b)\s*(?=\()", re.IGNORECASE)
-_BARE: Final = re.compile(r"[\[{<]?\s*\d{1,18}\s*([,;])\s*\d{1,18}\s*\1\s*\d{1,18}\s*[\]}>]?")
+_VERB: Final = re.compile(r"(?:(transfer|send|pay|tx|t)|balance|getbalance|read|b)\s*(?=\()", re.IGNORECASE)
+"""A word before the parentheses, as in ``transfer(1, 2, 3)``. Group 1 is set if it means a transfer."""
+_BARE_TRANSFER: Final = re.compile(r"[\[{<]?\s*\d{1,18}\s*([,;])\s*\d{1,18}\s*\1\s*\d{1,18}\s*[\]}>]?")
 """A transfer without brackets, or with brackets of another kind."""
-_PRINTS: Final = re.compile(r"print\s*(balance|db|view|log|reshard)|performance", re.IGNORECASE)
+_PRINT_FUNCTION: Final = re.compile(r"print\s*(balance|db|view|log|reshard)|performance", re.IGNORECASE)
 _NOTHING: Final = re.compile(r"-+|n/?a|none|null|nil", re.IGNORECASE)
 """Cells that stand for no command."""
-_BETWEEN: Final = re.compile(r"[\s,;]*")
+_SEPARATORS: Final = re.compile(r"[\s,;]*")
 _FIELD: Final = re.compile(r"[^,;]*")
-_WORDS: Final = re.compile(r"(?:(?:level|consistency)\s*[=:])?\s*([a-z][a-z _-]*)", re.IGNORECASE | re.ASCII)
+_LEVEL_FIELD: Final = re.compile(
+    r"(?:(?:level|consistency)\s*[=:])?\s*([a-z][a-z _-]*)", re.IGNORECASE | re.ASCII
+)
 _LETTER: Final = re.compile(r"[A-J]|S_?\d{1,2}", re.IGNORECASE)
-_LETTERED: Final = re.compile(rf"[^(]*\(\s*['\"]?({_LETTER.pattern})['\"]?\s*[,;)]", re.IGNORECASE)
+_FIRST_ACCOUNT_IS_LETTER: Final = re.compile(
+    rf"[^(]*\(\s*['\"]?({_LETTER.pattern})['\"]?\s*[,;)]", re.IGNORECASE
+)
 
 
 class Command(msgspec.Struct, frozen=True, gc=False):
@@ -91,7 +98,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
         """Whether the command implies a bank of one cluster: it is LF, or its accounts are letters."""
         if self.is_fault:
             return not self.node
-        return not self.text[1:2].isdecimal() and _LETTERED.match(self.text) is not None
+        return not self.text[1:2].isdecimal() and _FIRST_ACCOUNT_IS_LETTER.match(self.text) is not None
 
 
 def read_commands(cell: Cell) -> list[Command]:
@@ -101,7 +108,7 @@ def read_commands(cell: Cell) -> list[Command]:
         FaultError: the cell is malformed; the line and column point to the invalid field.
     """
     text, line, column = cell
-    match = _USUAL.fullmatch(text)
+    match = _USUAL_COMMAND.fullmatch(text)
     if match is not None:
         command = usual_command(text, line, column, *match.groups())
         if command is not None:
@@ -114,14 +121,16 @@ def read_commands(cell: Cell) -> list[Command]:
         cell = Cell(text, line, column)
     if _NOTHING.fullmatch(text):
         return []
-    if _BARE.fullmatch(text):
+    if _BARE_TRANSFER.fullmatch(text):
         return [_transfer_or_read(cell)]
-    offset, end = (1, len(text) - 1) if text[:1] + text[-1:] in ("[]", "{}") else (0, len(text))
+    is_bracketed_list = text[:1] + text[-1:] in ("[]", "{}")
+    offset, end = (1, len(text) - 1) if is_bracketed_list else (0, len(text))
     commands: list[Command] = []
     while (offset := _skip_separators(text, offset, end)) < end:
         command_match = _ONE_COMMAND.match(text, offset, end)
-        commands += _commands(part(cell, offset, command_match.end() if command_match else end))
-        offset = command_match.end() if command_match else end
+        command_end = command_match.end() if command_match else end
+        commands += _commands(part(cell, offset, command_end))
+        offset = command_end
     return commands
 
 
@@ -129,7 +138,7 @@ def usual_command(
     text: str, line: int, column: int, first: str, second: str | None, amount: str | None, name: str | None
 ) -> Command | None:
     """Make a command from the groups of :data:`USUAL`; None if ``name`` is not the plain name of a level."""
-    level = Level.LINEARIZABLE if name is None else _LEVELS.get(name)
+    level = Level.LINEARIZABLE if name is None else _LEVELS_WITH_SYNONYMS.get(name)
     if level is None:
         return None
     if second is None or amount is None:
@@ -138,7 +147,7 @@ def usual_command(
 
 
 def _skip_separators(text: str, at: int, end: int) -> int:
-    match = _BETWEEN.match(text, at, end)
+    match = _SEPARATORS.match(text, at, end)
     return at if match is None else match.end()
 
 
@@ -171,15 +180,16 @@ def _transfer_or_read(cell: Cell) -> Command:
         if account is not None:
             return Command(text, "read", line, column, accounts=(account,))
         raise fault(cell, f"{text!r:.40} may be a rounded number; write the balance of an account as (1002)")
-    if _PRINTS.match(text):
+    if _PRINT_FUNCTION.match(text):
         raise fault(cell, f"{text!r:.40} is used after a set has run, not in its file; remove it")
-    named = _NAMED.match(text)
-    inner = part(cell, named.end() if named else 0, len(text))
-    if not (_BARE.fullmatch(text) or (inner.text.startswith("(") and inner.text.endswith(")"))):
-        raise fault(cell, f"not a command: {text!r:.40}; the commands are {KNOWN}")
+    verb = _VERB.match(text)
+    inner = part(cell, verb.end() if verb else 0, len(text))
+    if not (_BARE_TRANSFER.fullmatch(text) or (inner.text.startswith("(") and inner.text.endswith(")"))):
+        raise fault(cell, f"not a command: {text!r:.40}; the commands are {COMMAND_FORMS}")
     fields = _fields(inner)
-    level = _level(fields)
-    if len(fields) not in (1, 3) or (named and (len(fields) == 3) != bool(named[1])):
+    level = _pop_level(fields)
+    contradicts_verb = verb is not None and (len(fields) == 3) != bool(verb[1])
+    if len(fields) not in (1, 3) or contradicts_verb:
         raise fault(cell, f"(s, r, amt) has three numbers and (s) one, not {len(fields)}")
     accounts = tuple(_account(field) for field in fields[:2])
     if len(fields) == 1:
@@ -193,7 +203,9 @@ def _fields(cell: Cell) -> list[Cell]:
     """The fields between the brackets, without an empty one at the end, as in ``(44,)``."""
     fields: list[Cell] = []
     text = cell.text
-    at, end = 0 if text[0].isdecimal() else 1, len(text) - (not text[-1].isdecimal())
+    # Skip the opening and the closing bracket, where there is one.
+    at = 0 if text[0].isdecimal() else 1
+    end = len(text) if text[-1].isdecimal() else len(text) - 1
     while at <= end:
         match = _FIELD.match(text, at, end)
         assert match is not None  # the pattern also matches the empty text
@@ -204,16 +216,16 @@ def _fields(cell: Cell) -> list[Cell]:
     return fields
 
 
-def _level(fields: list[Cell]) -> Level:
+def _pop_level(fields: list[Cell]) -> Level:
     """Remove the last field if it is a consistency level, and return that level (default: linearizable)."""
     last = fields[-1]
-    words = _WORDS.fullmatch(last.text)
-    if len(fields) == 1 or words is None:
+    match = _LEVEL_FIELD.fullmatch(last.text)
+    if len(fields) == 1 or match is None:
         return Level.LINEARIZABLE
-    name = re.sub(r"[^a-z]|consisten(cy|t)|reads?$", "", words[1].lower())
-    if name in _LEVELS:
+    name = re.sub(r"[^a-z]|consisten(cy|t)|reads?$", "", match[1].lower())
+    if name in _LEVELS_WITH_SYNONYMS:
         fields.pop()
-        return _LEVELS[name]
+        return _LEVELS_WITH_SYNONYMS[name]
     if len(fields) in (2, 4) and not _is_letter(last.text):
         raise fault(last, f"no such level: {last.text!r:.40}; levels are {', '.join(LEVELS)}")
     return Level.LINEARIZABLE
@@ -226,7 +238,9 @@ def _is_letter(text: str) -> bool:
 def _account(field: Cell) -> AccountId:
     if _is_letter(field.text):
         first = field.text[0].upper()
-        return int(field.text.lstrip("sS_")) if first == "S" else ord(first) - ord("A") + 1
+        if first == "S":  # S3 or S_3 is account 3
+            return int(field.text.lstrip("sS_"))
+        return ord(first) - ord("A") + 1
     return _integer(field, "account")
 
 

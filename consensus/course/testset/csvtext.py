@@ -32,8 +32,8 @@ class Table:
     def __init__(self, text: str) -> None:
         self.text = text.replace("\r\n", "\n").replace("\r", "\n")
         self.separator, self.at = dialect_of(self.text)
-        self.line = 2 if self.at else 1
-        self._cells = _pattern(self.separator).finditer
+        self.line = 2 if self.at else 1  # a first line like "sep=;" is skipped
+        self._find_cells = _pattern(self.separator).finditer
 
     def __iter__(self) -> Iterator[Row]:
         return self
@@ -43,8 +43,8 @@ class Table:
         if line_start >= len(text):
             raise StopIteration
         row: Row = []
-        for match in self._cells(text, line_start):
-            quoted, plain, end = match.groups()
+        for match in self._find_cells(text, line_start):
+            quoted, plain, terminator = match.groups()
             if quoted is not None:
                 row.append(Cell(quoted.replace('""', '"'), line, match.start(1) - line_start + 1))
                 if "\n" in quoted:
@@ -54,7 +54,7 @@ class Table:
                 raise _misquoted(text, text.index('"', match.start()), line, line_start)
             else:
                 row.append(Cell(plain, line, match.start() - line_start + 1))
-            if end != self.separator:
+            if terminator != self.separator:
                 self.at, self.line = match.end(), line + 1
                 break
         return row
@@ -64,7 +64,9 @@ def _pattern(separator: str) -> re.Pattern[str]:
     """Matches one cell, with or without quotes, and the separator or line end after it."""
     escaped, blank = re.escape(separator), " \t".replace(separator, "")
     return re.compile(
+        # Group 1: the text between quotes, in which "" stands for one quote.
         rf'(?:[{blank}]*+"([^"]*+(?:""[^"]*+)*+)"[{blank}]*+(?=[{escaped}\n]|\Z)'
+        # Group 2: unquoted text, which may have separators inside (...) or [...]. Group 3: the terminator.
         rf'|((?:[^{escaped}\n(\[]++|\([^()\n"]*+\)|\[[^\[\]\n"]*+\]|[(\[])*+))([{escaped}\n]|\Z)'
     )
 
@@ -75,6 +77,6 @@ def _misquoted(text: str, quote: int, line: int, line_start: int) -> FaultError:
     if closing is None:
         return FaultError(line, quote - line_start + 1, "the quote that begins here is never closed")
     end = closing.end()
-    if breaks := text.count("\n", quote, end):
-        line, line_start = line + breaks, text.rindex("\n", 0, end) + 1
+    if newlines := text.count("\n", quote, end):
+        line, line_start = line + newlines, text.rindex("\n", 0, end) + 1
     return FaultError(line, end - line_start + 1, "text after the closing quote of a cell")

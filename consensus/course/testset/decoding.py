@@ -23,7 +23,7 @@ _LOOK_ALIKES: Final = str.maketrans(
 """Maps typographic characters from word processors and web pages, and their cp1252 bytes, to ASCII."""
 COMMENT: Final = re.compile(r"(#(?![A-Z0-9/]+[!?]|N/A)|//)[^\n]*")
 """A comment, but not ``#REF!`` and the like, which spreadsheets write for a failed formula."""
-_AROUND: Final = " \t\n\r\f\v\"'`"
+_SPACES_AND_QUOTES: Final = " \t\n\r\f\v\"'`"
 
 
 def decode(data: bytes) -> str:
@@ -49,7 +49,7 @@ def decode(data: bytes) -> str:
     try:
         return data.decode(encoding)
     except UnicodeDecodeError as error:
-        name = encoding[:6].upper()
+        name = encoding[:6].upper()  # UTF-16 or UTF-32, without a byte order
         cause = f"not {name} text, though it begins like it ({error.reason}); save the file as CSV in UTF-8"
         raise FaultError(1, 1, cause) from error
 
@@ -62,8 +62,8 @@ def tidy(cell: Cell) -> Cell:
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text.translate(_LOOK_ALIKES))
         cell = Cell(text, cell.line, cell.column)
-    inner = text.strip(_AROUND)
+    inner = text.strip(_SPACES_AND_QUOTES)
     if inner == text:
         return cell
-    start = len(text) - len(text.lstrip(_AROUND))
+    start = len(text) - len(text.lstrip(_SPACES_AND_QUOTES))
     return part(cell, start, start + len(inner))

@@ -12,7 +12,7 @@ BAR: Final = "|"
 SAMPLE_CHARACTERS: Final = 20_000
 """How many leading characters of a file are searched for its separator."""
 
-_HIDDEN: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
+_QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
 """Text in quotes and brackets, where separators do not count."""
 
 
@@ -22,14 +22,14 @@ def dialect_of(text: str) -> tuple[str, int]:
     Unless the file states it, the separator is the one that splits the most lines into three or more cells.
     """
     sample = text[:SAMPLE_CHARACTERS]
-    first = sample.partition("\n")[0]
-    separator, is_stated = separator_of(first)
+    first_line = sample.partition("\n")[0]
+    separator, is_stated = separator_of(first_line)
     if is_stated:
-        return separator, len(first) + 1
-    lines = _HIDDEN.sub("", sample).split("\n")
+        return separator, len(first_line) + 1
+    lines = _QUOTED_OR_BRACKETED.sub("", sample).split("\n")
 
-    def fit(separator: str) -> tuple[int, int]:
-        counts = [line.count(separator) for line in lines]
+    def score(candidate: str) -> tuple[int, int]:
+        counts = [line.count(candidate) for line in lines]
         return sum(count >= 2 for count in counts), sum(counts)
 
-    return max((*SEPARATORS, BAR), key=fit), 0
+    return max((*SEPARATORS, BAR), key=score), 0

@@ -6,6 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
+"""The surrogate escapes that stand for bytes which are not valid UTF-8."""
 
 
 class FaultError(ValueError):
@@ -38,9 +39,9 @@ Row = list[Cell]
 def part(cell: Cell, start: int, end: int) -> Cell:
     """The characters ``start`` to ``end`` of a cell, with their position."""
     text = cell.text
-    breaks = text.count("\n", 0, start)
-    column = start - text.rfind("\n", 0, start) if breaks else cell.column + start
-    return Cell(text[start:end], cell.line + breaks, column)
+    newlines_before = text.count("\n", 0, start)
+    column = start - text.rfind("\n", 0, start) if newlines_before else cell.column + start
+    return Cell(text[start:end], cell.line + newlines_before, column)
 
 
 def fault(cell: Cell, cause: str) -> FaultError:

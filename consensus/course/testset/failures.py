@@ -9,19 +9,22 @@ from consensus.course.testset.errors import Cell, fault, part
 from consensus.course.testset.node_names import NODE, node_list
 from consensus.protocol.types import NodeId
 
-_FAIL: Final = "f|fails?|crash|kill|stop|disconnect|down"
-_RECOVER: Final = "r|recovers?|restart|resume|reconnect|up"
-_LEADER: Final = (
+_FAIL_WORDS: Final = "f|fails?|crash|kill|stop|disconnect|down"
+_RECOVER_WORDS: Final = "r|recovers?|restart|resume|reconnect|up"
+_LEADER_FAILS: Final = (
     r"lf(?:\s*\(\s*\))?|leader\s*(?:fails?|failure|crash)|(?:f|fail|crash|kill)\s*\(\s*leader\s*\)"
 )
 FAILURE: Final = (
-    rf"(?:{_LEADER})(?![^\W_])"
-    rf"|(?:{_FAIL}|{_RECOVER})\s*:?\s*(?:\([^()]*\)|\[[^\[\]]*\]|\{{[^{{}}]*\}}|{NODE})"
+    rf"(?:{_LEADER_FAILS})(?![^\W_])"  # not followed by a letter or digit
+    rf"|(?:{_FAIL_WORDS}|{_RECOVER_WORDS})\s*:?\s*(?:\([^()]*\)|\[[^\[\]]*\]|\{{[^{{}}]*\}}|{NODE})"
 )
 """Matches one of these commands; to be compiled with ``re.IGNORECASE``."""
 
-_IS_LEADER: Final = re.compile(_LEADER, re.IGNORECASE)
-_ABOUT_NODES: Final = re.compile(rf"(?:({_FAIL})|{_RECOVER})\s*:?\s*(?=[(\[{{]|{NODE})", re.IGNORECASE)
+_LEADER_FAILS_PATTERN: Final = re.compile(_LEADER_FAILS, re.IGNORECASE)
+_VERB_BEFORE_NODES: Final = re.compile(
+    rf"(?:({_FAIL_WORDS})|{_RECOVER_WORDS})\s*:?\s*(?=[(\[{{]|{NODE})", re.IGNORECASE
+)
+"""Group 1 is set if the verb means "fail"."""
 
 
 def failures(cell: Cell) -> list[tuple[str, NodeId]] | None:
@@ -33,9 +36,9 @@ def failures(cell: Cell) -> list[tuple[str, NodeId]] | None:
         FaultError: its arguments are not nodes.
     """
     text = cell.text
-    if _IS_LEADER.fullmatch(text):
+    if _LEADER_FAILS_PATTERN.fullmatch(text):
         return [("fail", 0)]
-    match = _ABOUT_NODES.match(text)
+    match = _VERB_BEFORE_NODES.match(text)
     if match is None:
         return None
     nodes = node_list(part(cell, match.end(), len(text)))

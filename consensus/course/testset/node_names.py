@@ -12,15 +12,15 @@ NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,
 """Matches one node name, if compiled with ``re.IGNORECASE``. The group is the node's number, from 1."""
 
 _NODE: Final = re.compile(NODE, re.IGNORECASE)
-_TO: Final = re.compile(rf"\s*(?:-|\.\.\.?|to\b)\s*{NODE}", re.IGNORECASE)
+_RANGE_END: Final = re.compile(rf"\s*(?:-|\.\.\.?|to\b)\s*{NODE}", re.IGNORECASE)
 RANGE_MAX: Final = 1_000
-BARE_MAX: Final = 99
+UNPREFIXED_MAX: Final = 99
 """A number above this without a prefix such as "n" is rejected.
 
 It is probably an account, or several nodes written without separators.
 """
-_BETWEEN: Final = re.compile(r"(?:[\s,;'\"|/+&\[\](){}]|and\b)*", re.IGNORECASE)
-_OTHER: Final = re.compile(r"[^,;)}\]]*")
+_SEPARATORS: Final = re.compile(r"(?:[\s,;'\"|/+&\[\](){}]|and\b)*", re.IGNORECASE)
+_REST_OF_ITEM: Final = re.compile(r"[^,;)}\]]*")
 _BRACKETS: Final = ("[]", "{}", "()")
 
 
@@ -37,16 +37,17 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
         raise fault(cell, f"a bracket is missing in {text!r:.40}; live nodes are written [n1, n2, …]")
     offset, end = 0, len(text)
     nodes: dict[NodeId, None] = {}
-    while (offset := _end(_BETWEEN, text, offset, end)) < end:
+    while (offset := _end_of_match(_SEPARATORS, text, offset, end)) < end:
         match = _NODE.match(text, offset, end)
         if match is None:
-            other = part(cell, offset, max(_end(_OTHER, text, offset, end), offset + 1))
-            raise fault(other, f"not a node: {other.text!r:.40}; live nodes are written [n1, n2, …]")
+            item = part(cell, offset, max(_end_of_match(_REST_OF_ITEM, text, offset, end), offset + 1))
+            raise fault(item, f"not a node: {item.text!r:.40}; live nodes are written [n1, n2, …]")
         first = last = int(match[1])
-        if to := _TO.match(text, match.end(), end):
-            match, last = to, int(to[1])
+        if range_end := _RANGE_END.match(text, match.end(), end):
+            match, last = range_end, int(range_end[1])
         cell_part = part(cell, offset, match.end())
-        if match.start(1) == offset and last > BARE_MAX:
+        is_bare_number = match.start(1) == offset
+        if is_bare_number and last > UNPREFIXED_MAX:
             raise fault(cell_part, f"{cell_part.text!r:.40} is not a node; nodes are written n1, n2, …")
         if not first <= last < first + RANGE_MAX:
             raise fault(cell_part, f"{cell_part.text!r:.40} is not a range of at most {RANGE_MAX} nodes")
@@ -58,6 +59,6 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
     return tuple(nodes)
 
 
-def _end(pattern: re.Pattern[str], text: str, at: int, end: int) -> int:
+def _end_of_match(pattern: re.Pattern[str], text: str, at: int, end: int) -> int:
     match = pattern.match(text, at, end)
     return at if match is None else match.end()

@@ -33,13 +33,14 @@ class Oracle:
     """Predicts results for clusters of ``size`` nodes, with consecutive ids and equal ranges of accounts."""
 
     def __init__(self, clusters: int = 3, size: int = 3, accounts: int = 9_000, balance: int = 10) -> None:
-        self.size = size
-        self.range = accounts // clusters
-        self.balance = balance
+        self.cluster_size = size
+        self.accounts_per_cluster = accounts // clusters
+        self.initial_balance = balance
+        # Clusters are numbered from 0 here; nodes and accounts from 1.
         self.members = {c: range(c * size + 1, c * size + size + 1) for c in range(clusters)}
 
     def cluster(self, account: int) -> int:
-        return (account - 1) // self.range
+        return (account - 1) // self.accounts_per_cluster
 
     def run(self, live: Iterable[int], commands: Iterable[tuple[str, tuple[int, ...]]]) -> Expected:
         """Predict the results of ``commands``, starting with the nodes ``live``.
@@ -55,7 +56,7 @@ class Oracle:
         used_accounts: set[int] = set()
 
         def has_majority(cluster: int) -> bool:
-            return 2 * sum(node in up for node in self.members[cluster]) > self.size
+            return 2 * sum(node in up for node in self.members[cluster]) > self.cluster_size
 
         cluster_balances: dict[int, dict[int, int]] = {cluster: {} for cluster in self.members}
         for kind, fields in commands:
@@ -67,19 +68,21 @@ class Oracle:
                 up.add(fields[0])
                 outcome = "ok"
             else:
-                used_accounts.update(fields[:2] if kind == "transfer" else fields)
-                touched = [self.cluster(account) for account in (fields if kind == "read" else fields[:2])]
-                is_void = kind == "transfer" and (fields[2] < 1 or fields[0] == fields[1])
-                if is_void or not all(map(has_majority, touched)):
+                accounts = fields[:2]  # a transfer's third field is its amount
+                used_accounts.update(accounts)
+                touched = [self.cluster(account) for account in accounts]
+                moves_no_money = kind == "transfer" and (fields[2] < 1 or fields[0] == fields[1])
+                if moves_no_money or not all(map(has_majority, touched)):
                     outcome = "none"
                 elif kind == "read":
-                    outcome, read = "ok", cluster_balances[touched[0]].get(fields[0], self.balance)
+                    outcome, read = "ok", cluster_balances[touched[0]].get(fields[0], self.initial_balance)
                 else:
                     outcome = self._transfer(
                         cluster_balances[touched[0]], cluster_balances[touched[1]], *fields
                     )
             expected.outcomes.append(outcome)
             expected.reads.append(read)
+            # The live nodes of each cluster with a majority catch up.
             for cluster in self.members:
                 if has_majority(cluster):
                     for node in self.members[cluster]:
@@ -88,15 +91,20 @@ class Oracle:
         for account in sorted(used_accounts):
             nodes = self.members[self.cluster(account)]
             expected.balances[account] = {
-                node: node_balances[node].get(account, self.balance) for node in nodes
+                node: node_balances[node].get(account, self.initial_balance) for node in nodes
             }
         return expected
 
     def _transfer(
-        self, from_: dict[int, int], to: dict[int, int], sender: int, receiver: int, amount: int
+        self,
+        sender_balances: dict[int, int],
+        receiver_balances: dict[int, int],
+        sender: int,
+        receiver: int,
+        amount: int,
     ) -> str:
-        if from_.get(sender, self.balance) < amount:
+        if sender_balances.get(sender, self.initial_balance) < amount:
             return "aborted"
-        from_[sender] = from_.get(sender, self.balance) - amount
-        to[receiver] = to.get(receiver, self.balance) + amount
+        sender_balances[sender] = sender_balances.get(sender, self.initial_balance) - amount
+        receiver_balances[receiver] = receiver_balances.get(receiver, self.initial_balance) + amount
         return "committed"

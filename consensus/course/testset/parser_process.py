@@ -53,16 +53,16 @@ def _frames(data: bytes) -> Iterable[Frame]:
 
 def frames_of(sets: Iterable[TestSet]) -> Iterator[Frame]:
     """Split sets into frames that each take little time to encode and to decode; :func:`join` joins them."""
-    waiting: list[TestSet] = []
+    unsent_sets: list[TestSet] = []
     for test_set in sets:
-        waiting.append(msgspec.structs.replace(test_set, commands=[]))
+        unsent_sets.append(msgspec.structs.replace(test_set, commands=[]))
         commands = test_set.commands
-        if commands or len(waiting) == COMMANDS_PER_FRAME:
-            yield Frame(waiting, commands[:COMMANDS_PER_FRAME])
-            waiting = []
+        if commands or len(unsent_sets) == COMMANDS_PER_FRAME:
+            yield Frame(unsent_sets, commands[:COMMANDS_PER_FRAME])
+            unsent_sets = []
             for first in range(COMMANDS_PER_FRAME, len(commands), COMMANDS_PER_FRAME):
                 yield Frame([], commands[first : first + COMMANDS_PER_FRAME])
-    yield Frame(waiting)
+    yield Frame(unsent_sets)
 
 
 def join(sets: list[TestSet], frame: Frame) -> None:

@@ -92,18 +92,19 @@ def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
         busy_s: the time during which transfers or reads were in progress.
     """
     answered = [command for command in commands if command.answered]
-    done = sum(command.outcome in ("committed", "ok") for command in answered)
+    succeeded = sum(command.outcome in ("committed", "ok") for command in answered)
     latencies = sorted(command.latency_ms for command in answered if command.latency_ms is not None)
-    report: dict[str, float | None] = {"mean": None, "p50": None, "p99": None}
+    latency_ms: dict[str, float | None] = {"mean": None, "p50": None, "p99": None}
     if latencies:
-        report = {
+        latency_ms = {
             "mean": round(sum(latencies) / len(latencies), 3),
             "p50": round(percentile(latencies, 50), 3),
             "p99": round(percentile(latencies, 99), 3),
         }
-    return {"throughput_tps": round(done / busy_s, 1) if busy_s > 0 else 0.0, "latency_ms": report}
+    return {"throughput_tps": round(succeeded / busy_s, 1) if busy_s > 0 else 0.0, "latency_ms": latency_ms}
 
 
 def percentile(ordered: list[float], percent: int) -> float:
     """The percentile by nearest rank: the smallest value that at least ``percent`` of them do not exceed."""
-    return ordered[max(-(-len(ordered) * percent // 100), 1) - 1]
+    rank = -(-len(ordered) * percent // 100)  # rounded up; the smallest value has rank 1
+    return ordered[max(rank, 1) - 1]

@@ -30,7 +30,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, majority, tra
 
 DEADLINE_S: Final = 5.0
 """The longest time that a command waits for its outcome."""
-LOST_DEADLINE_S: Final = 0.5
+NO_MAJORITY_DEADLINE_S: Final = 0.5
 """The deadline for a read that needs a majority when its cluster has none, so no answer is expected."""
 LEADER_TIMEOUT_S: Final = 5.0
 """Timeout, at the start of a set, for each cluster with a majority to get its leader."""
@@ -105,7 +105,7 @@ class SetRunner:
             except BaseException:
                 # The bank keeps running after this error, so lift the suspension of elections.
                 with suppress(OperatorError, SecretError):
-                    await admin.hold(self.topology.nodes, 0)
+                    await admin.hold(self.topology.nodes, span_s=0)
                 raise
 
 
@@ -127,8 +127,8 @@ class _Run:
         self._client = client
         self._set = test_set
         self._deadline_s = deadline_s
-        self._first_live = [node for node in test_set.live if node in self._topology.nodes]
-        self._live = set(self._first_live)
+        self._initially_live = [node for node in test_set.live if node in self._topology.nodes]
+        self._live = set(self._initially_live)
         self._answered: set[str] = set()  # transactions with a final outcome
         self._unresolved: list[tuple[CommandResult, TxResult]] = []
         missing = [node for node in test_set.live if node not in self._topology.nodes]
@@ -143,17 +143,17 @@ class _Run:
         for segment in segments(self._set.commands):
             first = segment[0]
             if first.is_fault:
-                results.append(await self._barrier(first))
+                results.append(await self._fail_or_recover(first))
                 self._report_progress()
                 continue
             started = time.perf_counter()
-            results += await self._concurrently(segment)
+            results += await self._run_concurrently(segment)
             busy_s += time.perf_counter() - started
         await self._settle("the end")
         await self._resolve()
         return SetReport(
             set=self._set.number,
-            live=self._first_live,
+            live=self._initially_live,
             commands=results,
             balances=await self._balances(),
             views=await self._views(),
@@ -180,15 +180,15 @@ class _Run:
             cluster: min(self._live.intersection(self._topology.cluster_by_id[cluster].members))
             for cluster in self._clusters_with_majority()
         }
-        first = {cluster.first_leader for cluster in self._topology.clusters}
+        default_leaders = {cluster.first_leader for cluster in self._topology.clusters}
         # Lift the suspension only for the intended new leaders, so that they win the elections.
-        await self._admin.hold([node for node in leaders.values() if node not in first], 0)
+        await self._admin.hold([node for node in leaders.values() if node not in default_leaders], span_s=0)
         try:
             await self._admin.wait_led(leaders, LEADER_TIMEOUT_S)
         except TimeoutError:
             nodes = nodes_text(sorted(leaders.values()))
             self._notes.append(f"{nodes} did not all lead {LEADER_TIMEOUT_S:g} s after the start")
-        await self._admin.hold(self._topology.nodes, 0)
+        await self._admin.hold(self._topology.nodes, span_s=0)
 
     def _clusters_with_majority(self) -> set[ClusterId]:
         return {
@@ -197,7 +197,7 @@ class _Run:
             if sum(node in self._live for node in cluster.members) >= majority(len(cluster.members))
         }
 
-    async def _barrier(self, command: Command) -> CommandResult:
+    async def _fail_or_recover(self, command: Command) -> CommandResult:
         """Run F or R as a barrier: after all earlier commands have finished and before later ones begin."""
         await self._settle(command.text)
         started = time.perf_counter()
@@ -230,7 +230,10 @@ class _Run:
         return next(iter(leaders.values()), 0)
 
     async def _settle(self, before: str) -> None:
-        """Wait until the live replicas of clusters with a majority have applied all answered transactions."""
+        """Wait until the live replicas of clusters with a majority have applied all answered transactions.
+
+        ``before`` names the next step, for the note about a timeout.
+        """
         clusters = [
             self._topology.cluster_by_id[cluster] for cluster in sorted(self._clusters_with_majority())
         ]
@@ -244,30 +247,30 @@ class _Run:
 
     # --- commands ---------------------------------------------------------
 
-    async def _concurrently(self, commands: Sequence[Command]) -> list[CommandResult]:
+    async def _run_concurrently(self, commands: Sequence[Command]) -> list[CommandResult]:
         """Run transfers and reads: in file order if they share an account, otherwise at the same time."""
-        last: dict[AccountId, asyncio.Task[CommandResult]] = {}
+        last_task: dict[AccountId, asyncio.Task[CommandResult]] = {}
         tasks: list[asyncio.Task[CommandResult]] = []
         async with asyncio.TaskGroup() as group:
             for command in commands:
                 await self._free_slots.acquire()
-                before = {last[account] for account in command.accounts if account in last}
-                task = group.create_task(self._execute_after(before, command))
+                predecessors = {last_task[account] for account in command.accounts if account in last_task}
+                task = group.create_task(self._execute_after(predecessors, command))
                 for account in command.accounts:
-                    last[account] = task
+                    last_task[account] = task
                 tasks.append(task)
         return [task.result() for task in tasks]
 
     async def _execute_after(
-        self, before: set[asyncio.Task[CommandResult]], command: Command
+        self, predecessors: set[asyncio.Task[CommandResult]], command: Command
     ) -> CommandResult:
         try:
-            if before:
-                await asyncio.wait(before)
-            no_majority = self._without_majority(command)
-            result = await self._execute(command, no_majority is not None)
-            if no_majority is not None and not result.answered:
-                result.reason = no_majority
+            if predecessors:
+                await asyncio.wait(predecessors)
+            no_majority_reason = self._without_majority(command)
+            result = await self._execute(command, no_majority_reason is not None)
+            if no_majority_reason is not None and not result.answered:
+                result.reason = no_majority_reason
             self._report_progress()
             return result
         finally:
@@ -290,17 +293,18 @@ class _Run:
         expects_no_answer = lacks_majority and command.level in (Level.LINEARIZABLE, Level.LEASE)
         try:
             if command.kind == "read":
-                values = await self._client.read(
+                deadline_s = self._deadline_s
+                if expects_no_answer:
+                    deadline_s = min(deadline_s, NO_MAJORITY_DEADLINE_S)
+                read = await self._client.read(
                     command.accounts,
                     command.level,
                     bound_ms=BOUND_MS_DEFAULT if command.level == Level.BOUNDED else 0,
                     versions=self._seen.versions(command.accounts) if command.level == Level.RYW else (),
-                    deadline_s=min(self._deadline_s, LOST_DEADLINE_S)
-                    if expects_no_answer
-                    else self._deadline_s,
+                    deadline_s=deadline_s,
                 )
-                self._seen.note_versions((account, value[0]) for account, value in values.values.items())
-                return self._read_result(command, level, values)
+                self._seen.note_versions((account, version) for account, (version, _) in read.values.items())
+                return self._read_result(command, level, read)
             sender, receiver = command.accounts
             legs = transfer_legs(sender, receiver, command.amount)
             result = await submit_until(self._client, legs, self._deadline_s)
@@ -328,19 +332,19 @@ class _Run:
             self._unresolved.append((row, result))
         return row
 
-    def _read_result(self, command: Command, level: str, values: ReadValues) -> CommandResult:
+    def _read_result(self, command: Command, level: str, read: ReadValues) -> CommandResult:
         balance = None
-        if values.outcome == "ok":
-            balance = values.values[command.accounts[0]][1]
+        if read.outcome == "ok":
+            _version, balance = read.values[command.accounts[0]]
         return CommandResult(
             command.text,
             level,
             command.kind,
-            values.outcome,
-            reason=values.detail or values.reason,
+            read.outcome,
+            reason=read.detail or read.reason,
             balance=balance,
-            latency_ms=values.latency_ms,
-            answered=values.outcome == "ok",
+            latency_ms=read.latency_ms,
+            answered=read.outcome == "ok",
             accounts=command.accounts,
         )
 
@@ -388,13 +392,13 @@ class _Run:
 
     async def _views(self) -> list[dict[str, Any]]:
         """The NEW-VIEW messages since the set began, from the replica in each cluster that has the most."""
-        bodies = await self._admin.ask(self._topology.nodes, "views")
+        replies = await self._admin.ask(self._topology.nodes, "views")
         views: list[dict[str, Any]] = []
         for cluster in self._topology.clusters:
-            lists = [bodies[node]["views"] for node in cluster.members if node in bodies]
+            views_per_node = [replies[node]["views"] for node in cluster.members if node in replies]
             views += (
                 {**view, "cluster": cluster.id, "slots": len(view["slots"])}
-                for view in max(lists, key=len, default=[])
+                for view in max(views_per_node, key=len, default=[])
             )
         return views
 

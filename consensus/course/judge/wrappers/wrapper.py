@@ -34,11 +34,11 @@ OPERATIONS = {  # for each operation: its arguments, and the answer field that h
 
 
 def perform(bank: Any, request: dict[str, Any]) -> dict[str, Any]:
-    names, result_name = OPERATIONS.get(request["op"], ([], ""))
-    if not result_name or not hasattr(bank, request["op"]):
+    argument_names, result_field = OPERATIONS.get(request["op"], ([], ""))
+    if not result_field or not hasattr(bank, request["op"]):
         return {"ok": False, "error": "unsupported"}
     try:
-        result = getattr(bank, request["op"])(*(request[name] for name in names))
+        result = getattr(bank, request["op"])(*(request[name] for name in argument_names))
     except Exception:
         traceback.print_exc()
         if request["op"] != "transfer":
@@ -46,17 +46,17 @@ def perform(bank: Any, request: dict[str, Any]) -> dict[str, Any]:
         result = "unknown"  # it may have run
     if result in ("funds", "locked"):
         return {"ok": True, "result": "aborted", "reason": result}
-    return {"ok": True, result_name: result}
+    return {"ok": True, result_field: result}
 
 
 def main() -> None:
-    requests, answers = os.fdopen(os.dup(0)), os.dup(1)
+    requests, answers_fd = os.fdopen(os.dup(0)), os.dup(1)  # private copies of stdin and stdout
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # the bank's processes must not read requests
     os.dup2(2, 1)  # whatever the bank prints goes to standard error
     bank = importlib.import_module("bank")
 
     def answer(request: dict[str, Any]) -> None:
-        os.write(answers, json.dumps({"id": request["id"], **perform(bank, request)}).encode() + b"\n")
+        os.write(answers_fd, json.dumps({"id": request["id"], **perform(bank, request)}).encode() + b"\n")
 
     for line in requests:
         threading.Thread(target=answer, args=[json.loads(line)], daemon=True).start()

@@ -39,7 +39,7 @@ class Workload(ABC):
 
     def take(self, operation: Operation) -> None:
         """Judge an operation, or remember it for :meth:`check`; called once per operation."""
-        if operation.outcome == "ok" and self._has_shape(operation):
+        if operation.outcome == "ok" and self._check_reply_format(operation):
             self.answered(operation)
         else:
             self.unanswered(operation)
@@ -62,12 +62,12 @@ class Workload(ABC):
         """Additional metrics by name."""
         return {}
 
-    def _has_shape(self, operation: Operation) -> bool:
+    def _check_reply_format(self, operation: Operation) -> bool:
         """Whether an answer has the fields of its type; adds a finding if not."""
-        wanted = f"{operation.kind}_ok"
+        expected_type = f"{operation.kind}_ok"
         try:
-            if operation.reply.get("type") != wanted:
-                raise msgspec.ValidationError(f"its type is not {wanted}")
+            if operation.reply.get("type") != expected_type:
+                raise msgspec.ValidationError(f"its type is not {expected_type}")
             msgspec.convert(operation.reply, self.replies[operation.kind])
         except msgspec.ValidationError as error:
             text = f"{operation.node} answered {operation.kind} with a malformed message: {error}"

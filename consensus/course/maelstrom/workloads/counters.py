@@ -21,51 +21,55 @@ class Counter(Workload):
     """A counter that grows and shrinks."""
 
     replies: ClassVar = {"add": Done, "read": Count}
-    last: ClassVar = {"type": "read"}
+    last: ClassVar = {"type": "read"}  # the final request to every node
     deltas = range(-5, 6)
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
-        self._sum = 0
-        """The sum of the acknowledged deltas."""
-        self._open: list[int] = []
+        self._acknowledged_sum = 0
+        self._unknown_deltas: list[int] = []
         """Deltas that may have been added, or may be added later."""
-        self._least = self._most = 0
+        self._lower_bound = self._upper_bound = 0
         """Lower and upper bounds on any value that the counter can have had."""
 
     def request(self) -> Body:
         if self.rng.random() < 0.5:
             return {"type": "read"}
         delta = self.rng.choice(self.deltas)
-        self._least += min(0, delta)
-        self._most += max(0, delta)
+        self._lower_bound += min(0, delta)
+        self._upper_bound += max(0, delta)
         return {"type": "add", "delta": delta}
 
     def answered(self, operation: Operation) -> None:
         if operation.kind == "add":
-            self._sum += operation.request["delta"]
-        elif not self._least <= operation.reply["value"] <= self._most:
-            text = f"{operation.node} returned a number outside of {self._least} to {self._most}"
+            self._acknowledged_sum += operation.request["delta"]
+        elif not self._lower_bound <= operation.reply["value"] <= self._upper_bound:
+            text = f"{operation.node} returned a number outside of {self._lower_bound} to {self._upper_bound}"
             self.findings.add("impossible_value", text, operation)
 
     def unanswered(self, operation: Operation) -> None:
         if operation.kind == "add" and operation.outcome == "info":
-            self._open.append(operation.request["delta"])
+            self._unknown_deltas.append(operation.request["delta"])
 
     def settle(self, reads: Sequence[Operation]) -> Findings:
         findings = Findings()
-        least = sum(min(0, delta) for delta in self._open)
-        sums = 1 << -least  # one bit per subset sum of the open deltas; bit 0 stands for `least`
-        for delta in self._open:
-            sums |= sums << delta if delta >= 0 else sums >> -delta
+        # Any subset of the unknown deltas may have been added. `subset_sums` is a bit set of their possible
+        # sums, in which bit `zero_bit + s` stands for the sum s. The offset makes room for negative sums.
+        zero_bit = sum(-delta for delta in self._unknown_deltas if delta < 0)
+        subset_sums = 1 << zero_bit  # the empty subset
+        for delta in self._unknown_deltas:
+            subset_sums |= (subset_sums << delta) if delta >= 0 else (subset_sums >> -delta)
         for read in reads:
             if read.outcome != "ok":
                 findings.add("no_last_read", f"{read.node} did not answer the final read", read)
                 continue
-            bit = read.reply["value"] - self._sum - least
-            if bit < 0 or not sums >> bit & 1:
-                text = f"{read.node} returned {read.reply['value']}; {self._sum} was acknowledged"
-                text += f", and {len(self._open)} additions have no outcome" if self._open else ""
+            bit = zero_bit + read.reply["value"] - self._acknowledged_sum
+            if bit < 0 or not (subset_sums >> bit) & 1:
+                text = (
+                    f"{read.node} returned {read.reply['value']}; {self._acknowledged_sum} was acknowledged"
+                )
+                if self._unknown_deltas:
+                    text += f", and {len(self._unknown_deltas)} additions have no outcome"
                 findings.add("wrong_sum", text, read)
         return findings
 

@@ -31,11 +31,11 @@ class Model(NamedTuple):
     real_time: bool
 
 
-STRICT: Final = Model(True, True)
+STRICT: Final = Model(reads_before_writes=True, real_time=True)
 MODELS: Final = {
     "strict-serializable": STRICT,
-    "serializable": Model(True, False),
-    "read-committed": Model(False, False),
+    "serializable": Model(reads_before_writes=True, real_time=False),
+    "read-committed": Model(reads_before_writes=False, real_time=False),
 }
 REASONS: Final = {"real time": "it was answered before the next one began"}
 """Fuller wording for the edge reasons that :class:`Graph` supplies itself."""
@@ -59,7 +59,7 @@ class Read(NamedTuple):
     """A list that a transaction read, without its own appends."""
 
     operation: Operation
-    found: list[Element]
+    values: list[Element]
 
 
 class Lists:
@@ -80,54 +80,54 @@ class Lists:
 
     def _read(self, operation: Operation) -> None:
         """Collect the reads of a transaction, and compare them with each other and with its appends."""
-        own: dict[Key, list[Element]] = {}
+        appends_so_far: dict[Key, list[Element]] = {}
         earlier_reads: dict[Key, list[Element]] = {}
         for function, key, value in operation.reply["txn"]:
             if function == "append":
-                own.setdefault(key, []).append(value)
+                appends_so_far.setdefault(key, []).append(value)
                 continue
-            values, own_appends = value or [], own.get(key, [])
-            before = values[: max(0, len(values) - len(own_appends))]
-            if values[len(before) :] != own_appends or (
-                key in earlier_reads and earlier_reads[key] != before
-            ):
+            values, own_appends = value or [], appends_so_far.get(key, [])
+            from_others = values[: max(0, len(values) - len(own_appends))]
+            ends_with_own_appends = values[len(from_others) :] == own_appends
+            differs_from_earlier_read = key in earlier_reads and earlier_reads[key] != from_others
+            if not ends_with_own_appends or differs_from_earlier_read:
                 if self.model.reads_before_writes:
                     text = f"a transaction read {short(values)} from key {key}, contradicting its own steps"
                     self.findings.add("internal", text, operation)
-                before = [element for element in values if element not in own_appends]
-            earlier_reads[key] = before
-            self.reads.setdefault(key, []).append(Read(operation, before))
+                from_others = [element for element in values if element not in own_appends]
+            earlier_reads[key] = from_others
+            self.reads.setdefault(key, []).append(Read(operation, from_others))
 
     def order(self, key: Key) -> list[Element] | None:
         """The values of a key in order, as far as they were read; None if the reads contradict each other."""
         reads, writers = self.reads.get(key, []), self.writers.get(key, {})
-        longest = max(reads, key=lambda read: len(read.found), default=None)
+        longest = max(reads, key=lambda read: len(read.values), default=None)
         if longest is None:
             return []
         is_consistent = True
         for read in reads:
             is_consistent &= self._is_possible(key, read, writers)
-            if read.found != longest.found[: len(read.found)]:
+            if read.values != longest.values[: len(read.values)]:
                 text = f"two reads of key {key} show its values in different orders"
                 self.findings.add("incompatible_order", text, read.operation, longest.operation)
                 is_consistent = False
-        return longest.found if is_consistent else None
+        return longest.values if is_consistent else None
 
     def _is_possible(self, key: Key, read: Read, writers: dict[Element, Operation]) -> bool:
         """Whether every value of a read was appended once, by a transaction that was not refused."""
-        total = self.findings.counts.total()
-        if any(isinstance(element, list | dict) or element not in writers for element in read.found):
-            text = f"a read of key {key} shows a value that was never appended: {short(read.found)}"
+        findings_before = self.findings.counts.total()
+        if any(isinstance(element, list | dict) or element not in writers for element in read.values):
+            text = f"a read of key {key} shows a value that was never appended: {short(read.values)}"
             self.findings.add("invented_value", text, read.operation)
             return False
-        if len(set(read.found)) < len(read.found):
-            text = f"a read of key {key} shows a value twice: {short(read.found)}"
+        if len(set(read.values)) < len(read.values):
+            text = f"a read of key {key} shows a value twice: {short(read.values)}"
             self.findings.add("duplicate_value", text, read.operation)
-        for element in read.found:
+        for element in read.values:
             if writers[element].outcome == "fail":
                 text = f"a read of key {key} shows {element}, whose transaction was answered with an error"
                 self.findings.add("aborted_read", text, writers[element], read.operation)
-        return self.findings.counts.total() == total
+        return self.findings.counts.total() == findings_before
 
 
 def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> None:
@@ -137,7 +137,7 @@ def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> 
     committed = {id(operation) for operation in operations if operation.outcome == "ok"}
     committed |= {id(lists.writers[key][value]) for key, order in orders.items() for value in order}
     for key in orders:
-        _intermediate_reads(key, lists, findings)
+        _find_intermediate_reads(key, lists, findings)
     graph = Graph([operation for operation in operations if id(operation) in committed])
     for key, order in orders.items():
         writers = lists.writers[key]
@@ -152,17 +152,17 @@ def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> 
         _report(cycle, findings)
 
 
-def _intermediate_reads(key: Key, lists: Lists, findings: Findings) -> None:
+def _find_intermediate_reads(key: Key, lists: Lists, findings: Findings) -> None:
     """Find reads that end between two appends of one transaction."""
     appended: dict[int, list[Element]] = {}
     for value, writer in lists.writers[key].items():
         appended.setdefault(id(writer), []).append(value)
     for read in lists.reads.get(key, []):
-        if not read.found:
+        if not read.values:
             continue
-        writer = lists.writers[key][read.found[-1]]
-        if writer is not read.operation and appended[id(writer)][-1] != read.found[-1]:
-            text = f"a read of key {key} shows {read.found[-1]}, but not its writer's next append"
+        writer = lists.writers[key][read.values[-1]]
+        if writer is not read.operation and appended[id(writer)][-1] != read.values[-1]:
+            text = f"a read of key {key} shows {read.values[-1]}, but not its writer's next append"
             findings.add("intermediate_read", text, writer, read.operation)
 
 
@@ -181,32 +181,35 @@ def _connect(
 
     def edge(before: Operation, after: Operation, why: str) -> None:
         if before is not after:
-            helper = graph.helper(why)
-            graph.edge(graph.node(before), helper)
-            graph.edge(helper, graph.node(after))
+            via = graph.helper(why)  # an extra node that carries the reason for the edge
+            graph.edge(graph.node(before), via)
+            graph.edge(via, graph.node(after))
 
     for before, after in pairwise(writers):
         edge(before, after, f"it appended to key {key} first")
-    for after in unread if writers else []:
-        edge(writers[-1], after, f"it appended to key {key} first")
-    for operation, found in lists.reads.get(key, []):
-        if found:
-            edge(writers[len(found) - 1], operation, f"the next one read its value in key {key}")
+    if writers:
+        for after in unread:
+            edge(writers[-1], after, f"it appended to key {key} first")
+    for operation, values in lists.reads.get(key, []):
+        if values:
+            edge(writers[len(values) - 1], operation, f"the next one read its value in key {key}")
         if lists.model.reads_before_writes:
-            for after in writers[len(found) : len(found) + 1] or unread:
+            # The read precedes the first append that it missed. If it saw all values that any read shows,
+            # it precedes every unread append.
+            for after in writers[len(values) : len(values) + 1] or unread:
                 edge(operation, after, f"it read key {key} and missed the next one's append")
 
 
 def _report(cycle: list[tuple[Operation, str]], findings: Findings) -> None:
-    lines = [Link(*link) for link in cycle]
-    if len(cycle) == 2 and _lose_an_update(cycle[0][0], cycle[1][0]):
+    links = [Link(*link) for link in cycle]
+    if len(cycle) == 2 and _is_lost_update(cycle[0][0], cycle[1][0]):
         text = "two transactions read the same list and appended to it, each missing the other's value"
-        findings.add("lost_update", text, *lines)
+        findings.add("lost_update", text, *links)
     else:
-        findings.add("cycle", "no order of these transactions explains their answers", *lines)
+        findings.add("cycle", "no order of these transactions explains their answers", *links)
 
 
-def _lose_an_update(one: Operation, other: Operation) -> bool:
+def _is_lost_update(one: Operation, other: Operation) -> bool:
     """Whether both transactions have read the same list and then appended to it."""
 
     def updates(operation: Operation) -> list[tuple[Key, list[Element]]]:

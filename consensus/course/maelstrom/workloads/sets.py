@@ -11,7 +11,7 @@ import msgspec
 from consensus.course.maelstrom.operations import Body, Findings, Operation
 from consensus.course.maelstrom.workloads.base import Workload
 
-NAMED_MAX: Final = 8
+LISTED_MAX: Final = 8
 """Maximum number of values listed in a finding."""
 
 
@@ -31,52 +31,56 @@ class GrowOnlySet(Workload):
     """A set that only grows. Values are consecutive integers, starting at 0."""
 
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]] = {"add": Done, "read": SetRead}
-    last: ClassVar = {"type": "read"}
-    add, value, values = "add", "element", "value"
+    last: ClassVar = {"type": "read"}  # the final request to every node
+    add_type, add_field, read_field = "add", "element", "value"
     """The type of the add request, its value field, and the read reply's field that lists all values."""
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
-        self._next = 0
+        self._next_value = 0
         self._refused: set[int] = set()
-        self._known: dict[int, int] = {}
+        self._present_since_ns: dict[int, int] = {}
         """Values that are in the set, with the first time at which that was certain."""
-        self._absent: dict[int, int] = {}
-        """For each known value, the start time of the latest read that missed it."""
+        self._last_missed_ns: dict[int, int] = {}
+        """For each value in the set, the start time of the latest read that missed it."""
 
     def request(self) -> Body:
         if self.rng.random() < 0.5:
             return {"type": "read"}
-        self._next += 1
-        return {"type": self.add, self.value: self._next - 1}
+        self._next_value += 1
+        return {"type": self.add_type, self.add_field: self._next_value - 1}
 
     def unanswered(self, operation: Operation) -> None:
-        if operation.outcome == "fail" and operation.kind == self.add:
-            self._refused.add(operation.request[self.value])
+        if operation.outcome == "fail" and operation.kind == self.add_type:
+            self._refused.add(operation.request[self.add_field])
 
     def answered(self, operation: Operation) -> None:
-        if operation.kind == self.add:
-            self._known.setdefault(operation.request[self.value], operation.end_ns)
+        if operation.kind == self.add_type:
+            self._present_since_ns.setdefault(operation.request[self.add_field], operation.end_ns)
             return
-        listed = operation.reply[self.values]
+        listed = operation.reply[self.read_field]
         valid = self._valid_values(operation)
-        invented = [value for value in listed if type(value) is not int or not 0 <= value < self._next]
-        for kind, wrong, what in (
+        invented = [value for value in listed if type(value) is not int or not 0 <= value < self._next_value]
+        for kind, wrong_values, clause in (
             ("invented_value", invented, "which no client sent"),
             ("refused_value", sorted(valid & self._refused), "whose request was answered with an error"),
         ):
-            if wrong:
-                self.findings.add(kind, f"{operation.node} returned {_values_text(wrong)}, {what}")
+            if wrong_values:
+                self.findings.add(kind, f"{operation.node} returned {_values_text(wrong_values)}, {clause}")
         if len(listed) > len(valid) + len(invented):
             self.findings.add("duplicate_value", f"{operation.node} returned a value twice", operation)
-        for value in valid - self._known.keys():
-            self._known[value] = operation.end_ns
-        for value in self._known.keys() - valid:
-            if self._known[value] < operation.begin_ns:
-                self._absent[value] = max(operation.begin_ns, self._absent.get(value, 0))
+        for value in valid - self._present_since_ns.keys():
+            self._present_since_ns[value] = operation.end_ns
+        for value in self._present_since_ns.keys() - valid:
+            if self._present_since_ns[value] < operation.begin_ns:
+                self._last_missed_ns[value] = max(operation.begin_ns, self._last_missed_ns.get(value, 0))
 
     def _valid_values(self, read: Operation) -> set[int]:
-        return {value for value in read.reply[self.values] if type(value) is int and 0 <= value < self._next}
+        return {
+            value
+            for value in read.reply[self.read_field]
+            if type(value) is int and 0 <= value < self._next_value
+        }
 
     def settle(self, reads: Sequence[Operation]) -> Findings:
         findings = Findings()
@@ -84,16 +88,20 @@ class GrowOnlySet(Workload):
             if read.outcome != "ok":
                 findings.add("no_last_read", f"{read.node} did not answer the final read", read)
                 continue
-            lost = sorted(self._known.keys() - self._valid_values(read))
+            lost = sorted(self._present_since_ns.keys() - self._valid_values(read))
             if lost:
-                text = f"{read.node} lacks {len(lost):,} of {len(self._known):,} values: {_values_text(lost)}"
+                total = len(self._present_since_ns)
+                text = f"{read.node} lacks {len(lost):,} of {total:,} values: {_values_text(lost)}"
                 findings.add("lost_value", text)
         return findings
 
     def figures(self) -> dict[str, str]:
-        if not self._known:
+        if not self._present_since_ns:
             return {}
-        delays = sorted(max(0, self._absent.get(value, 0) - since) for value, since in self._known.items())
+        delays = sorted(
+            max(0, self._last_missed_ns.get(value, 0) - since)
+            for value, since in self._present_since_ns.items()
+        )
         median_ms, longest_ms = delays[len(delays) // 2] / 1e6, delays[-1] / 1e6
         return {"returned by every read after": f"{median_ms:.0f} ms (median), {longest_ms:.0f} ms (longest)"}
 
@@ -102,9 +110,9 @@ class Broadcast(GrowOnlySet):
     """The same checks as for a set: every node must eventually receive every message."""
 
     replies: ClassVar = {"broadcast": Done, "read": BroadcastRead}
-    add, value, values = "broadcast", "message", "messages"
+    add_type, add_field, read_field = "broadcast", "message", "messages"
 
 
 def _values_text(values: Sequence[Any]) -> str:
-    more = f" and {len(values) - NAMED_MAX:,} more" if len(values) > NAMED_MAX else ""
-    return ", ".join(msgspec.json.encode(value).decode()[:40] for value in values[:NAMED_MAX]) + more
+    more = f" and {len(values) - LISTED_MAX:,} more" if len(values) > LISTED_MAX else ""
+    return ", ".join(msgspec.json.encode(value).decode()[:40] for value in values[:LISTED_MAX]) + more

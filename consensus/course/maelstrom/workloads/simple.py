@@ -40,7 +40,7 @@ class UniqueIds(Workload):
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
-        self._nodes: dict[bytes, str] = {}
+        self._node_by_digest: dict[bytes, str] = {}
         """The node that returned each id, by a digest of the id."""
 
     def request(self) -> Body:
@@ -49,8 +49,10 @@ class UniqueIds(Workload):
     def answered(self, operation: Operation) -> None:
         value = operation.reply["id"]
         digest = blake2b(msgspec.json.encode(value, order="sorted"), digest_size=16).digest()
-        first = self._nodes.get(digest)
-        if first is not None:
-            text = f"{operation.node} returned the id {short(value)}, which {first} had returned before"
+        earlier_node = self._node_by_digest.get(digest)
+        if earlier_node is not None:
+            text = (
+                f"{operation.node} returned the id {short(value)}, which {earlier_node} had returned before"
+            )
             self.findings.add("duplicate_id", text, operation)
-        self._nodes[digest] = operation.node
+        self._node_by_digest[digest] = operation.node

@@ -11,7 +11,7 @@ from consensus.course.maelstrom.operations import Body, Operation
 from consensus.course.maelstrom.workloads.base import Workload
 from consensus.course.maelstrom.workloads.list_order import STRICT, Model, judge
 
-KEYS: Final = 5
+ACTIVE_KEYS: Final = 5
 APPENDS_MAX: Final = 16
 """A key is replaced by a new one after this many appends."""
 STEPS_MAX: Final = 4
@@ -29,30 +29,30 @@ class Transactions(Workload):
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
-        self._keys = list(range(KEYS))
-        self._keys_created = KEYS
-        self._appends = dict.fromkeys(self._keys, 0)
+        self._keys = list(range(ACTIVE_KEYS))
+        self._keys_created = ACTIVE_KEYS
+        self._append_counts = dict.fromkeys(self._keys, 0)
         self._operations: list[Operation] = []
 
     def request(self) -> Body:
         return {"type": "txn", "txn": [self._step() for _ in range(self.rng.randint(1, STEPS_MAX))]}
 
     def _step(self) -> list[Any]:
-        index = self.rng.randrange(KEYS)
+        index = self.rng.randrange(ACTIVE_KEYS)
         key = self._keys[index]
         if self.rng.random() < 0.5:
             return ["r", key, None]
-        self._appends[key] += 1
-        step = ["append", key, self._appends[key]]
-        if self._appends[key] == APPENDS_MAX:
-            del self._appends[key]
+        self._append_counts[key] += 1
+        step = ["append", key, self._append_counts[key]]
+        if self._append_counts[key] == APPENDS_MAX:
+            del self._append_counts[key]
             self._keys[index] = self._keys_created
-            self._appends[self._keys_created] = 0
+            self._append_counts[self._keys_created] = 0
             self._keys_created += 1
         return step
 
     def answered(self, operation: Operation) -> None:
-        if _is_completed(operation):
+        if _reply_matches_request(operation):
             self._operations.append(operation)
             return
         text = f"{operation.node} returned a different transaction from the one it was sent"
@@ -67,7 +67,7 @@ class Transactions(Workload):
         judge(self._operations, self.model, self.findings)
 
 
-def _is_completed(operation: Operation) -> bool:
+def _reply_matches_request(operation: Operation) -> bool:
     """Whether the answer is the transaction that was sent, with a list for each read."""
     requested, replied = operation.request["txn"], operation.reply["txn"]
     if len(requested) != len(replied):
@@ -77,10 +77,10 @@ def _is_completed(operation: Operation) -> bool:
     ):
         if (function, key) != (returned_function, returned_key):
             return False
-        if not (
-            returned_value is None or isinstance(returned_value, list)
-            if function == "r"
-            else returned_value == value
-        ):
+        if function == "r":
+            is_valid = returned_value is None or isinstance(returned_value, list)
+        else:
+            is_valid = returned_value == value
+        if not is_valid:
             return False
     return True
