@@ -18,10 +18,11 @@ class Expected:
 
     Attributes:
         outcomes: for each command, ``committed``, ``aborted`` (not enough money), ``ok`` or ``none``.
-            ``none`` means that the command cannot succeed, because a cluster has no majority or the transfer
-            moves no money. The client may then see an abort, a refusal or an unknown outcome.
+            ``none`` means that the command cannot succeed, because a cluster has no majority, an account
+            does not exist, or the transfer moves no money. The client may then see an abort, a refusal or an
+            unknown outcome.
         reads: for each command the balance read; None if no node may answer.
-        balances: account → node → balance.
+        balances: account → node → balance, for each account that a command names and the bank has.
     """
 
     outcomes: list[str] = field(default_factory=list)
@@ -69,10 +70,11 @@ class Oracle:
                 outcome = "ok"
             else:
                 accounts = fields[:2]  # a transfer's third field is its amount
-                used_accounts.update(accounts)
+                existing = [account for account in accounts if self.cluster(account) in self.members]
+                used_accounts.update(existing)
                 touched = [self.cluster(account) for account in accounts]
                 moves_no_money = kind == "transfer" and (fields[2] < 1 or fields[0] == fields[1])
-                if moves_no_money or not all(map(has_majority, touched)):
+                if moves_no_money or len(existing) < len(accounts) or not all(map(has_majority, touched)):
                     outcome = "none"
                 elif kind == "read":
                     outcome, read = "ok", cluster_balances[touched[0]].get(fields[0], self.initial_balance)

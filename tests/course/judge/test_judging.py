@@ -97,3 +97,15 @@ def test_a_program_that_cannot_run_is_named_with_a_remedy(judge, tmp_path: Path)
         status, document, errors = judge(program)
         assert (status, document) == (2, None)
         assert errors.startswith("judge: ") and said in errors
+
+
+@pytest.mark.parametrize("command", ["(9001)", "(0)", "(1, 9001, 2)", "(9001, 1, 2)"])
+def test_a_set_may_name_an_account_that_does_not_exist(judge, tmp_path: Path, command: str) -> None:
+    sets = tmp_path / "sets.csv"
+    sets.write_text(
+        f'Set Number,Transactions,Live Nodes\n1,"{command}",[n1-n9]\n,"(1, 2, 3)",\n', encoding="utf-8"
+    )
+    status, document, _ = judge(PROGRAMS / "bank.py", file=sets)
+    (marks,) = document["sets"]
+    assert (status, marks["lost"], marks["ended"]) == (0, [], "")
+    assert marks["reference"] == {"1": {"1": 7, "2": 7, "3": 7}, "2": {"1": 13, "2": 13, "3": 13}}

@@ -25,7 +25,10 @@ class Bank:
         return {}
 
     def home(self, account):
-        return (account - 1) // self.range
+        cluster = (account - 1) // self.range
+        if cluster not in self.clusters:
+            raise Refusal("invalid")
+        return cluster
 
     def members(self, cluster):
         return range(cluster * self.size + 1, cluster * self.size + self.size + 1)
