@@ -31,17 +31,27 @@ class Expected:
 
 
 class Oracle:
-    """Predicts results for clusters of ``size`` nodes, with consecutive ids and equal ranges of accounts."""
+    """Predicts results for clusters of ``size`` nodes, with consecutive ids and ranges of accounts.
+
+    Each cluster owns ``range`` accounts, and the first clusters one more each if some are left over.
+    Every account starts with ``balance``.
+    """
 
     def __init__(self, clusters: int = 3, size: int = 3, accounts: int = 9_000, balance: int = 10) -> None:
-        self.cluster_size = size
-        self.accounts_per_cluster = accounts // clusters
-        self.initial_balance = balance
+        self.size = size
+        self.range, self._larger_clusters = divmod(accounts, clusters)
+        self.balance = balance
         # Clusters are numbered from 0 here; nodes and accounts from 1.
         self.members = {c: range(c * size + 1, c * size + size + 1) for c in range(clusters)}
 
     def cluster(self, account: int) -> int:
-        return (account - 1) // self.accounts_per_cluster
+        """The cluster of ``account``; a number that is not in :attr:`members` if there is no such account."""
+        in_larger_clusters = self._larger_clusters * (self.range + 1)
+        if account <= in_larger_clusters:
+            return (account - 1) // (self.range + 1)
+        if not self.range:
+            return len(self.members)
+        return self._larger_clusters + (account - in_larger_clusters - 1) // self.range
 
     def run(self, live: Iterable[int], commands: Iterable[tuple[str, tuple[int, ...]]]) -> Expected:
         """Predict the results of ``commands``, starting with the nodes ``live``.
@@ -57,7 +67,7 @@ class Oracle:
         used_accounts: set[int] = set()
 
         def has_majority(cluster: int) -> bool:
-            return 2 * sum(node in up for node in self.members[cluster]) > self.cluster_size
+            return 2 * sum(node in up for node in self.members[cluster]) > self.size
 
         cluster_balances: dict[int, dict[int, int]] = {cluster: {} for cluster in self.members}
         for kind, fields in commands:
@@ -77,7 +87,7 @@ class Oracle:
                 if moves_no_money or len(existing) < len(accounts) or not all(map(has_majority, touched)):
                     outcome = "none"
                 elif kind == "read":
-                    outcome, read = "ok", cluster_balances[touched[0]].get(fields[0], self.initial_balance)
+                    outcome, read = "ok", cluster_balances[touched[0]].get(fields[0], self.balance)
                 else:
                     outcome = self._transfer(
                         cluster_balances[touched[0]], cluster_balances[touched[1]], *fields
@@ -93,7 +103,7 @@ class Oracle:
         for account in sorted(used_accounts):
             nodes = self.members[self.cluster(account)]
             expected.balances[account] = {
-                node: node_balances[node].get(account, self.initial_balance) for node in nodes
+                node: node_balances[node].get(account, self.balance) for node in nodes
             }
         return expected
 
@@ -105,8 +115,8 @@ class Oracle:
         receiver: int,
         amount: int,
     ) -> str:
-        if sender_balances.get(sender, self.initial_balance) < amount:
+        if sender_balances.get(sender, self.balance) < amount:
             return "aborted"
-        sender_balances[sender] = sender_balances.get(sender, self.initial_balance) - amount
-        receiver_balances[receiver] = receiver_balances.get(receiver, self.initial_balance) + amount
+        sender_balances[sender] = sender_balances.get(sender, self.balance) - amount
+        receiver_balances[receiver] = receiver_balances.get(receiver, self.balance) + amount
         return "committed"

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from consensus.course.testset.oracle import Oracle
+from consensus.protocol.topology_file import generate
 
 ALL = range(1, 10)
 
@@ -60,3 +63,14 @@ def test_what_moves_no_money_is_no_transfer() -> None:
         ALL, [("transfer", fields) for fields in ((1, 2, 0), (1, 2, -3), (1, 1, 1), (1, 2, 1))]
     )
     assert told.outcomes == ["none", "none", "none", "committed"]
+
+
+@pytest.mark.parametrize("accounts", [2, 9, 10, 11])
+def test_accounts_belong_to_the_clusters_of_a_generated_topology(accounts: int) -> None:
+    oracle, topology = Oracle(accounts=accounts), generate(accounts=accounts)
+    for account in range(-1, accounts + 3):
+        home = topology.home(account)
+        if home is None:
+            assert oracle.cluster(account) not in oracle.members
+        else:
+            assert tuple(oracle.members[oracle.cluster(account)]) == home.members
