@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from consensus.protocol.types import AMOUNT_MAX, TransferError, payer_of, transfer_legs
+from consensus.protocol.types import AMOUNT_MAX, TransferError, parse_tx_id, payer_of, transfer_legs
 
 WRONG: list[tuple[Any, Any, Any, str, str]] = [
     (21, 22, -1, "amount", "not -1"),
@@ -38,3 +38,9 @@ def test_a_transfer_has_two_legs() -> None:
 
 def test_the_first_debited_account_pays() -> None:
     assert [payer_of(legs) for legs in ((), (3, 0, 4, 0), (3, 5, 4, -5), (3, -5, 4, 5))] == [0, 3, 4, 3]
+
+
+def test_an_id_with_spaces_in_its_session_is_refused():
+    assert parse_tx_id("ab" * 16 + "-7").session == b"\xab" * 16
+    with pytest.raises(ValueError, match="not a transaction id"):
+        parse_tx_id("ab  " * 8 + "-7")

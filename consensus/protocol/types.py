@@ -64,7 +64,9 @@ def parse_tx_id(text: str) -> TxId:
     """
     session, dash, number = text.partition("-")
     # A number of up to 18 digits fits a signed 64-bit integer.
-    if not dash or len(session) != 2 * SESSION_BYTES or not number.isdecimal() or len(number) > 18:
+    # `fromhex` would skip spaces, which `isalnum` excludes.
+    is_session = len(session) == 2 * SESSION_BYTES and session.isalnum()
+    if not dash or not is_session or not number.isdecimal() or len(number) > 18:
         raise ValueError(f"not a transaction id: {text[:80]!r}")
     return TxId(bytes.fromhex(session), int(number))
 
