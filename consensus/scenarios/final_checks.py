@@ -61,6 +61,8 @@ async def _replica_differences(admin: AdminClient) -> str:
 
     async def at_same_slot() -> bool:
         hashes.update(await admin.ask(admin.topology.nodes, "hash"))
+        if len(hashes) < len(admin.topology.nodes):  # a node has not replied yet
+            return False
         return all(len({hashes[member]["slot"] for member in cluster.members}) == 1 for cluster in clusters)
 
     await until(at_same_slot)

@@ -214,6 +214,8 @@ class Questions:
         balance_by_node = (await self._actions.held([account]))[account]
         healthy = [node for node in balance_by_node if node not in self._actions.away]
         candidates = healthy or list(balance_by_node)
+        if not value.node and not candidates:
+            return "", f"No node that holds account {account} is running."
         node = self._nodes[value.node] if value.node else candidates[0]
         if node not in balance_by_node:
             return "", f"n{node} cannot be asked: its process is not running."

@@ -157,7 +157,7 @@ class Reshard(Strict, frozen=True):
 
 
 class Held(Strict, frozen=True):
-    """The balance of ``account`` on ``node``; without a node, the balance that a read returns."""
+    """The balance of ``account`` on ``node``; without a node, on the first healthy node that holds it."""
 
     account: int
     node: str = ""

@@ -106,3 +106,15 @@ async def test_the_answer_says_that_a_refusal_is_no_decision(
         answer = await questions.answer([0], step, asked, 0)
         assert (answer.truth, answer.label) == ("open", "nothing")
         assert words in answer.reason
+
+
+async def test_a_balance_has_no_answer_while_no_node_of_its_cluster_runs(
+    questions: Questions, actions: Actions, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def held_by_no_node(accounts: list[int]) -> dict[int, dict[int, int]]:
+        return {account: {} for account in accounts}
+
+    monkeypatch.setattr(actions, "held", held_by_no_node)
+    ask = spec.Question("What does account 7 hold?", balance=spec.Held(7))
+    answer = await questions.answer([0], spec.Step("All nodes die.", ask=ask), await questions.ask(ask), 0)
+    assert (answer.truth, answer.reason) == ("", "No node that holds account 7 is running.")
