@@ -191,7 +191,7 @@ export class Stage {
 /** Describe the faults of a link's two directions. A direction without a fault has "". */
 function describeFaults(forward, backward) {
   if (forward === backward) return forward;
-  if (forward && backward) return `${forward}, one way; ${backward}`;
+  if (forward && backward) return `${forward}, one way; ${backward}, the other`;
   return `${forward || backward}, one way`;
 }
 
