@@ -38,6 +38,7 @@ class UsageError(Exception):
 def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, default: Any = None) -> None:
     """Add a benchmark parameter as an option. ``default`` is its value if the user omits it."""
     effective_default = parameter.default if default is None else default
+    default_text: str | None
     if effective_default in (0, ""):
         default_text = parameter.zero or "0"
     elif parameter.kind is float:
