@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Run the tests in phases, each with two at a time: fast ones, JavaScript, real processes, the browser.
-# test.sh fast | all | deep | controls; fast leaves the simulation's searches out, too, deep is what takes longer
-# than all may, and controls is the browser's part in full, after which no control may be left that nobody used.
-# Ends with one line of sums.
+# Runs the tests and prints their totals. Usage: test.sh fast | all | deep | controls
+#   fast      tests that need neither a real bank nor a browser, except those marked "long" (make check)
+#   all       four phases: fast tests, JavaScript, real processes, the browser (make test)
+#   deep      tests that are too slow for "all" (make deep)
+#   controls  every browser test; fails if a page has a control that no test used (make controls)
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 results=$(mktemp -d)
@@ -27,15 +28,15 @@ py() { # NAME MARKERS EXTRA...
   phase "$name" .venv/bin/python -m pytest -q -p no:cacheprovider -m "$markers" --junitxml="$results/$name.xml" "$@"
 }
 
-# Importing every test takes six seconds of a core, in each worker: later phases look only where theirs are.
+# Each worker needs three seconds to import all tests, so the later phases name their own files.
 process=($(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort))
 
-compile_partitioner() { # a site does so as well, but most are stopped long before they are done
+compile_partitioner() { # once, instead of in every site that a test starts
   .venv/bin/python -c 'from consensus.redistribution.partitioner import cache; raise SystemExit(cache.is_warm())' &&
     .venv/bin/python -m consensus.redistribution.partitioner.planning --warm
 }
 
-fast_in_parts() { # each process imports its own tests only; a third one uses the time in which others wait
+fast_in_parts() { # three processes, each of which imports only its own tests
   local part markers="not process and not browser and not long"
   local apart=(tests/client tests/core tests/net tests/node tests/storage tests/supervisor)
   local -A running
@@ -61,11 +62,11 @@ elif [ "$1" = controls ]; then
   py browser-alone alone tests/browser
   phase controls .venv/bin/python scripts/check_controls.py "$BROWSER_CONTROLS"
 else
+  # Many tests wait for timers and disks, so it takes more than two workers to keep two cores busy.
   compile_partitioner &
   py fast "not process and not browser and not deep" -n 4 --dist worksteal
   wait
   [ -f package.json ] && phase javascript npm test --silent
-  # Banks of nine processes wait for timers and disks more than they work, so three share two cores well.
   py process "process and not deep" -n 4 --dist worksteal "${process[@]}"
   py browser "not controls" -n 3 --dist worksteal tests/browser
 fi

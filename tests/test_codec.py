@@ -171,6 +171,7 @@ def test_arbitrary_bytes_decode_or_are_refused(data: bytes) -> None:
             continue
 
 
+@pytest.mark.long
 @MANY
 @given(message=st.one_of([values_of(kind) for kind in MESSAGES]), data=st.data())
 def test_damaged_frames_decode_or_are_refused(message: Message, data: st.DataObject) -> None:

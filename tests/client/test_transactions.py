@@ -280,6 +280,7 @@ async def test_a_leader_that_lost_and_won_gets_everything_again(
     assert (await pending).outcome == "committed"
 
 
+@pytest.mark.long
 async def test_a_leader_that_talks_gets_more_time(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

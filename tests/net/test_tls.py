@@ -66,6 +66,7 @@ async def test_nodes_clients_and_operators_meet_inside_tls(bank: Bank) -> None:
             assert wire._transport.get_extra_info("cipher")[1] == "TLSv1.3"
 
 
+@pytest.mark.long
 async def test_foreign_and_expired_certificates_are_refused_with_advice(bank: Bank, tmp_path: Path) -> None:
     bank.start(1)
     own = Path(bank.topology.tls)
@@ -104,6 +105,7 @@ async def _dial_as(name: str, port: int, context: Any, ignore: Any) -> Wire:
         return await dial(name, port, SECRET, ignore, ignore, tls=context)
 
 
+@pytest.mark.long
 async def test_plain_and_tls_do_not_mix(bank: Bank, tmp_path: Path) -> None:
     bank.start(1)
     assert "if it uses TLS, this host needs the same topology file" in await failure(bank, "")

@@ -41,6 +41,7 @@ async def test_nodes_wait_until_the_bank_is_formed_once(bank: Bank) -> None:
     assert incarnations(bank) == [1, 1, 1]
 
 
+@pytest.mark.long
 async def test_nothing_begins_while_a_node_is_missing(bank: Bank) -> None:
     bank.start(1, 2)
     with pytest.raises(FormationError, match="node 3 cannot take part, so nothing was formed"):
@@ -51,6 +52,7 @@ async def test_nothing_begins_while_a_node_is_missing(bank: Bank) -> None:
     await bank.leader()
 
 
+@pytest.mark.long
 async def test_a_lost_disk_comes_back_as_a_learner(bank: Bank) -> None:
     bank.start()
     await form(bank.topology, SECRET)

@@ -72,6 +72,7 @@ def test_asked_to_stop_it_ends_with_0(config: Path, number: int) -> None:
     assert json.loads(lines[-1])["event"] == "stopped"
 
 
+@pytest.mark.long
 def test_killed_it_starts_again_from_what_it_had(config: Path) -> None:
     process = launch(config)
     wait_serving(process)
@@ -181,6 +182,7 @@ def test_it_reports_to_each_site_that_is_named(config: Path) -> None:
         ends(process, signal.SIGKILL)
 
 
+@pytest.mark.long
 def test_the_bank_has_the_same_command(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """``manage.py node`` becomes that process, in any folder, and creates nothing but the node's data."""
     monkeypatch.delenv("PAXOS_BANK_DATA", raising=False)

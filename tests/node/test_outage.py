@@ -24,6 +24,7 @@ async def running(tmp_path: Path) -> AsyncIterator[Bank]:
     await bank.close()
 
 
+@pytest.mark.long
 async def test_a_lost_majority_is_named_until_it_is_back(running: Bank) -> None:
     async with BankClient(running.topology, SECRET) as client:
         assert (await client.transfer(11, 12, 1)).outcome == "committed"

@@ -45,6 +45,7 @@ async def service(bank: Bank, changed: Topology) -> AsyncIterator[None]:
         task.cancel()
 
 
+@pytest.mark.long
 async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None:
     small = msgspec.structs.replace(topology(), init=True, limits=Limits())
     large = grown(small, ["127.0.0.1"] * 3)

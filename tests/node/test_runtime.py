@@ -132,6 +132,7 @@ async def test_nothing_leaves_a_failed_node_for_its_peers(bank: Bank) -> None:
     assert [wire.sent for wire in node._peers.wires.values()] == sent
 
 
+@pytest.mark.long
 async def test_a_cut_leader_cannot_commit_until_the_links_heal(bank: Bank) -> None:
     leader = await bank.leader()
     followers = [me for me in bank.nodes if me != leader]

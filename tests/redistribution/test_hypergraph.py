@@ -83,6 +83,7 @@ def test_a_file_is_measured_by_path(tmp_path: Path, capsys: pytest.CaptureFixtur
     assert "name a file in hMETIS format" in capsys.readouterr().err
 
 
+@pytest.mark.long
 @given(small())
 def test_hmetis_round_trip(
     tmp_path_factory: pytest.TempPathFactory, case: tuple[int, list[Net], list[int], int]

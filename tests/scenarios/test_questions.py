@@ -58,6 +58,7 @@ def questions(fleet: Any, actions: Actions) -> Questions:
     return Questions(TOPOLOGY, actions, fleet, ScenarioObserver(TOPOLOGY, ""))
 
 
+@pytest.mark.long
 async def test_either_follower_is_the_right_answer_after_an_election(
     questions: Questions, fleet: Fleet
 ) -> None:

@@ -50,6 +50,7 @@ async def send(site: Site, sender: int, receiver: int, amount: int) -> str:
     return str(answer.json["id"])
 
 
+@pytest.mark.long
 async def test_it_shows_each_nodes_balance_and_what_changed_it(site: Site, holding: Workers) -> None:
     first = await send(site, 1, 2, 3)
     second = await send(site, 5, 1, 4)

@@ -51,6 +51,7 @@ def _wait(port: int, *states: str) -> tuple[str, int]:
     return told
 
 
+@pytest.mark.long
 def test_messages_wait_for_a_reader_that_does_not_read(port: int) -> None:
     _wait(port, "idle")
     with connect(f"ws://127.0.0.1:{port}/", max_queue=1, compression=None) as client:

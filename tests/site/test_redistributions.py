@@ -297,6 +297,7 @@ async def test_what_is_no_number_is_refused(site: Site, leader: Leader, body: di
     assert (answer.status, [answer.json["field"]]) == (400, list(body))
 
 
+@pytest.mark.long
 async def test_an_abort_outlives_the_site(site: Site, leader: Leader) -> None:
     await planned(range(1, 31))
     assert (await site.post(f"/api/redistributions/{KEY}/apply/")).status == 200
@@ -318,6 +319,7 @@ async def test_an_abort_outlives_the_site(site: Site, leader: Leader) -> None:
     assert (await site.post(f"/api/redistributions/{KEY}/rollback/")).status == 200
 
 
+@pytest.mark.long
 async def test_a_pause_outlives_the_site_and_a_resume_moves_the_rest(site: Site, leader: Leader) -> None:
     await planned(range(1, 31))
     await site.post(f"/api/redistributions/{KEY}/apply/")

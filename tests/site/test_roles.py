@@ -122,6 +122,7 @@ async def misfits(gate: Gate, paths: Iterable[str]) -> list[str]:
     return found
 
 
+@pytest.mark.long
 async def test_every_address_takes_each_method_from_the_roles_that_may_use_it(gate: Gate) -> None:
     paths = list(addresses())
     assert len(paths) > 120

@@ -23,6 +23,7 @@ async def document(site: Site) -> Any:
     return answer.json
 
 
+@pytest.mark.long
 def test_it_is_made_without_warnings(small_topology: None, capsys: pytest.CaptureFixture[str]) -> None:
     from django.core.management import call_command
 

@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 HEAVY = [
     "consensus.simulation",
@@ -27,6 +29,7 @@ HEAVY = [
 LIST = "import sys, bankweb.asgi; print(*sys.modules)"
 
 
+@pytest.mark.long
 def test_heavy_modules_are_imported_where_they_are_used(tmp_path: Path) -> None:
     environment = {**os.environ, "PAXOS_BANK_DATA": str(tmp_path)}
     result = subprocess.run(

@@ -56,6 +56,7 @@ def value(slot: int, size: int = 300) -> AcceptedValue:
     return AcceptedValue(Ballot(2, 3), slot, b"\xab" * size, slot - 1)
 
 
+@pytest.mark.long
 @given(st.lists(records, max_size=20), st.integers(0, 4_000))
 def test_records_come_back_in_order(content: list[Record], spare: int) -> None:
     data = HEADER + body_of(*content) + bytes(spare)
@@ -69,6 +70,7 @@ def test_any_bytes_are_scanned(data: bytes) -> None:
     scan_segment(HEADER + data)
 
 
+@pytest.mark.long
 @settings(max_examples=300)
 @given(st.lists(records, min_size=1, max_size=8), st.integers(0, 2_000), st.data())
 def test_one_flipped_bit_is_never_taken_for_a_torn_tail(

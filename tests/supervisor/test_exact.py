@@ -35,12 +35,14 @@ async def test_only_accounts_that_a_transaction_asks_for_move(
     assert after == 0
 
 
+@pytest.mark.long
 async def test_a_bank_of_few_accounts_or_one_cluster_does_not_fill_up_or_fail() -> None:
     """There is room for at least one more account, so no other account has to move."""
     assert await moves_of([(1, 4), (2, 4), (3, 4)], accounts=9) == ([(4, 2, 1)], 100.0, 0.0)
     assert await moves_of([(1, 2)], clusters=1) == ([], 0.0, 0.0)
 
 
+@pytest.mark.long
 async def test_thousands_are_partitioned_by_the_same_rule() -> None:
     """Each customer of 300 shops elsewhere; the shop joins most of them."""
     rng = random.Random(1)

@@ -37,6 +37,7 @@ def test_children_end_with_a_parent_that_is_killed() -> None:
     until_blocking(lambda: not any(map(lives, children)), "the guardian has ended both")
 
 
+@pytest.mark.long
 async def test_a_bank_without_a_fork_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process_lifetime, "_LIBC", None)
     monkeypatch.setattr(launcher, "ADOPTS", False)

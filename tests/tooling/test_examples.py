@@ -44,14 +44,11 @@ def copy_project(target):
 @pytest.mark.process
 def test_the_examples_work(tmp_path):
     copy_project(tmp_path)
-    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPYCACHEPREFIX"}
     for title, ((_, patch), (_, command)) in EXAMPLES.items():
         applied = subprocess.run(
             ["git", "apply", "-"], cwd=tmp_path, input=patch, capture_output=True, text=True, check=False
         )
         assert applied.returncode == 0, f"{title}: {applied.stderr}"
         shell = command.replace(".venv/bin/python", sys.executable)
-        done = subprocess.run(
-            shell, shell=True, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
-        )
+        done = subprocess.run(shell, shell=True, cwd=tmp_path, capture_output=True, text=True, check=False)
         assert done.returncode == 0, f"{title}: {done.stdout}{done.stderr}"

@@ -20,6 +20,7 @@ def run(*words, folder):
     )
 
 
+@pytest.mark.long
 def test_the_list_has_a_line_for_each_command(tmp_path):
     done = run("--help", folder=tmp_path)
     assert done.returncode == 0, done.stderr

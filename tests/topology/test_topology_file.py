@@ -49,6 +49,7 @@ def test_many_nodes_get_longer_election_timeouts() -> None:
     assert (timings.election_min_ms, timings.election_max_ms) == (200, 400)
 
 
+@pytest.mark.long
 @given(
     clusters=st.integers(1, 12),
     nodes=st.integers(1, 7),

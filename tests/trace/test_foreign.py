@@ -103,6 +103,7 @@ def test_no_field_of_an_upload_becomes_a_command_or_a_formula(tmp_path: Path) ->
     assert taken > 10, "texts that are only shown may say anything"
 
 
+@pytest.mark.long
 def test_whatever_is_taken_can_be_read_in_every_way() -> None:
     """Events in any order, without fields that they may lack, or with other values in them."""
     draw = random.Random(7)

@@ -69,6 +69,7 @@ def test_a_reader_sees_what_a_living_recorder_wrote(tmp_path: Path) -> None:
     recorder.close()
 
 
+@pytest.mark.long
 def test_the_ring_drops_the_oldest_and_says_so(tmp_path: Path) -> None:
     head, events = load("traffic")
     recorder = Recorder(tmp_path / "r", head, segment_bytes=60_000, ring_bytes=30_000)

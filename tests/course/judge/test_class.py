@@ -75,6 +75,7 @@ def test_an_isolated_program_sees_no_other(judge, folder: Path) -> None:
     assert document["programs"][2]["sets"][0]["errors"] == ["65534 ['eve'] [(1, 'lo')]"]
 
 
+@pytest.mark.long
 def test_memory_counts_over_all_processes(judge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "POLL_S", 0.1)
     program = tmp_path / "greedy"

@@ -72,6 +72,7 @@ def run(seed: int, nodes: int, kind: type[RandomBank] = RandomBank) -> int:
     return again
 
 
+@pytest.mark.long
 def test_a_correct_bank_loses_no_mark() -> None:
     assert sum(run(seed, 3) for seed in range(400)) > 400
     assert sum(run(seed, 5) for seed in range(100)) > 100

@@ -68,6 +68,7 @@ async def test_a_program_that_ends(judged: Judged) -> None:
         assert one.errors() == ["no memory"]
 
 
+@pytest.mark.long
 async def test_a_program_that_floods(judged: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
     async with judged.running("while True: print('log: tick')") as one:
         with pytest.raises(
@@ -122,6 +123,7 @@ async def test_each_node_has_time_to_start(judged: Judged, monkeypatch: pytest.M
         assert (await one.ask("reset", clusters=2, nodes=3)).error == ""
 
 
+@pytest.mark.long
 async def test_an_answer_after_its_limit(judged: Judged) -> None:
     answer = (
         "import time; time.sleep(2); print(json.dumps({'id': number, 'ok': True, 'balance': 7}), flush=True)"
