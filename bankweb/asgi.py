@@ -192,7 +192,7 @@ at_first_worker(partition_records.fail_unfinished)
 at_first_worker(live_feed().record)
 at_first_worker(clocks().begin)
 at_first_worker(ambient().begin)
-at_first_worker(resolver.take_up)  # resolves the outcomes that earlier site processes left unknown
+at_first_worker(resolver.resolve_inherited)  # resolves the outcomes that earlier site processes left unknown
 _close_with_daphne()
 _adapt_daphne()
 

@@ -46,7 +46,7 @@ async def stored(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
         raise
 
 
-async def insist(write: Callable[[], Awaitable[Any]]) -> None:
+async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
     """Repeat a write until it succeeds; it must be idempotent."""
     while True:
         try:

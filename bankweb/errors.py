@@ -17,7 +17,7 @@ from django.views.decorators.csrf import requires_csrf_token
 
 from bankweb.database_errors import described
 from bankweb.identity.gate import is_api, page_of
-from bankweb.ledger.unsent import form_of, is_transfer, resumed
+from bankweb.ledger.unsent import form_of, is_transfer, resume_url
 from bankweb.rest.problems import KINDS, RETRY_AFTER_S, Problem, to_response
 from bankweb.store import StoreError
 
@@ -76,7 +76,7 @@ def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
     """
     if getattr(request, "actor", "") and is_transfer(request):
         if request.headers.get("HX-Request"):
-            return HttpResponse(status=403, headers={"HX-Redirect": resumed(request)})
+            return HttpResponse(status=403, headers={"HX-Redirect": resume_url(request)})
         return render(request, "unsent.html", {"form": form_of(request.POST)}, status=403)
     detail = (
         "The form is older than your session, as after signing in again in another tab. Nothing was done;"

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from typing import Final
 
-SOON: Final = ("numpy",)
+PRELOADED_PACKAGES: Final = ("numpy",)
 """Packages whose import takes long enough to delay other requests."""
 
 
@@ -28,5 +28,5 @@ def without(*packages: str) -> Iterator[None]:
 
 async def import_soon() -> None:
     """Import the packages that pages will need, in a thread, after the site has started to serve."""
-    for name in SOON:
+    for name in PRELOADED_PACKAGES:
         await asyncio.to_thread(import_module, name)

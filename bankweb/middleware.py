@@ -24,7 +24,7 @@ from django.middleware.csrf import CsrfViewMiddleware
 from django.utils.cache import patch_vary_headers
 from whitenoise.middleware import WhiteNoiseMiddleware
 
-from bankweb.rest.body_limit import refusal, refused_at
+from bankweb.rest.body_limit import exceeded_limit, refusal
 
 Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
@@ -100,7 +100,7 @@ class Authentication(Inline, AuthenticationMiddleware):
 class Csrf(Inline, CsrfViewMiddleware):
     async def process_view(self, request: HttpRequest, callback: Any, args: Any, kwargs: Any) -> Any:
         # If the body was refused as too large, its CSRF token was not read. Report the size error instead.
-        if refused_at(request) is not None:
+        if exceeded_limit(request) is not None:
             return refusal(request, callback)
         return super().process_view(request, callback, args, kwargs)
 

@@ -12,7 +12,7 @@ from typing import Final
 RUN: Final = "run"
 """The command of ``paxos-bank`` without arguments."""
 ALIASES: Final = {RUN: "runbank"}
-HIDDEN: Final = frozenset({"runbank", "runsite"})
+HIDDEN_COMMANDS: Final = frozenset({"runbank", "runsite"})
 """Commands not listed in the help: ``runbank`` appears as ``run``, and ``runsite`` is internal."""
 COMMANDS_WITHOUT_APPS: Final = frozenset(
     (
@@ -96,7 +96,7 @@ def overview() -> str:
     summaries = {
         name: str(load_command_class(app, name).help).partition(". ")[0].rstrip(".")
         for name, app in sorted(commands().items())
-        if name not in HIDDEN
+        if name not in HIDDEN_COMMANDS
     }
     summaries = {RUN: "Start a bank and its site, and open the browser (the default)", **summaries}
     width = max(map(len, summaries))

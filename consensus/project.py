@@ -12,7 +12,7 @@ from typing import Final
 _PACKAGE_PARENT: Final = Path(__file__).resolve().parents[1]
 _IS_CHECKOUT: Final = (_PACKAGE_PARENT / "manage.py").exists()
 
-START: Final = "make run" if _IS_CHECKOUT else "paxos-bank"
+START_COMMAND: Final = "make run" if _IS_CHECKOUT else "paxos-bank"
 """The command that starts a bank."""
 
 

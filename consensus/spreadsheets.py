@@ -16,7 +16,7 @@ SEPARATOR_PREFIX: Final = "sep="
 
 _PLAIN_NUMBER: Final = re.compile(r"([+-]?\d{1,18})(?:[.,]0{1,2})?")
 _SCIENTIFIC_NUMBER: Final = re.compile(r"([+-]?\d)(?:[.,](\d{1,17}))?E\+?(\d{1,2})", re.IGNORECASE)
-PACKED: Final = (b"\x1f\x8b", b"BZh", b"\xfd7zX")
+COMPRESSED_MAGICS: Final = (b"\x1f\x8b", b"BZh", b"\xfd7zX")
 """The first bytes of files compressed with gzip, bzip2 and xz."""
 ZIP: Final = b"PK\x03\x04"
 """The first bytes of a ZIP archive. An Excel workbook is one, too."""
@@ -44,7 +44,7 @@ def decoded(data: bytes) -> str:
     Raises:
         NoTextError: it is not text, or it is compressed and so might not fit into memory when unpacked.
     """
-    if data.startswith((*PACKED, ZIP)):
+    if data.startswith((*COMPRESSED_MAGICS, ZIP)):
         raise NoTextError("is packed, or a workbook; unpack it, or save it as text")
     check_text(data)
     encoding = encoding_of(data)

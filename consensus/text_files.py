@@ -11,9 +11,9 @@ import zlib
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
-from consensus.spreadsheets import PACKED, ZIP, NoTextError, check_text, encoding_of
+from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, NoTextError, check_text, encoding_of
 
-BROKEN: Final = (OSError, EOFError, zlib.error, lzma.LZMAError)
+DECOMPRESSION_ERRORS: Final = (OSError, EOFError, zlib.error, lzma.LZMAError)
 """Errors raised when reading a compressed file that is damaged or incomplete."""
 
 
@@ -22,7 +22,7 @@ def opened(path: str | Path) -> io.TextIOWrapper:
 
     Raises:
         NoTextError: it is not text.
-        OSError: it cannot be read. Reading may raise any of ``BROKEN``, too.
+        OSError: it cannot be read. Reading may raise any of ``DECOMPRESSION_ERRORS``, too.
     """
     file = Path(path).open("rb")  # noqa: SIM115  the returned stream owns it
     try:
@@ -40,7 +40,7 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
 
     Raises:
         NoTextError: it is not text.
-        OSError: it cannot be read. Reading may raise any of ``BROKEN``, too.
+        OSError: it cannot be read. Reading may raise any of ``DECOMPRESSION_ERRORS``, too.
     """
     binary: Any = file if hasattr(file, "peek") else io.BufferedReader(cast("io.RawIOBase", file))
     first_bytes = binary.peek(4)[:4]
@@ -48,7 +48,7 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
         binary = _only_member(binary) or binary
         first_bytes = binary.peek(4)[:4]
     openers: tuple[Any, ...] = (gzip.open, bz2.open, lzma.open)
-    for magic, open_compressed in zip(PACKED, openers, strict=True):
+    for magic, open_compressed in zip(COMPRESSED_MAGICS, openers, strict=True):
         if first_bytes.startswith(magic):
             binary = open_compressed(binary)
             first_bytes = binary.peek(4)[:4]

@@ -13,7 +13,7 @@ SOURCE: Final = ROOT / "docs" / "glossary.md"
 TARGET: Final = ROOT / "static" / "js" / "glossary.json"
 _ROW: Final = re.compile(r"^\| \*\*(?P<words>[^*]+)\*\* \| (?P<means>.*) \|$")
 
-MARKED: Final = {
+TOOLTIP_WORDS: Final = {
     "ballot": ("ballot", "ballots"),
     "slot": ("slot", "slots"),
     "promise": ("promise", "promises", "promised"),
@@ -89,8 +89,8 @@ def document() -> str:
         KeyError: a marked term is not in the glossary.
     """
     definitions = terms(SOURCE.read_text(encoding="utf-8"))
-    tooltips = {term: definitions[term] for term in MARKED}
-    marked = {word: term for term, words in MARKED.items() for word in words}
+    tooltips = {term: definitions[term] for term in TOOLTIP_WORDS}
+    marked = {word: term for term, words in TOOLTIP_WORDS.items() for word in words}
     return json.dumps({"terms": tooltips, "marked": marked}, ensure_ascii=False, indent=1) + "\n"
 
 

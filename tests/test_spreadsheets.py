@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from consensus.spreadsheets import NoTextError, decoded, printable
-from consensus.text_files import BROKEN, as_text, opened
+from consensus.text_files import DECOMPRESSION_ERRORS, as_text, opened
 
 TEXT = "name,sum\nJürgen,5\n"
 
@@ -79,5 +79,5 @@ def test_packed_files_are_not_unpacked_into_memory() -> None:
 
 @pytest.mark.parametrize("pack", [gzip.compress, lzma.compress])
 def test_a_download_that_broke_off_is_an_error(pack: Callable[[bytes], bytes]) -> None:
-    with pytest.raises(BROKEN):
+    with pytest.raises(DECOMPRESSION_ERRORS):
         as_text(io.BytesIO(pack(TEXT.encode() * 99)[:-9])).read()

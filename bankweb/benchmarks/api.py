@@ -134,7 +134,7 @@ def merge_parameters(properties: PropertyFile, given: Mapping[str, Any]) -> dict
 
     On the live bank, the file's number of accounts is ignored, because that bank has a fixed size.
     """
-    merged = properties.under(given)
+    merged = properties.overridden_by(given)
     if given.get("bank") == SHOWN and "accounts" not in given:
         merged.pop("accounts", None)
     return merged

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.explain import number
-from consensus.benchmark.words import FIGURES, label, meaning
+from consensus.benchmark.words import LABELS, label, meaning
 
 NOISE_FACTOR: Final = 1.05
 """Throughputs within this factor count as equal, because repeated runs vary that much."""
@@ -24,8 +24,8 @@ def differing(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
     """Parameters in which the runs differ: the label of each, and its value for every run."""
     per_run = [row["result"]["parameters"] for row in rows]
     names = {name for parameters in per_run for name in parameters}
-    # Names listed in FIGURES come first, in its order; the others follow alphabetically.
-    ordered = [*(name for name in FIGURES if name in names), *sorted(names - FIGURES.keys())]
+    # Names listed in LABELS come first, in its order; the others follow alphabetically.
+    ordered = [*(name for name in LABELS if name in names), *sorted(names - LABELS.keys())]
     table = [(name, [parameters.get(name) for parameters in per_run]) for name in ordered]
     return [
         (label(name), [meaning(name, value) for value in values])

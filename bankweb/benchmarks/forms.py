@@ -12,7 +12,7 @@ from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, ENGINES, PAX
 from consensus.benchmark.engines.missing import missing
 from consensus.benchmark.parameters import BANK, BY_NAME, DRAWN, LOAD, PARAMETERS, Parameter, names
 from consensus.spreadsheets import NoTextError, printable
-from consensus.text_files import BROKEN, as_text
+from consensus.text_files import DECOMPRESSION_ERRORS, as_text
 
 TEXT_CHARS_MAX = 64 << 20
 """Maximum number of characters of an uploaded file after decompression."""
@@ -122,7 +122,7 @@ class BenchmarkForm(forms.Form):
             content = as_text(upload.file).read(TEXT_CHARS_MAX + 1)
         except NoTextError as error:
             raise forms.ValidationError(f"{upload.name} {error}") from error
-        except BROKEN as error:
+        except DECOMPRESSION_ERRORS as error:
             raise forms.ValidationError(f"{upload.name} cannot be unpacked: {error}") from error
         if len(content) > TEXT_CHARS_MAX:
             raise forms.ValidationError(
@@ -174,7 +174,7 @@ def _field(parameter: Parameter) -> forms.Field:
     """The form field of a parameter; if it is left empty, the preset's value applies."""
     field_options = {"required": False, "label": parameter.label, "help_text": parameter.hint}
     if parameter.choices:
-        empty_label = parameter.zero
+        empty_label = parameter.zero_means
         choices = [("", empty_label), *((choice, choice) for choice in parameter.choices)]
         return forms.ChoiceField(choices=choices, **field_options)
     field_class = forms.IntegerField if parameter.kind is int else forms.FloatField

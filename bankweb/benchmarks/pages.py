@@ -25,7 +25,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import posting
 from bankweb.runs.records import OVER
 from consensus.benchmark.engines import PAXOS
-from consensus.benchmark.explain import cut_short, explained, time
+from consensus.benchmark.explain import cut_short, explained, format_latency
 from consensus.benchmark.options import chosen
 
 RUNS_LISTED_MAX: Final = 100
@@ -187,7 +187,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         "beside": await _counterpart_id(row),
         "sentences": await asyncio.to_thread(_sentences, row),
         "kinds": _metrics_by_kind(row["result"]) if row["result"] else [],
-        "half": time((row["result"] or {}).get("latency_ms", {}).get("p50")),
+        "half": format_latency((row["result"] or {}).get("latency_ms", {}).get("p50")),
         "snippets": {
             **posting(request, "api-benchmarks", {**parameters, "bank": row["bank"]}),
             "shell": shell(parameters, row["bank"]),

@@ -56,4 +56,4 @@ def _placeholders(load: BenchOptions) -> dict[str, str]:
 
 def _value_text(parameter: Parameter, value: Any) -> str:
     """The value as text. If it is 0 or empty and that has a special meaning, the text is that meaning."""
-    return parameter.zero if not value and parameter.zero else f"{value}".removesuffix(".0")
+    return parameter.zero_means if not value and parameter.zero_means else f"{value}".removesuffix(".0")

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from consensus.benchmark.engines import PAXOS, TITLES
-from consensus.benchmark.explain import number, time
+from consensus.benchmark.explain import format_latency, number
 from consensus.benchmark.options import BenchOptions
 
 
@@ -34,4 +34,7 @@ def now(progress: Mapping[str, Any], measurements: Sequence[Sequence[float | Non
     if not measurements:
         return f"{text}."
     _, rate, p50, p99 = measurements[-1]
-    return f"{text}; now {number(rate or 0)} a second, half within {time(p50)}, 99 of 100 within {time(p99)}."
+    return (
+        f"{text}; now {number(rate or 0)} a second, half within {format_latency(p50)}, "
+        f"99 of 100 within {format_latency(p99)}."
+    )

@@ -18,7 +18,7 @@ from django.conf import settings
 from bankweb.benchmarks.models import Benchmark
 from bankweb.rest.problems import Problem, invalid
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay.length import lasting, proposal
+from consensus.benchmark.replay.length import format_duration, speed_suggestion
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -53,9 +53,10 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
     # release accepted them at any length.
     is_own_format = not trace.accounts
     if not is_own_format and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
-        speed_advice = proposal(trace.length_s).replace("--", "")  # REST parameters have no dashes
+        speed_advice = speed_suggestion(trace.length_s).replace("--", "")  # REST parameters have no dashes
         raise invalid(
-            "speed", f"{lasting(trace.length_s)} of trace; a run takes less than an hour: {speed_advice}"
+            "speed",
+            f"{format_duration(trace.length_s)} of trace; a run takes less than an hour: {speed_advice}",
         )
     return name
 

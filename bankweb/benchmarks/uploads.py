@@ -17,7 +17,7 @@ from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.parameters import FILE, names
-from consensus.benchmark.replay.length import PATIENCE_S, lasting
+from consensus.benchmark.replay.length import REPLAY_TARGET_S, format_duration
 from consensus.benchmark.ycsb_file import PropertyFile, is_workload, parse_workload
 
 NAME_MAX: Final = 100
@@ -61,41 +61,41 @@ class WorkloadFile:
     kind: ClassVar = "workload"
     name: str
     text: str
-    found: PropertyFile
+    properties: PropertyFile
     """The parsed ``text``."""
     is_new: bool
     """Whether it was uploaded with this request rather than an earlier one."""
 
     @property
     def facts(self) -> list[tuple[str, str]]:
-        return facts(self.found)
+        return facts(self.properties)
 
     @property
     def waits(self) -> bool:
         """Whether the page has to show the plan before the run starts."""
-        return self.is_new and bool(self.found.impossible)
+        return self.is_new and bool(self.properties.impossible)
 
     def body(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """The body for REST; ``given`` are the other fields of the form."""
         rest = {
             name: value for name, value in given.items() if name not in ("preset", "replay", *names(FILE))
         }
-        return {"name": self.name, **merge_parameters(self.found, rest)}
+        return {"name": self.name, **merge_parameters(self.properties, rest)}
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
         plan = planned(self.body(given))
-        accounts = self.found.options.get("accounts")
+        accounts = self.properties.options.get("accounts")
         from_file = {"accounts": f"{accounts}"} if accounts else {}
         return plan._replace(values=plan.values | from_file)
 
 
 @dataclass
 class TransferFile:
-    """A table of transfers. ``name`` is the uploaded file's name, and ``kept`` is its name on disk or ""."""
+    """A table of transfers. ``name`` is the uploaded file's name, ``stored_name`` its name on disk or ""."""
 
     kind: ClassVar = "transfers"
     name: str
-    kept: str
+    stored_name: str
     is_new: bool
     trace: Any = None
     """Its :class:`consensus.benchmark.replay.trace.Trace`; None if it cannot be replayed yet."""
@@ -120,7 +120,7 @@ class TransferFile:
         # Files in the project's own format (numeric accounts) are replayed at their original speed.
         if self.trace is None or not self.trace.accounts or self.trace.length_s < replays.RUN_MAX_S:
             return 1
-        return int(10 ** math.ceil(math.log10(self.trace.length_s / PATIENCE_S)))
+        return int(10 ** math.ceil(math.log10(self.trace.length_s / REPLAY_TARGET_S)))
 
     @property
     def waits(self) -> bool:
@@ -131,7 +131,13 @@ class TransferFile:
         """The body for REST; ``given`` are the other fields of the form."""
         speed = {} if self.speed == 1 else {"speed": float(self.speed)}
         rest = {name: value for name, value in given.items() if name != "preset"}
-        return {"name": self.name, **speed, **rest, **columns_parameter(self.chosen), "replay": self.kept}
+        return {
+            "name": self.name,
+            **speed,
+            **rest,
+            **columns_parameter(self.chosen),
+            "replay": self.stored_name,
+        }
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
         plan = planned({})
@@ -144,12 +150,14 @@ class TransferFile:
         if self.trace is None:
             return Plan("The file cannot be replayed yet.", values)
         speed = float(given.get("speed") or self.speed)
-        length_text = lasting(self.trace.length_s)
+        length_text = format_duration(self.trace.length_s)
         description = (
             f"The {self.trace.transfers:,} transfers of {self.name} at their own times: {length_text}"
         )
         if speed != 1:
-            description += f" in the file, {lasting(self.trace.length_s / speed)} at speed {number(speed)}"
+            description += (
+                f" in the file, {format_duration(self.trace.length_s / speed)} at speed {number(speed)}"
+            )
         return Plan(f"{description}.", values)
 
 

@@ -103,12 +103,12 @@ def page_of(request: HttpRequest) -> str:
 
 def _url_after_sign_in(request: HttpRequest) -> str:
     """The URL to open after sign-in. It keeps the values of a transfer form sent without JavaScript."""
-    from bankweb.ledger.unsent import is_transfer, resumed  # needs Django's apps to be loaded
+    from bankweb.ledger.unsent import is_transfer, resume_url  # needs Django's apps to be loaded
 
     is_htmx = "HX-Request" in request.headers
     if is_htmx or body_refusal(request) is not None or not is_transfer(request):
         return page_of(request)
-    return resumed(request)
+    return resume_url(request)
 
 
 def _set_user(request: HttpRequest, person: Person) -> None:

@@ -109,22 +109,22 @@ async def signed_in(request: HttpRequest) -> Person | None:
     return await person_of(user)
 
 
-async def signed_in_with(cookies: Mapping[str, str]) -> tuple[Person | None, str]:
+async def person_of_cookies(cookies: Mapping[str, str]) -> tuple[Person | None, str]:
     """Like :func:`signed_in`, but takes cookies instead of a request, and also returns the session key."""
     key = cookies.get(settings.SESSION_COOKIE_NAME, "")
-    person = await sync_to_async(person_in)(key) if key else None
+    person = await sync_to_async(person_of_key)(key) if key else None
     return person, key
 
 
 def key_of(token: str) -> str:
-    """The key under which :func:`person_in` finds a personal token.
+    """The key under which :func:`person_of_key` finds a personal token.
 
     It is "" for the bank's token, which does not expire.
     """
     return "" if is_token(token) else _TOKEN_KEY_PREFIX + personal_tokens.digest_of(token)
 
 
-def person_in(session_key: str) -> Person | None:
+def person_of_key(session_key: str) -> Person | None:
     """The person of a stored session, or of a token (:func:`key_of`); reads the database."""
     if session_key.startswith(_TOKEN_KEY_PREFIX):
         return personal_tokens.holder_of_digest(session_key.removeprefix(_TOKEN_KEY_PREFIX))

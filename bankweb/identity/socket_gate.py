@@ -63,7 +63,7 @@ class _Guarded:
                 await send({"type": "websocket.close"})
                 return
             cookies = parse_cookie(headers.get(b"cookie", b"").decode("latin-1"))
-            person, session_key = await sign_in.signed_in_with(cookies)
+            person, session_key = await sign_in.person_of_cookies(cookies)
         if person is not None and person.role >= self._needed:
             await self._application({**scope, "session_key": session_key}, receive, send)
             return

@@ -27,7 +27,7 @@ from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 from consensus.scenarios.fitting import misfit
 from consensus.scenarios.scenario import scenarios
-from consensus.scenarios.steps import unnamed
+from consensus.scenarios.steps import without_placeholders
 
 
 def summary(row: Verdict) -> dict[str, Any]:
@@ -101,7 +101,9 @@ class ScenarioList(BankView):
                 "title": scenario.title,
                 "about": scenario.about,
                 "next": scenario.next,
-                "steps": [unnamed(step.caption) for step in scenario.steps],  # without node placeholders
+                "steps": [
+                    without_placeholders(step.caption) for step in scenario.steps
+                ],  # without node placeholders
                 "misfit": misfit(scenario, topology()) or None,
                 "last": summary(last_runs[name]) if name in last_runs else None,
             }

@@ -25,11 +25,11 @@ NAME_MAX: Final = 60
 
 
 class Lesson(NamedTuple):
-    """A lesson. If its file has errors, ``scenario`` is None and ``wrong`` lists them, one per line."""
+    """A lesson. If its file has errors, ``scenario`` is None and ``errors`` lists them, one per line."""
 
     name: str
     scenario: Scenario | None
-    wrong: str
+    errors: str
 
 
 def lessons() -> list[Lesson]:
@@ -56,7 +56,7 @@ def find(name: object) -> Scenario | None:
         return None
     lesson = _read(path)
     if lesson.scenario is None:
-        raise Problem("conflict", f"this lesson cannot run. {lesson.wrong}")
+        raise Problem("conflict", f"this lesson cannot run. {lesson.errors}")
     return lesson.scenario
 
 

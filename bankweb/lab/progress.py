@@ -16,10 +16,11 @@ def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
     * ``prepares``: a sentence about the preparations before the first step.
     * ``begins``: the caption of the running step.
     * ``doing``: a sentence about that step's progress.
-    * ``waits``: the step that waits for a click (``Wait``). ``clicked`` is added once the click is sent.
+    * ``waits``: the step that waits for a click (``WaitingStep``). ``clicked`` is added once the click is
+      sent.
     * ``first``: the index of the step that the last click started.
     * ``of``: the total number of steps.
-    * ``looked``: the state of the nodes before the next step (``Look``).
+    * ``looked``: the state of the nodes before the next step (``NodesSnapshot``).
     """
     carried_over = {"steps": progress.get("steps", [])}
     carried_over |= {

@@ -22,7 +22,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.runs.records import OVER, QUEUED
 from consensus.scenarios.fitting import misfit
 from consensus.scenarios.scenario import scenarios
-from consensus.scenarios.steps import FIRST
+from consensus.scenarios.steps import FIRST_SCENARIO
 
 LEAD_IN_US: Final = 300_000
 """Playback of the recording starts this long before the first step."""
@@ -80,7 +80,7 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         "latest": steps[row.progress.get("first", 0) :] if by_step(row) else steps[-1:],
         "of": row.progress.get("of"),
         "waits": waiting_step,
-        "now": _now(row),
+        "now": _current_activity(row),
         "looked": _bank_state_as_lists(row.progress.get("looked")),
         "ok": row.result["ok"] if row.result else None,
         "score": (sum(answer["right"] for answer in guessed), len(guessed)) if guessed else None,
@@ -132,7 +132,7 @@ def _next_scenario(row: Verdict) -> dict[str, str]:
     """The next scenario, and the bank it runs on."""
     built_in = scenarios()
     current = built_in.get(row.parameters["scenario"])
-    name = current.next if current else FIRST
+    name = current.next if current else FIRST_SCENARIO
     bank = SHOWN if on_show(row) and not misfit(built_in[name], topology()) else PRIVATE
     return {"name": name, "title": built_in[name].title, "about": built_in[name].about, "bank": bank}
 
@@ -144,7 +144,7 @@ def _graded(answer: dict[str, Any], visitor_answers: dict[int, str]) -> dict[str
     return {**answer, "guess": labels.get(guess, guess), "right": guess == answer["truth"]}
 
 
-def _now(row: Verdict) -> str:
+def _current_activity(row: Verdict) -> str:
     """A sentence about the current activity, for when no step waits for a click."""
     if row.status in OVER or row.status == QUEUED:
         return ""

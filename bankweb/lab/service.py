@@ -27,7 +27,7 @@ from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.orchestration.node_connections import connections
 from bankweb.runs.processes import Processes
 from consensus import project
-from consensus.scenarios.runner import RESULT
+from consensus.scenarios.runner import RESULT_PREFIX
 from consensus.scenarios.scenario import scenarios
 from consensus.trace.events import TraceError
 from consensus.trace.recorder import SEGMENT_SUFFIX
@@ -125,11 +125,11 @@ class Lab(Processes[Verdict]):
         if row.kind == SCENARIO:
             row.progress = progress.after(before, line)
             if "begins" in line and (experiment := self.experiment(row)) is not None:
-                experiments().goes_on(experiment)  # from now on, resets of the bank are refused
+                experiments().mark_started(experiment)  # from now on, resets of the bank are refused
                 connections().on_event({"k": "mark", "n": 0, "ts": line["at_us"], "text": line["begins"]})
             elif "step" in line and on_show(row):
                 step = line["step"]
-                text = f"{RESULT}{step['told']}"
+                text = f"{RESULT_PREFIX}{step['told']}"
                 connections().on_event({"k": "mark", "n": 0, "ts": step["over_us"], "text": text})
             return
         if row.kind == VERIFY:

@@ -24,7 +24,7 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import failed_runs
 from bankweb.lab.step_links import link
-from bankweb.lab.stepping import Player, player, run_player
+from bankweb.lab.stepping import Player, failed_run_player, player
 from bankweb.observatory import labels, recordings
 from bankweb.rest.problems import Problem
 from consensus.simulation.stepping.failed_run import FailedRun
@@ -91,7 +91,7 @@ async def step(request: HttpRequest) -> HttpResponse:
     except Problem as problem:
         error_context = {"rules": RULES, "problem": problem.detail, "start": _link(board, [])}
         return render(request, "step.html", error_context, status=503)
-    has_two_clusters = "commit" in board or (bool(rule_name) and RULES[rule_name].commit)
+    has_two_clusters = "commit" in board or (bool(rule_name) and RULES[rule_name].is_two_phase_commit)
     accepts_payments = not (has_two_clusters or run or "search" in board)
     context: dict[str, Any] = {
         "rules": RULES,
@@ -168,7 +168,7 @@ def _payment(request: HttpRequest) -> dict[str, str]:
 
 
 def _player(run: FailedRun | None) -> Player:
-    return player if run is None else run_player
+    return player if run is None else failed_run_player
 
 
 def _player_request(

@@ -78,5 +78,5 @@ class Player:
 
 
 player: Final = Player()
-run_player: Final = Player(RUN_TIMEOUT_S)
+failed_run_player: Final = Player(RUN_TIMEOUT_S)
 """The player for failed simulations. Its process caches the last one that it replayed."""

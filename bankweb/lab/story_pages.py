@@ -31,7 +31,7 @@ from bankweb.rest.problems import Problem
 from consensus.scenarios.fitting import misfit
 from consensus.scenarios.parser import BYTES_MAX
 from consensus.scenarios.scenario import LESSON, scenarios
-from consensus.scenarios.steps import unnamed
+from consensus.scenarios.steps import without_placeholders
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -60,7 +60,7 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
     context = {
         "name": name,
         "scenario": definition,
-        "steps": [unnamed(step.caption) for step in definition.steps],
+        "steps": [without_placeholders(step.caption) for step in definition.steps],
         "questions": sum(step.ask is not None for step in definition.steps),
         "misfit": misfit(definition, topology()),
         "own": name not in scenarios(),

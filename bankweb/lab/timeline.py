@@ -47,7 +47,7 @@ FAMILIES: Final = (
 
 
 def _family(kind: str) -> Family:
-    target_kind = BY_NAME[kind].hits
+    target_kind = BY_NAME[kind].target_kind
     return next(family for family in FAMILIES if target_kind in family.hits)
 
 
@@ -93,7 +93,7 @@ def of_verify(faults: Iterable[dict[str, Any]], now_s: float) -> dict[str, Any]:
 
 def _target(fault: dict[str, Any]) -> str:
     """The label of a fault's target: a node, the site, or the network."""
-    if BY_NAME[fault["kind"]].hits == NETWORK:
+    if BY_NAME[fault["kind"]].target_kind == NETWORK:
         return "net"
     return f"n{fault['node']}" if fault["node"] else "site"
 
@@ -104,7 +104,7 @@ def _layout(bars: list[Bar]) -> dict[str, Any]:
     end = max((bar.end for bar in bars), default=0.0) or 1.0
     scale = (WIDTH - LEFT_MARGIN - RIGHT_MARGIN) / end
     rows, drawn, y = [], [], 0
-    order = [fault.name for family in FAMILIES for fault in FAULTS if fault.hits in family.hits]
+    order = [fault.name for family in FAMILIES for fault in FAULTS if fault.target_kind in family.hits]
     for kind in sorted({bar.kind for bar in bars}, key=order.index):
         bars_of_kind = [bar for bar in bars if bar.kind == kind]
         lanes = _lanes(bars_of_kind, BAR_WIDTH_MIN / scale)

@@ -17,7 +17,7 @@ from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId
 from consensus.trace.words import in_words
 
-ROWS: Final = 200
+ROWS_MAX: Final = 200
 """The number of most recent transactions that the chart is drawn from."""
 
 
@@ -53,8 +53,8 @@ class History(NamedTuple):
 
 
 async def history_of(account: AccountId) -> History:
-    """The history of an account, from its newest :data:`ROWS` stored transactions."""
-    page = await history.page({"account": account}, "", ROWS)
+    """The history of an account, from its newest :data:`ROWS_MAX` stored transactions."""
+    page = await history.page({"account": account}, "", ROWS_MAX)
     rows = [with_effect_on(account, row) for row in page.rows]
     _mark_resets(rows)
     return History(rows, page.next, _changes(rows), await read(records.oldest))

@@ -17,7 +17,7 @@ from bankweb.ledger.recorded_changes import changes_from_recording
 from bankweb.ledger.replicas import replicas_of
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.bank import topology
-from bankweb.redistribution.account_moves import home_in_words, moves_of
+from bankweb.redistribution.account_moves import describe_placement, moves_of
 from bankweb.rest.problems import Problem
 
 ROWS_SHOWN: Final = 50
@@ -70,7 +70,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
             f"There is no account {account}: this bank has accounts 1 to {topology().accounts:,}."
         ) from problem
     if request.GET.get("part") == "home":
-        return HttpResponse(escape(await home_in_words(account)))
+        return HttpResponse(escape(await describe_placement(account)))
     if request.GET.get("part") == "recorded":
         recorded = {
             "account": account,

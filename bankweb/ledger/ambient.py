@@ -33,7 +33,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 _log = logging.getLogger(__name__)
 
 RATE_TPS: Final = 10.0
-ACCOUNTS: Final = 20
+ACCOUNTS_PER_CLUSTER: Final = 20
 """The number of accounts that take part in each cluster; fewer in a small cluster."""
 UNUSED_AT_END: Final = 30
 """The number of accounts at the end of a cluster's range that are never used.
@@ -78,7 +78,7 @@ def ranges() -> list[Range]:
 
 def _range(cluster: Cluster) -> Range:
     third = (cluster.last_account - cluster.first_account + 1) // 3
-    count = min(ACCOUNTS, max(2, third))
+    count = min(ACCOUNTS_PER_CLUSTER, max(2, third))
     last = cluster.last_account - min(UNUSED_AT_END, third)
     first = max(cluster.first_account, last - count + 1)
     return Range(cluster.id, first, last)

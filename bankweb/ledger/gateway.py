@@ -38,7 +38,7 @@ their deadlines.
 """
 YIELD_EVERY: Final = 250
 """A batch yields to the event loop each time it has handled this many transactions."""
-FORGOTTEN: Final = ("session_expired", "session_unknown")
+OUTCOME_DELETED_REASONS: Final = ("session_expired", "session_unknown")
 """The reasons returned when the bank no longer has an outcome. The transaction then stays unknown."""
 _NO_ID: Final = TxId(b"", 0)
 
@@ -120,7 +120,9 @@ class Gateway:
                 # session.
                 Reservation(client, guard, tx_ids).drop()
 
-    async def may_be_stored(self, reservation: Reservation, items: Sequence[Legs], wait_s: float) -> bool:
+    async def wait_safe_to_store(
+        self, reservation: Reservation, items: Sequence[Legs], wait_s: float
+    ) -> bool:
         """Whether the reserved ids are safe to store, because another process could look up their outcomes.
 
         That is true once the payers' clusters have opened the session. Waits up to ``wait_s`` for that (see

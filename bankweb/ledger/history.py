@@ -38,7 +38,7 @@ from django.conf import settings
 from django.urls import reverse
 
 from bankweb.ledger import records
-from bankweb.ledger.gateway import FORGOTTEN
+from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS
 from bankweb.ledger.models import Kept
 from bankweb.ledger.records import Ended
 from bankweb.ledger.unstored import unstored
@@ -203,6 +203,6 @@ def _sentence(tx: dict[str, Any]) -> str:
         return f"{subject} is aborted: {in_words(reason)}{balance_note}{where}."
     if outcome == "refused":
         return f"{subject} was refused: {in_words(reason)}. Nothing was done."
-    if reason in FORGOTTEN:
+    if reason in OUTCOME_DELETED_REASONS:
         return f"{subject} got no answer in time, and the bank no longer has its outcome: see the accounts."
     return f"{subject} got no answer in time; it may still commit. Open its page to resolve it."

@@ -6,7 +6,7 @@ import datetime
 from typing import Any
 
 from bankweb.ledger import history, records
-from bankweb.ledger.gateway import FORGOTTEN, gateway
+from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.results import to_stored
 from bankweb.ledger.unstored import unstored
 from bankweb.store import read
@@ -35,7 +35,7 @@ async def _resolved(tx_id: TxId, transaction: dict[str, Any]) -> dict[str, Any]:
     record = to_stored(result, legs, transaction["source"], transaction["actor"])
     if result.final:
         await unstored().keep(record)
-    elif result.reason in FORGOTTEN:
+    elif result.reason in OUTCOME_DELETED_REASONS:
         # The bank may have deleted the outcome because another request has already fetched and stored it.
         stored = await history.find(str(tx_id))
         if stored is not None and stored["outcome"] != UNKNOWN:

@@ -353,7 +353,7 @@ def find_in_batch(tx_id: TxId) -> tuple[Any, datetime.datetime] | None:
     if span is None:
         return None
     index = span.offset + tx_id.number - span.first
-    return item_of(zlib.decompress(span.batch.body), index), span.batch.created
+    return batch_result_at(zlib.decompress(span.batch.body), index), span.batch.created
 
 
 class _BatchAnswer(msgspec.Struct):
@@ -368,6 +368,6 @@ def results_of(body: bytes) -> list[msgspec.Raw]:
     return _batch_answer_decoder.decode(body).results
 
 
-def item_of(body: bytes, index: int) -> Any:
+def batch_result_at(body: bytes, index: int) -> Any:
     """One result of a batch's answer."""
     return msgspec.json.decode(results_of(body)[index])

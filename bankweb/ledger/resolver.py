@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from bankweb.ledger import records
-from bankweb.ledger.gateway import FORGOTTEN, gateway
+from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.records import Ended
 from bankweb.ledger.results import to_stored
 from bankweb.ledger.unstored import unstored
@@ -95,7 +95,7 @@ class Resolver:
             ended = to_stored(result, unresolved.legs, unresolved.source, unresolved.actor, unresolved.claim)
             await unstored().keep(ended)
         # If the bank has deleted the outcome, further requests are useless.
-        if result.final or result.reason in FORGOTTEN:
+        if result.final or result.reason in OUTCOME_DELETED_REASONS:
             del self._unresolved[unresolved.tx]
 
 
@@ -105,7 +105,7 @@ def unknown_outcomes() -> Resolver:
     return Resolver()
 
 
-async def take_up() -> None:
+async def resolve_inherited() -> None:
     """Start to resolve the transactions that earlier site processes left with the outcome ``unknown``."""
     unknown_outcomes().add(ended for ended, _ in unstored().newest() if ended.outcome == UNKNOWN)
     rows = await read(records.unknown, INHERITED_MAX)

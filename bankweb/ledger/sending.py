@@ -22,11 +22,11 @@ from msgspec import json, structs
 from bankweb.identity import action_log
 from bankweb.ledger import history, records, requests
 from bankweb.ledger.allowance import Allowance
-from bankweb.ledger.gateway import FORGOTTEN, YIELD_EVERY, Legs, Reservation, gateway
+from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, YIELD_EVERY, Legs, Reservation, gateway
 from bankweb.ledger.records import BatchEnded, Claimed, Claiming, Ended
 from bankweb.ledger.resolver import unknown_outcomes
 from bankweb.ledger.results import encode, to_body, to_stored
-from bankweb.ledger.spans import placed, spans_of, tx_ids_of
+from bankweb.ledger.spans import indexed_spans_of, spans_of, tx_ids_of
 from bankweb.ledger.unstored import unstored
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
@@ -195,10 +195,10 @@ async def _reserve(items: Sequence[Legs], actor: str, key: str, *, keep: bool = 
     """
     reservation = await gateway().reserve(len(items), keep=keep)
     # Check without waiting first, because a repeated request does not need the new ids.
-    if await gateway().may_be_stored(reservation, items, 0.0) or await _is_claimed(actor, key):
+    if await gateway().wait_safe_to_store(reservation, items, 0.0) or await _is_claimed(actor, key):
         return reservation
     wait_s = topology().timings.client_deadline_ms / 1e3
-    if await gateway().may_be_stored(reservation, items, wait_s):
+    if await gateway().wait_safe_to_store(reservation, items, wait_s):
         return reservation
     reservation.drop()
     detail = "the cluster of a paying account does not answer; nothing was done, send it again"
@@ -292,7 +292,7 @@ async def _answer_repeat(claimed: Claimed, legs: Legs, actor: str, source: str) 
         raise Problem("refused", "the first request with this Idempotency-Key was refused; send it again")
     if stored is None or not stored.is_final:
         result = await gateway().resolve(tx_id, legs)
-        stored = await history.ended(str(tx_id)) if result.reason in FORGOTTEN else None
+        stored = await history.ended(str(tx_id)) if result.reason in OUTCOME_DELETED_REASONS else None
         if stored is None or not stored.is_final:
             return await _conclude(result, legs, actor, source, claimed)
     # Another request has resolved the transaction, and the bank may have deleted the outcome since. Answer
@@ -377,7 +377,7 @@ async def _store_batch(
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
     body = b'{"results":[' + b",".join(encoded_results) + b"]}"
-    await unstored().keep(BatchEnded(body, placed(tx_ids), claimed, individual_records), on_stored)
+    await unstored().keep(BatchEnded(body, indexed_spans_of(tx_ids), claimed, individual_records), on_stored)
     unknown_outcomes().add(ended for ended in individual_records if not ended.is_final)
     return Answer(200, body, {})
 

@@ -30,7 +30,7 @@ def tx_ids_of(spans: Spans) -> list[TxId]:
     ]
 
 
-def placed(tx_ids: Sequence[TxId]) -> list[tuple[str, int, int, int]]:
+def indexed_spans_of(tx_ids: Sequence[TxId]) -> list[tuple[str, int, int, int]]:
     """Like :func:`spans_of`, but each run also has the index of its first id in ``tx_ids``.
 
     A run is (session in hex, first number, last number, index). Empty ids, which belong to transactions that

@@ -54,7 +54,7 @@ class Steps:
     """Collects the events. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
 
     def __init__(self) -> None:
-        self._held: dict[str, _Buffer] = {}
+        self._buffers: dict[str, _Buffer] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     def on_report(
@@ -75,12 +75,12 @@ class Steps:
         """Ignore events of the site."""
 
     def _add_event(self, tx: str, event: dict[str, Any]) -> None:
-        buffer = self._held.get(tx)
+        buffer = self._buffers.get(tx)
         if buffer is None:
-            if len(self._held) >= HELD_MAX:
-                oldest = next(iter(self._held))
-                del self._held[oldest]
-            buffer = self._held[tx] = _Buffer()
+            if len(self._buffers) >= HELD_MAX:
+                oldest = next(iter(self._buffers))
+                del self._buffers[oldest]
+            buffer = self._buffers[tx] = _Buffer()
         if len(buffer.events) >= STEPS_MAX:
             return
         buffer.events.append(event)
@@ -112,7 +112,7 @@ class Steps:
         """The events of a transaction so far. There are none unless its id starts with ``KEPT_PREFIX``."""
         if not tx.startswith(_TRACED_ID_PREFIX):
             return Collected([], settled=True)
-        buffer = self._held.get(tx)
+        buffer = self._buffers.get(tx)
         if buffer is not None:
             return Collected(_sorted_by_time(buffer.events), buffer.is_stored)
         body = await read(records.steps, tx)

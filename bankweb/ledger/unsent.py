@@ -25,7 +25,7 @@ def is_transfer(request: HttpRequest) -> bool:
     return all(request.POST.get(name) for name in ("sender", "receiver", "amount"))
 
 
-def resumed(request: HttpRequest) -> str:
+def resume_url(request: HttpRequest) -> str:
     """The URL for resuming a refused request: its own URL, or the transfer form with the same values."""
     if not is_transfer(request):
         return request.get_full_path()

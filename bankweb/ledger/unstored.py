@@ -239,7 +239,7 @@ class Unstored:
                 continue
             for span_session, first, last, offset in held.item.spans:
                 if span_session == session and first <= number <= last:
-                    return records.item_of(held.item.body, offset + number - first), held.created
+                    return records.batch_result_at(held.item.body, offset + number - first), held.created
         return None
 
     def under_key(self, actor: str, key: str) -> Item | None:

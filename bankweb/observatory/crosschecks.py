@@ -4,8 +4,8 @@
     participants have the outcome (committed, aborted) that the coordinator decided. Nodes are queried one
     after the other, so a difference counts only if it occurs twice in a row.
 ``locks drained``
-    no prepared transaction holds its locks for longer than :data:`HELD_S` while all its clusters have
-    leaders. If one of the clusters has no majority, holding the locks is correct.
+    no prepared transaction holds its locks for longer than :data:`LOCK_TIME_MAX_S` while all its clusters
+    have leaders. If one of the clusters has no majority, holding the locks is correct.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_row
 from consensus.protocol.types import ClusterId, NodeId
 
-HELD_S: Final = 15.0
+LOCK_TIME_MAX_S: Final = 15.0
 """The longest acceptable lock time. It exceeds the wait for 2PC votes, even if that includes an election."""
 REMEMBERED_MAX: Final = 10_000
 """Maximum number of transaction ids that are remembered, to avoid counting a transaction twice."""
@@ -126,13 +126,17 @@ class Locks:
         for key in blocked:
             # Two-phase commit blocks without a majority; the timer restarts when there is one again.
             self._held_since[key] = now
-        stuck = sorted(key for key, since in self._held_since.items() if now - since > HELD_S)
+        stuck = sorted(key for key, since in self._held_since.items() if now - since > LOCK_TIME_MAX_S)
         if stuck:
             examples = ", ".join(f"{tx} in cluster {cluster}" for cluster, tx in stuck[:3])
-            detail = f"held for more than {HELD_S:g} s although the clusters have leaders: {examples}"
+            detail = (
+                f"held for more than {LOCK_TIME_MAX_S:g} s although the clusters have leaders: {examples}"
+            )
             return verdict("locks drained", detail, ok=False)
         detail = (
-            f"{len(held)} held at the moment, each for less than {HELD_S:g} s" if held else "none is held"
+            f"{len(held)} held at the moment, each for less than {LOCK_TIME_MAX_S:g} s"
+            if held
+            else "none is held"
         )
         if blocked:
             detail += f"; {len(blocked)} wait for a coordinator without a leader"

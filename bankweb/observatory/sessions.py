@@ -17,7 +17,7 @@ from django.db import Error as DatabaseError
 from django.http import HttpRequest
 
 from bankweb import store
-from bankweb.identity.sign_in import person_in
+from bankweb.identity.sign_in import person_of_key
 
 _log = logging.getLogger(__name__)
 
@@ -79,7 +79,7 @@ class OpenSockets:
 
 def _ended_sessions(session_keys: list[str]) -> list[str]:
     """The sessions that have ended: deleted, expired, or no longer valid for their person."""
-    return [key for key in session_keys if person_in(key) is None]
+    return [key for key in session_keys if person_of_key(key) is None]
 
 
 @cache

@@ -164,7 +164,7 @@ async def reset(actor: str, scenario: str = "") -> str:
         Problem: an experiment uses the bank (409), or a running node did not confirm in time (503). That node
             resets later.
     """
-    experiments().require_reset()
+    experiments().require_reset_allowed()
     await processes.refresh()
     incarnations = [int(view.status.get("incarnation") or 0) for view in connections().nodes.values()]
     incarnation = max(incarnations, default=0) + 1

@@ -22,7 +22,7 @@ from consensus.protocol.types import NodeId
 _log = logging.getLogger(__name__)
 
 EVERY_S: Final = 5.0
-ROUNDS_KEPT: Final = 12
+READINGS_MAX: Final = 12
 """The number of readings kept per node, one minute's worth. Older ones are stale, because clocks drift."""
 ASK_DEADLINE_S: Final = 1.0
 
@@ -60,7 +60,7 @@ class Clocks:
         sent_us = self._wall_us()
         body: Any = await connections().ask(node, "clock", deadline_s=ASK_DEADLINE_S)
         answered_us = self._wall_us()
-        readings = self._readings.setdefault(node, deque(maxlen=ROUNDS_KEPT))
+        readings = self._readings.setdefault(node, deque(maxlen=READINGS_MAX))
         if not isinstance(body, dict) or type(body.get("wall_us")) is not int or answered_us < sent_us:
             if readings:
                 readings.popleft()

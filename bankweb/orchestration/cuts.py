@@ -32,7 +32,7 @@ async def take(*, accounts: bool) -> BankCut:
         raise Problem("overloaded", f"{CALLERS_MAX} audits wait for their turn")
     _waiting_callers += 1
     try:
-        async with connections().cutting:
+        async with connections().audit_cut_lock:
             return await take_cut(topology(), connections().ask, _reachable_nodes, accounts=accounts)
     except CutError as error:
         raise Problem("unavailable", str(error)) from None

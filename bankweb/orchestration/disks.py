@@ -76,7 +76,7 @@ def _find_troubles() -> Iterator[Trouble]:
             by_disk.setdefault(folder.stat().st_dev, []).append(process)
     for processes_on_disk in by_disk.values():
         folder = folders[processes_on_disk[0]]
-        free = _free(folder)
+        free = _free_bytes(folder)
         exited = [process for process in processes_on_disk if processes.disk_failure(process)]
         # A running node has preallocated its journal segment. One that has exited needs room for a new one.
         needed = FREE_BYTES_MIN + topology().limits.segment_bytes
@@ -97,7 +97,7 @@ def _find_troubles() -> Iterator[Trouble]:
             yield Trouble(f"node {node}", text)
 
 
-def _free(folder: Path) -> int:
+def _free_bytes(folder: Path) -> int:
     """The bytes that this user can still write."""
     stats = os.statvfs(folder)
     is_root = os.geteuid() == 0  # root may also use the reserved blocks

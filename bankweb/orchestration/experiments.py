@@ -80,7 +80,7 @@ class Experiments:
             detail = f"{blocker.title} uses the live bank{where}; one experiment at a time"
             raise Problem("conflict", f"{detail}: wait until it is over, or cancel it")
 
-    def require_reset(self) -> None:
+    def require_reset_allowed(self) -> None:
         """Check that no experiment prevents a reset. A scenario may reset the bank before its first step.
 
         Raises:
@@ -91,7 +91,7 @@ class Experiments:
                 advice = f"cancel it ({holder.path}) or wait until it is over, then reset"
                 raise Problem("conflict", f"{holder.title} uses the live bank; {advice}")
 
-    def goes_on(self, experiment: Experiment) -> None:
+    def mark_started(self, experiment: Experiment) -> None:
         """Mark that the first step of a scenario has begun, so that later resets are refused."""
         self._started_scenarios.add(experiment)
 

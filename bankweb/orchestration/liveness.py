@@ -4,8 +4,8 @@ A machine that loses its power or its network does not close its connections, an
 nodes report at least once a second, so a missing report reveals the failure. Two other causes of silence must
 not count as a failure:
 
-* This process was blocked. :class:`Listening` is a clock that excludes the time in which the event loop was
-  blocked.
+* This process was blocked. :class:`UnblockedClock` is a clock that excludes the time in which the event loop
+  was blocked.
 * The node is slow, for example on a busy laptop. So a report may be up to two seconds late. If a node reports
   again soon after it was declared down, it was only slow, and it gets a longer timeout for the next minute.
   This keeps a slow node from flapping between up and down. (A failure detector that was wrong should wait
@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-LOOK_S: Final = 0.25
+CHECK_INTERVAL_S: Final = 0.25
 """The interval at which all nodes are checked."""
 SILENT_S: Final = 3.5
 """The silence timeout: 1 s between reports, plus 2 s of delay, plus 0.5 s for transport."""
@@ -30,8 +30,11 @@ CALM_S: Final = 60.0
 """How long a slow node keeps the longer timeout."""
 
 
-class Listening:
-    """A clock that stops while the event loop is blocked. A timer must call :meth:`look` every LOOK_S."""
+class UnblockedClock:
+    """A clock that stops while the event loop is blocked.
+
+    A timer must call :meth:`look` every CHECK_INTERVAL_S.
+    """
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
@@ -39,8 +42,11 @@ class Listening:
         self._seconds = 0.0
 
     def seconds(self) -> float:
-        """The elapsed time. A gap between two calls of :meth:`look` counts as at most ``2 * LOOK_S``."""
-        return self._seconds + min(self._now() - self._advanced_at, 2 * LOOK_S)
+        """The elapsed time.
+
+        A gap between two calls of :meth:`look` counts as at most ``2 * CHECK_INTERVAL_S``.
+        """
+        return self._seconds + min(self._now() - self._advanced_at, 2 * CHECK_INTERVAL_S)
 
     def look(self) -> None:
         """Advance the clock."""
@@ -49,7 +55,7 @@ class Listening:
 
 
 class Pulse:
-    """Tracks when one node last reported. All times come from the same :class:`Listening`."""
+    """Tracks when one node last reported. All times come from the same :class:`UnblockedClock`."""
 
     def __init__(self) -> None:
         self._last_report_s = 0.0

@@ -16,7 +16,7 @@ from typing import Any, Final, Protocol
 
 from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
-from bankweb.orchestration.liveness import LOOK_S, SILENT_S, WATCHED_SILENT_S, Listening, Pulse
+from bankweb.orchestration.liveness import CHECK_INTERVAL_S, SILENT_S, WATCHED_SILENT_S, Pulse, UnblockedClock
 from bankweb.rest.problems import Problem
 from consensus.client.errors import OperatorError
 from consensus.client.pending_commands import PendingCommands
@@ -108,9 +108,9 @@ class NodeConnections:
         self.nodes: dict[NodeId, NodeView] = {node: NodeView(node) for node in topology().nodes}
         self.listeners: list[Listener] = []
         self.bad_frames = 0
-        self.cutting = asyncio.Lock()
+        self.audit_cut_lock = asyncio.Lock()
         """Held while an audit takes a consistent cut (snapshot) of all clusters."""
-        self.listening = Listening()
+        self.listening = UnblockedClock()
         """The clock for silence timeouts. It stops while the event loop is blocked."""
         self._liveness_task: asyncio.Task[None] | None = None
         self._hz = IDLE_HZ
@@ -160,7 +160,7 @@ class NodeConnections:
     async def _close_silent_connections(self) -> None:
         """Close silent connections, until no node is connected."""
         while self.connected():
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(CHECK_INTERVAL_S)
             self.listening.look()  # advances the clock
             silent = [node for node in self.connected() if not self.is_up(node)]
             if silent:

@@ -59,7 +59,7 @@ _INTEGER_FIELDS: Final = (
 ACTIONS: Final = tuple(
     action
     for fault in FAULTS
-    if BY_HAND in fault.where and fault.hits in (PROCESS, NODE)
+    if BY_HAND in fault.where and fault.target_kind in (PROCESS, NODE)
     for action in (fault.name, fault.ended_by)
 )
 """The faults that a user can inject into a node or its process, each followed by the action that ends it."""

@@ -31,7 +31,7 @@ _last_exits: dict[NodeId, tuple[int | None, str]] = {}
 _asked_at = 0.0
 
 
-def _socket() -> Path:
+def _socket_path() -> Path:
     return Path(settings.BANK_DATA) / "supervisor.sock"
 
 
@@ -65,11 +65,11 @@ async def refresh() -> None:
     if time.monotonic() - _asked_at < FRESH_S:
         return
     _asked_at = time.monotonic()
-    if not _socket().exists():
+    if not _socket_path().exists():
         _clear()
         return
     try:
-        body = await control_socket.ask(_socket(), "status", timeout_s=STATUS_TIMEOUT_S)
+        body = await control_socket.ask(_socket_path(), "status", timeout_s=STATUS_TIMEOUT_S)
     except control_socket.ControlError as error:
         _log.info("%s", error)
         _clear()
@@ -84,14 +84,14 @@ async def act(operation: str, node: NodeId) -> None:
     Raises:
         Problem: no supervisor answers on this machine (503), or it refused (409).
     """
-    if not _socket().exists():
+    if not _socket_path().exists():
         text = f"no supervisor runs in {settings.BANK_DATA}, so the site cannot {operation} node {node}"
         is_multi_host = topology().init  # such a bank is formed by the command `init`
         if is_multi_host and operation == "restart":
             text += f"; on {topology().nodes[node].host}: {start_command([node])}"
         raise Problem("unavailable", text)
     try:
-        status = await control_socket.ask(_socket(), operation, node)
+        status = await control_socket.ask(_socket_path(), operation, node)
     except control_socket.SilentError as error:
         raise Problem("unavailable", str(error)) from error
     except control_socket.ControlError as error:

@@ -95,7 +95,7 @@ def _reason_text(
     )
 
 
-async def home_in_words(account: AccountId) -> str:
+async def describe_placement(account: AccountId) -> str:
     """Describe the cluster of an account that no plan has moved, and the clusters that it trades with.
 
     Raises:

@@ -24,7 +24,7 @@ METHODS: Final = {
 
 def summary(row: Redistribution) -> dict[str, Any]:
     """A redistribution as a list item, without moves and levels."""
-    execution = redistributions().carrying
+    execution = redistributions().execution
     mover = execution.mover if execution is not None and execution.row.key == row.key else None
     planning, observing = redistributions().planning, redistributions().observing
     traffic_wait = observing if planning is not None and planning.key == row.key else None

@@ -26,12 +26,12 @@ SETTLED_PCT: Final = 25.0
 """Below this cross-cluster share, the groups are already together. The planner has the same threshold."""
 IMBALANCE_MIN_PCT: Final = 5.0
 """If the busiest cluster is this far above the mean, the planner makes a plan just to balance the load."""
-ANYBODY: Final = "accounts trade with all others alike, not in groups that a plan could bring together"
-SETTLED: Final = "accounts that trade with each other share a cluster already"
+NO_GROUPS: Final = "accounts trade with all others alike, not in groups that a plan could bring together"
+ALREADY_TOGETHER: Final = "accounts that trade with each other share a cluster already"
 """The two reasons that :func:`doubt` can return."""
 
 
-def doubt(sample: Sample, blocks: Ids, k: int) -> str:
+def likely_refusal(sample: Sample, blocks: Ids, k: int) -> str:
     """Why a plan made from ``sample`` would probably be refused; "" if it would not.
 
     Args:
@@ -46,8 +46,8 @@ def doubt(sample: Sample, blocks: Ids, k: int) -> str:
     if imbalance_pct > IMBALANCE_MIN_PCT + chance_pct:
         return ""
     if not has_groups(sample, blocks, k):
-        return ANYBODY
-    return SETTLED if sample.cross_shard_pct(blocks) < SETTLED_PCT else ""
+        return NO_GROUPS
+    return ALREADY_TOGETHER if sample.cross_shard_pct(blocks) < SETTLED_PCT else ""
 
 
 def has_groups(sample: Sample, blocks: Ids, k: int) -> bool:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from bankweb.benchmarks.models import Benchmark
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
-from bankweb.redistribution.traffic import HALF_LIVES_S, covered, gatherer, loads, now_ms
+from bankweb.redistribution.traffic import HALF_LIVES_S, coverage_of, gatherer, loads, now_ms
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 WAIT_MAX_S: Final = 80.0
 RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
-LOOK_S: Final = 0.5
+POLL_S: Final = 0.5
 """The polling interval while waiting for traffic."""
 MINUTES_FROM_S: Final = 100.0
 """Durations from this length on are shown in minutes."""
@@ -70,7 +70,7 @@ def outlook(sample: Sample, rate: float) -> Outlook:
     Old transactions are dropped from the window at random (exponential decay). Under a steady load, its size
     therefore approaches ``rate * half_life / ln 2`` and never exceeds it.
     """
-    coverage = covered(sample)
+    coverage = coverage_of(sample)
     if coverage.is_enough:
         return Outlook(coverage.transactions, min(coverage.needed, coverage.transactions), 0.0, True, rate)
     size_limit = rate * _MEAN_LIFETIME_S
@@ -79,7 +79,7 @@ def outlook(sample: Sample, rate: float) -> Outlook:
     remaining_s = _MEAN_LIFETIME_S * math.log(
         (size_limit - coverage.transactions) / (size_limit - coverage.needed)
     )
-    return Outlook(coverage.transactions, coverage.needed, round(max(remaining_s, LOOK_S), 1), False, rate)
+    return Outlook(coverage.transactions, coverage.needed, round(max(remaining_s, POLL_S), 1), False, rate)
 
 
 async def outlook_now() -> tuple[Outlook, Sample]:
@@ -90,7 +90,7 @@ async def outlook_now() -> tuple[Outlook, Sample]:
     # Measure the rate up to the last time that a node answered, so that it does not drop while all nodes are
     # too busy to answer. Ignore the time before the load began.
     until_ms = traffic.answered_ms or now_ms()
-    span_s = min(RATE_SPAN_S, max(LOOK_S, (until_ms - loads().began_ms) / 1_000))
+    span_s = min(RATE_SPAN_S, max(POLL_S, (until_ms - loads().began_ms) / 1_000))
     _share, transactions = traffic.share(span_s, until_s=(now_ms() - until_ms) / 1_000)
     return outlook(sample, rate=transactions / span_s), sample
 
@@ -136,7 +136,7 @@ class Observing:
             if self.stopped or self.outlook.enough or not more_expected or now() >= deadline:
                 return sample
             try:
-                await asyncio.wait_for(self._stopped.wait(), LOOK_S)
+                await asyncio.wait_for(self._stopped.wait(), POLL_S)
             except TimeoutError:
                 continue
             return sample

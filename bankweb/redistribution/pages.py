@@ -15,7 +15,7 @@ from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import documents, records
-from bankweb.redistribution.account_moves import home_in_words, last_moved, moves_of
+from bankweb.redistribution.account_moves import describe_placement, last_moved, moves_of
 from bankweb.redistribution.conditions import why_not_as_predicted
 from bankweb.redistribution.forms import PlanForm, TriggerForm
 from bankweb.redistribution.map_picture import picture
@@ -165,7 +165,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
     why = await _why_moved(account_text) if account_text else None
     if why is not None and why["url"]:
         return redirect(why["url"])
-    execution = service().carrying
+    execution = service().execution
     busy = service().planning or (execution and execution.row)
     context = {
         "traffic": await traffic_now(),
@@ -194,7 +194,7 @@ async def _why_moved(account_text: str) -> dict[str, str]:
         moves = await moves_of(account, 1)
         if moves:
             return {"account": account_text, "url": moves[0]["url"], "text": ""}
-        return {"account": account_text, "url": "", "text": await home_in_words(account)}
+        return {"account": account_text, "url": "", "text": await describe_placement(account)}
     except Problem as problem:
         return {"account": account_text, "url": "", "text": problem.detail}
 
@@ -355,7 +355,7 @@ def _planning(row: Redistribution) -> dict[str, int] | None:
 
 def _steps(row: Redistribution) -> list[tuple[str, str]]:
     """Each step and its state."""
-    execution = service().carrying
+    execution = service().execution
     if row.status == PLANNING:
         current = _planning_step()
     elif row.status == RUNNING and execution is not None and execution.phase == "verify":

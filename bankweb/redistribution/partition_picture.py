@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from consensus.redistribution.partitioner.hgr import Text
+    from consensus.redistribution.partitioner.hgr import ParsedHypergraph
 
 VERTICES_MAX: Final = 1_000
 PINS_MAX: Final = 5_000
@@ -24,7 +24,7 @@ def is_small(vertices: int, pins: int) -> bool:
     return vertices <= VERTICES_MAX and pins <= PINS_MAX
 
 
-def picture(graph: Text, parts: list[int]) -> dict[str, Any]:
+def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
     """SVG paths in a square of :data:`SIZE`.
 
     ``graph`` is the parsed hMETIS file, and the argument ``parts`` has the part of each vertex.

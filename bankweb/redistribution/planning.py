@@ -9,18 +9,18 @@ from abc import ABC, abstractmethod
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from bankweb.decisions import decided, insist
+from bankweb.decisions import decided, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records
 from bankweb.redistribution.benefit import with_throughput
 from bankweb.redistribution.conditions import conditions
-from bankweb.redistribution.groups import doubt
+from bankweb.redistribution.groups import likely_refusal
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import Observing
 from bankweb.redistribution.records import ABORTED, FAILED, PLANNED, PLANNING, REFUSED
-from bankweb.redistribution.traffic import covered, gatherer
+from bankweb.redistribution.traffic import coverage_of, gatherer
 from bankweb.rest.problems import Problem
 from consensus.redistribution.plans import PlanError, is_warm, make_plan, warm
 
@@ -193,7 +193,7 @@ class Planning(ABC):
         """Run the partitioner; returns its plan document and its events, or None if it was stopped."""
         options = {name: row.options[name] for name in PARTITIONER_OPTIONS if name in row.options}
         options["locked"] = sorted(account - 1 for account in locked)  # the partitioner counts from 0
-        trace("hg.snapshot", row, vertices=covered(sample).active, nets=sample.count)
+        trace("hg.snapshot", row, vertices=coverage_of(sample).active, nets=sample.count)
         self.compiling = not await is_warm()
         placement = gatherer().placement
         self._search = search = asyncio.ensure_future(make_plan(sample, placement, options, self._on_event))
@@ -209,7 +209,9 @@ class Planning(ABC):
         plan, events = search.result()
         if plan["status"] == "refused":
             # Report the same cause that the page showed before planning.
-            plan["cause"] = await asyncio.to_thread(doubt, sample, placement.blocks, len(placement.clusters))
+            plan["cause"] = await asyncio.to_thread(
+                likely_refusal, sample, placement.blocks, len(placement.clusters)
+            )
         return plan, events
 
     async def _compile_the_rest(self) -> None:
@@ -254,7 +256,7 @@ class Planning(ABC):
 
 def refusal_of(sample: Sample) -> str:
     """Why ``sample`` is too small for a plan; "" if it is not. This needs no search."""
-    coverage = covered(sample)
+    coverage = coverage_of(sample)
     return "" if coverage.is_enough else coverage.refusal
 
 
@@ -270,7 +272,7 @@ async def _change(row: Redistribution, **values: Any) -> None:
     Raises:
         Problem: the database has not confirmed it in time (503). The retries continue.
     """
-    await decided(insist(partial(records.change, row, **values)))
+    await decided(write_until_stored(partial(records.change, row, **values)))
 
 
 async def _finish(row: Redistribution, status: str, reason: str) -> None:

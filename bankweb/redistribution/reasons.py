@@ -52,8 +52,8 @@ async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
 
     The result has ``account``, its ``cluster``, and ``clusters``: rows of ``cluster`` and ``transactions``,
     highest count first. ``transactions`` is the total (see
-    :meth:`bankweb.redistribution.traffic.Gatherer.lately`). ``best`` is true if no other cluster has a higher
-    count than the account's own.
+    :meth:`bankweb.redistribution.traffic.Gatherer.recent_transactions`). ``best`` is true if no other cluster
+    has a higher count than the account's own.
 
     Raises:
         Problem: the bank has no such account (404).
@@ -62,7 +62,7 @@ async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
     if not 1 <= account <= traffic.placement.accounts:
         raise Problem("not_found", f"the bank has accounts 1 to {traffic.placement.accounts}, not {account}")
     await traffic.gather(fresh_s=FRESH_S)
-    sample = await traffic.lately()
+    sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
     targets = {move["account"]: move["to"] for move in documents.moves(row)}
     count_by_cluster: Counter[int] = Counter()
@@ -87,7 +87,7 @@ async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]
         Its initial cluster, the count under the initial placement, and the count under the current one.
     """
     bank, traffic = topology(), gatherer()
-    sample = await traffic.lately()
+    sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
     home, owner = bank.home(account), traffic.placement.owner(account)
     assert home is not None, "the caller has checked the number"
@@ -116,7 +116,7 @@ async def _partners(plan: dict[str, Any], moves: list[dict[str, Any]], index: in
     else:
         traffic = gatherer()
         await traffic.gather(fresh_s=FRESH_S)
-        sample = await traffic.lately()
+        sample = await traffic.recent_transactions()
         counts = await asyncio.to_thread(sample.partners, account - 1, PARTNERS_MAX)
         partners = [(other + 1, count, cluster_at_move_time(other + 1)) for other, count in counts]
     return [

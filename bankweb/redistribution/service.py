@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from django.urls import reverse
 
-from bankweb.decisions import decided, insist
+from bankweb.decisions import decided, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
@@ -82,7 +82,7 @@ class Redistributions(Planning):
 
     def __init__(self) -> None:
         super().__init__()
-        self.carrying: Execution | None = None
+        self.execution: Execution | None = None
         """The redistribution that is being carried out, if any."""
 
     # --- carrying out ------------------------------------------------------------------
@@ -194,7 +194,7 @@ class Redistributions(Planning):
                 await records.change(
                     row, status=FAILED, reason="the site stopped during planning", ended=records.now()
                 )
-            elif self.carrying is None:
+            elif self.execution is None:
                 _log.info("resuming redistribution %s", row.key)
                 self._start_moving(row, await records.parts_of(row))
 
@@ -202,12 +202,12 @@ class Redistributions(Planning):
         return self.planning is not None and self.planning.key == row.key
 
     def _execution_of(self, row: Redistribution) -> Execution:
-        if self.carrying is None or self.carrying.row.key != row.key:
+        if self.execution is None or self.execution.row.key != row.key:
             raise Problem("conflict", f"this redistribution is {row.status}, not running")
-        return self.carrying
+        return self.execution
 
     def _require_idle(self) -> None:
-        busy = self.planning or (self.carrying and self.carrying.row)
+        busy = self.planning or (self.execution and self.execution.row)
         if busy:
             raise Problem("conflict", f"redistribution {busy.key} is {busy.status}; one at a time")
         if conflict := topology_conflict():
@@ -221,19 +221,19 @@ class Redistributions(Planning):
             mover.pause()
         elif row.status == ABORTED:
             mover.abort()
-        self.carrying = Execution(row, mover)
-        self._start(self._run(self.carrying))
+        self.execution = Execution(row, mover)
+        self._start(self._run(self.execution))
 
     def _make_mover(
         self, row: Redistribution, account_moves: list[AccountMove], parts: list[MoveBatch]
     ) -> Mover:
         async def save(part: MoveBatch) -> None:
-            await insist(lambda: records.save_part(row, part))
-            if self.carrying is not None:
+            await write_until_stored(lambda: records.save_part(row, part))
+            if self.execution is not None:
                 if part.phase:  # a batch gets a phase when it ends
-                    self.carrying.moving.pop(part.number, None)
+                    self.execution.moving.pop(part.number, None)
                 else:
-                    self.carrying.moving[part.number] = part
+                    self.execution.moving[part.number] = part
 
         return Mover(topology(), row.key, account_moves, ask, save, parts, watch().p99_ms)
 
@@ -264,7 +264,7 @@ class Redistributions(Planning):
                 "observed": _metrics_since(finished_ms),
                 "series": row.series,
             }
-            await insist(lambda: records.change(row, **values))
+            await write_until_stored(lambda: records.change(row, **values))
             if state == ABORTED:
                 trace("mig.abort", row, why=f"stopped after {len(mover.moved)} of {row.total} accounts")
             else:
@@ -283,7 +283,7 @@ class Redistributions(Planning):
                 ended=records.now(),
             )
         finally:
-            self.carrying = None
+            self.execution = None
             experiments().give(experiment(row))
 
     async def _record_measurements(self, execution: Execution) -> None:
@@ -301,16 +301,16 @@ class Redistributions(Planning):
                 [at_s, share, len(execution.mover.moved), watch().tps(), watch().p99_ms()],
             ]
             progress = {"moved": len(execution.mover.moved), "series": row.series}
-            await insist(partial(records.change, row, **progress))
+            await write_until_stored(partial(records.change, row, **progress))
             await asyncio.sleep(SAMPLE_S)
 
     # --- queries -----------------------------------------------------------------------
 
     def moving(self) -> list[tuple[int, int, int]]:
         """The accounts that are moving now: account, from, to."""
-        if self.carrying is None:
+        if self.execution is None:
             return []
-        parts = self.carrying.moving.values()
+        parts = self.execution.moving.values()
         return [(account, part.source, part.target) for part in parts for account in part.accounts]
 
     def start(self) -> None:
@@ -318,7 +318,7 @@ class Redistributions(Planning):
         at_first_worker(self.resume_unfinished)
         at_first_worker(warm)
         watch()  # starts collecting latency and throughput
-        at_first_worker(loads().recall)
+        at_first_worker(loads().load_last_reset)
 
     async def close(self) -> None:
         """Stop without ending redistributions; the next process continues them."""

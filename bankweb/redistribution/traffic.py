@@ -40,7 +40,7 @@ HISTORY_BINS: Final = 90
 RECENT_S: Final = 10.0
 """The period of the access counts per account (:meth:`Gatherer.recent`)."""
 LATELY_S: Final = 600.0
-"""The period from which an account's trading partners are counted (:meth:`Gatherer.lately`)."""
+"""The period from which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
 
 
 class Gatherer:
@@ -155,11 +155,11 @@ class Gatherer:
     def _compute_window(self, at_ms: float, seed: int) -> Sample:
         for half_life_s in HALF_LIVES_S:
             sample = self.traffic.window(at_ms, half_life_s, seed, since_ms=loads().began_ms)
-            if covered(sample).is_enough:
+            if coverage_of(sample).is_enough:
                 break
         return sample
 
-    async def lately(self) -> Sample:
+    async def recent_transactions(self) -> Sample:
         """All transactions of the last :data:`LATELY_S` seconds since the last reset of the bank.
 
         A :meth:`window` drops older transactions at random, so it cannot give exact counts for an account.
@@ -252,7 +252,7 @@ class Loads:
                 records.save_reset(Reset(incarnation=incarnation, at=at))
             self._incarnation = incarnation
 
-    async def recall(self) -> None:
+    async def load_last_reset(self) -> None:
         """Load the time of the last reset from the database, unless the bank has been reset again since."""
         last = await records.last_reset()
         if last is not None and last.incarnation >= self._incarnation:
@@ -272,7 +272,7 @@ def loads() -> Loads:
     return listener
 
 
-def covered(sample: Sample) -> Coverage:
+def coverage_of(sample: Sample) -> Coverage:
     """How completely ``sample`` covers the accounts in use."""
     import numpy as np
 

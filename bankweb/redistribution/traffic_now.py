@@ -6,7 +6,7 @@ import asyncio
 import datetime
 from typing import Any
 
-from bankweb.redistribution.groups import SETTLED, doubt
+from bankweb.redistribution.groups import ALREADY_TOGETHER, likely_refusal
 from bankweb.redistribution.observing import load, look, starts
 from bankweb.redistribution.traffic import gatherer
 from consensus.benchmark.options import chosen
@@ -31,8 +31,8 @@ async def traffic_now() -> dict[str, Any]:
     placement = gatherer().placement
     objection = ""
     if outlook.enough:
-        objection = await asyncio.to_thread(doubt, window, placement.blocks, len(placement.clusters))
-    if objection == SETTLED:
+        objection = await asyncio.to_thread(likely_refusal, window, placement.blocks, len(placement.clusters))
+    if objection == ALREADY_TOGETHER:
         # Quote the share in the planner's sample. The page also shows the last seconds, which may differ.
         objection += f": {stats['cross_shard_pct']:.1f} % of the transactions that it can use cross clusters"
     return {

@@ -119,7 +119,7 @@ class AutomaticTrigger:
         ):
             return
         service = redistributions()
-        if service.carrying is not None or service.planning is not None:
+        if service.execution is not None or service.planning is not None:
             return
         blocker = next((holder for holder in experiments().holders if holder.what != BENCHMARK), None)
         if blocker is not None:

@@ -104,14 +104,14 @@ def _without_body(receive: Receive) -> Receive:
     return received
 
 
-def refused_at(request: HttpRequest) -> int | None:
+def exceeded_limit(request: HttpRequest) -> int | None:
     """The limit that a refused body has exceeded; None if the body was not refused."""
     limit: int | None = getattr(request, "scope", {}).get("body_max")
     return limit
 
 
 def shows_refusal(view: View) -> View:
-    """Mark a view that handles refused bodies itself, for example in its form: see :func:`refused_at`."""
+    """Mark a view that handles refused bodies itself, for example in its form: see :func:`exceeded_limit`."""
     vars(view)["shows_refusal"] = True
     return view
 
@@ -121,7 +121,7 @@ def refusal(request: HttpRequest, view: Any = None) -> HttpResponse | None:
 
     Returns None if the body was accepted, or if ``view`` handles refused bodies itself.
     """
-    limit = refused_at(request)
+    limit = exceeded_limit(request)
     if limit is None or getattr(view, "shows_refusal", False):
         return None
     if request.path_info.startswith("/api/"):

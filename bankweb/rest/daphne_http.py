@@ -176,7 +176,7 @@ class BoundedRequest(http_protocol.WebRequest):
             if token is not None:
                 is_known = await sign_in.holder_of(token) is not None
             else:
-                is_known = (await sign_in.signed_in_with(cookies))[0] is not None
+                is_known = (await sign_in.person_of_cookies(cookies))[0] is not None
         except Exception:
             # The application will hit the same error and report it to the client.
             _log.exception("the sender of a body cannot be identified")

@@ -18,12 +18,12 @@ from typing import Any, Final, Generic
 import msgspec
 from django.conf import settings
 
-from bankweb.decisions import decided, insist
+from bankweb.decisions import decided, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import CANCELLED, DONE, FAILED, QUEUED, RUNNING, Records, Row, now
-from consensus.supervisor.experiment_lock import HELD as LOCK_HELD_VARIABLE
+from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE
 from consensus.supervisor.process_lifetime import ending_with_this
 
 _log = logging.getLogger(__name__)
@@ -131,14 +131,14 @@ class Processes(Generic[Row]):
             if queued is self.waiting[0] and self._reserving is not None:
                 self._reserving.cancel()
             self.waiting.remove(queued)
-            await insist(partial(self._records.change, queued, status=CANCELLED, ended=now()))
+            await write_until_stored(partial(self._records.change, queued, status=CANCELLED, ended=now()))
             row = queued
         elif self.running is not None and self.running.pk == row.pk:
             row = self.running
             if self._process is None or self._process.returncode is None:
                 self._cancelled = True
                 # Stored before responding: the site may be killed while the command is exiting.
-                await insist(partial(self._records.write, row, status=CANCELLED, ended=now()))
+                await write_until_stored(partial(self._records.write, row, status=CANCELLED, ended=now()))
                 if self._process is not None and self._process.returncode is None:
                     self._process.send_signal(signal.SIGTERM)
         await action_log.end(entry, row.status)
@@ -185,7 +185,7 @@ class Processes(Generic[Row]):
                     _log.exception("%s %s", self.noun, row.pk)
                     error = "the site's log says why"
                     failed = {"status": FAILED, "error": error, "ended": now()}
-                    await insist(partial(self._records.change, row, **failed))
+                    await write_until_stored(partial(self._records.change, row, **failed))
                 finally:
                     self.running = None
                     self._process = None
@@ -206,7 +206,7 @@ class Processes(Generic[Row]):
         return not reserving.cancelled() and bool(self.waiting) and self.waiting[0] is row
 
     async def _run(self, row: Row) -> None:
-        await insist(partial(self._records.change, row, status=RUNNING, started=now()))
+        await write_until_stored(partial(self._records.change, row, status=RUNNING, started=now()))
         self.on_start(row)
         process = self._process = await asyncio.create_subprocess_exec(
             *self.command(row),
@@ -245,7 +245,7 @@ class Processes(Generic[Row]):
 
     async def _store_end(self, row: Row, **values: Any) -> None:
         final_values = {"ended": now(), "progress": row.progress, **self.extra_fields(row)}
-        await insist(partial(self._records.change, row, **final_values, **values))
+        await write_until_stored(partial(self._records.change, row, **final_values, **values))
 
     async def _read_stderr(self, row: Row, stderr: Any) -> list[str]:
         """Forward progress lines and return the tail of the other output, which may explain a failure."""

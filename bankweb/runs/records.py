@@ -27,7 +27,7 @@ def now() -> datetime.datetime:
     return datetime.datetime.now(datetime.UTC)
 
 
-STARTED: Final = now()
+PROCESS_STARTED: Final = now()
 """When this process began."""
 
 
@@ -167,7 +167,7 @@ class Records(Generic[Row]):
         await store.writer().write(self._fail_unfinished, None)
 
     def _fail_unfinished(self, calls: list[None]) -> list[None]:
-        unfinished = self._manager.exclude(status__in=OVER).filter(created__lt=STARTED)
+        unfinished = self._manager.exclude(status__in=OVER).filter(created__lt=PROCESS_STARTED)
         unfinished.filter(status=QUEUED).update(status=FAILED, error=NEVER_STARTED, ended=now())
         unfinished.update(status=FAILED, error=INTERRUPTED, ended=now())
         return [None] * len(calls)

@@ -21,7 +21,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.rest.body_limit import refused_at, shows_refusal
+from bankweb.rest.body_limit import exceeded_limit, shows_refusal
 from bankweb.rest.problems import Problem
 from bankweb.testsets import files
 from bankweb.testsets.forms import PrintForm, UploadForm
@@ -59,7 +59,7 @@ async def testsets(request: HttpRequest) -> HttpResponse:
     form with errors is shown again with status 422; errors in the file give the line and column.
     """
     form = UploadForm()
-    bytes_max = refused_at(request)  # None unless the upload was too large
+    bytes_max = exceeded_limit(request)  # None unless the upload was too large
     if request.method == "POST" and bytes_max is None:
         run, form = await _create_run(request)
         if run is not None:
@@ -218,7 +218,9 @@ async def _context(run: Run) -> dict[str, Any]:
     return {
         "run": run,
         "upcoming": upcoming,
-        "percent": 100 * run.over // total if total else 0,  # run.over counts finished commands
+        "percent": 100 * run.commands_finished // total
+        if total
+        else 0,  # run.commands_finished counts finished commands
         "ended": [run.html_by_index[index] for index in reversed(indexes)],
         "earlier": indexes.start,
         "questions": None if run.busy or upcoming is None else _questions(run, upcoming),

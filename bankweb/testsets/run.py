@@ -43,14 +43,14 @@ class Run:
             ``failed`` (the last attempt failed, and may be repeated).
         resharded: the output of PrintReshard after the last set; empty if it did not run.
         topology: the topology of its bank. It differs from the sizes that the user chose if a set needs that.
-        commands: the number of commands in the file.
-        at: index of the next set.
-        over: the number of finished commands in the running set.
+        command_count: the number of commands in the file.
+        next_index: index of the next set.
+        commands_finished: the number of finished commands in the running set.
         on_show: whether the run uses the live bank, which the site shows, instead of a temporary one.
         ended: the sets that were run or skipped, in order.
         guess: the visitor's prediction for the next set.
         html_by_index: cached HTML of finished sets, by index in ``ended``.
-        bench: the bank that the run is using, or None if it has none at the moment.
+        bank: the bank that the run is using, or None if it has none at the moment.
     """
 
     def __init__(
@@ -69,17 +69,17 @@ class Run:
         self.sizes = sizes
         self.topology = topology
         self.sets = sets
-        self.commands = sum(len(test_set.commands) for test_set in sets)
+        self.command_count = sum(len(test_set.commands) for test_set in sets)
         self.created = datetime.datetime.now(datetime.UTC)
         self.state = "ready"
         self.error = ""
-        self.at = 0
-        self.over = 0
+        self.next_index = 0
+        self.commands_finished = 0
         self.resharded = ""
         self.ended: list[Ended] = []
         self.guess: Guess | None = None
         self.html_by_index: dict[int, SafeString] = {}
-        self.bench: BankHandle | None = None
+        self.bank: BankHandle | None = None
         self.task: asyncio.Task[None] | None = None
 
     @property
@@ -93,7 +93,7 @@ class Run:
 
     @property
     def upcoming(self) -> TestSet | None:
-        return self.sets[self.at] if self.at < len(self.sets) else None
+        return self.sets[self.next_index] if self.next_index < len(self.sets) else None
 
     @property
     def last(self) -> SetReport | None:
@@ -121,11 +121,11 @@ class Run:
             "state": self.state,
             "error": self.error or None,
             "sets_total": len(self.sets),
-            "sets_over": self.at,
+            "sets_over": self.next_index,
             "next": upcoming.number if upcoming else None,
-            "commands_over": self.over,
+            "commands_over": self.commands_finished,
             "commands_total": len(upcoming.commands) if upcoming else 0,
-            "bank": self.bench is not None,
+            "bank": self.bank is not None,
             "on_show": self.on_show,
             "resharded": self.resharded or None,
         }
@@ -150,5 +150,5 @@ class Run:
             Ended(test_set, result.report, result.sizes.topology(), result.guess)
             for test_set, result in zip(sets, ended, strict=False)
         ]
-        run.at = len(run.ended)
+        run.next_index = len(run.ended)
         return run

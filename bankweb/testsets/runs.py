@@ -32,7 +32,7 @@ from consensus.supervisor.ports import PortBusyError
 
 _log = logging.getLogger(__name__)
 
-KEPT_MAX: Final = 20
+STORED_RUNS_MAX: Final = 20
 """Maximum number of stored runs. The oldest one that is not in use is deleted first."""
 STORED_COMMANDS_MAX: Final = 300_000
 """Maximum number of commands across all runs; with their reports that is about 200 MB."""
@@ -105,7 +105,7 @@ class Runs:
             Problem: there is none (404).
         """
         if number not in self._runs:
-            raise Problem("not_found", f"there is no run {number}; the last {KEPT_MAX} are kept")
+            raise Problem("not_found", f"there is no run {number}; the last {STORED_RUNS_MAX} are kept")
         return self._runs[number]
 
     async def add(self, name: str, data: bytes, sizes: Sizes, *, on_show: bool = False) -> Run:
@@ -133,14 +133,14 @@ class Runs:
         Raises:
             Problem: the other runs are all in use (409).
         """
-        stored_commands = sum(run.commands for run in self._runs.values())
+        stored_commands = sum(run.command_count for run in self._runs.values())
         while self._runs and (
-            len(self._runs) >= KEPT_MAX or stored_commands + commands > STORED_COMMANDS_MAX
+            len(self._runs) >= STORED_RUNS_MAX or stored_commands + commands > STORED_COMMANDS_MAX
         ):
-            oldest = next((run for run in self._runs.values() if run.bench is None and not run.busy), None)
+            oldest = next((run for run in self._runs.values() if run.bank is None and not run.busy), None)
             if oldest is None:
                 raise Problem("conflict", "all stored runs are in use")
-            stored_commands -= oldest.commands
+            stored_commands -= oldest.command_count
             del self._runs[oldest.id]
             self._write_in_background(partial(stored_runs.forget, oldest.id))
 
@@ -156,9 +156,9 @@ class Runs:
             raise Problem("conflict", f"run {busy.id} is in progress; only one can run at a time")
         if run.on_show and run.experiment not in experiments().holders:
             experiments().take(run.experiment)  # reserves the live bank
-        run.state = "running" if run.bench else "starting"
+        run.state = "running" if run.bank else "starting"
         run.error = run.resharded = ""
-        run.over = 0  # the number of finished commands
+        run.commands_finished = 0  # the number of finished commands
         run.task = asyncio.create_task(self._run_next_set(run), name=f"testset-{run.id}")
 
     def skip(self, run: Run) -> int:
@@ -169,8 +169,8 @@ class Runs:
         """
         test_set = self._require_next_set(run)
         run.ended.append(Ended(test_set, None, run.topology))
-        run.at, run.guess = run.at + 1, None
-        run.over = 0
+        run.next_index, run.guess = run.next_index + 1, None
+        run.commands_finished = 0
         self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
         return test_set.number
 
@@ -190,7 +190,7 @@ class Runs:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         await self._stop_bank(run)
-        run.state, run.over = "ready", 0
+        run.state, run.commands_finished = "ready", 0
 
     async def release(self, run: Run) -> None:
         """Stop the run's private bank, or release the live bank.
@@ -242,10 +242,10 @@ class Runs:
     def _require_bank(self, run: Run) -> BankHandle:
         if run.busy:
             raise Problem("conflict", "a set is in progress")
-        if run.bench is None:
+        if run.bank is None:
             raise Problem("conflict", "this run has no bank at the moment; the next set starts one")
         self._restart_idle_timer(run)
-        return run.bench
+        return run.bank
 
     async def _execute(self, run: Run, bench: BankHandle, line: str) -> tuple[bool, str]:
         """Run a bankshell command on the run's bank; returns whether it succeeded, and its output."""
@@ -287,7 +287,7 @@ class Runs:
             bench, note = await self._bank_for_set(run, test_set)
 
             def on_progress(finished_commands: int) -> None:
-                run.over = finished_commands
+                run.commands_finished = finished_commands
 
             report = await bench.run(test_set, on_progress)
             if note:
@@ -301,8 +301,8 @@ class Runs:
             await self._stop_bank(run)
         else:
             run.ended.append(Ended(test_set, report, run.topology, run.guess))
-            run.at, run.guess = run.at + 1, None
-            run.over = 0
+            run.next_index, run.guess = run.next_index + 1, None
+            run.commands_finished = 0
             run.state = "ready"
             self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
             self._restart_idle_timer(run)
@@ -313,16 +313,16 @@ class Runs:
         The second result is a note for the report if the bank's sizes differ from the chosen ones.
         """
         topology, note = run.fitting(test_set)
-        if run.bench is not None and topology == run.topology:
-            return run.bench, note
+        if run.bank is not None and topology == run.topology:
+            return run.bank, note
         run.state, run.topology = "starting", topology
         for other in self._runs.values():
-            if other.bench is not None:
+            if other.bank is not None:
                 await self._stop_bank(other)
         factory = live_bank_factory if run.on_show else bank_factory
-        run.bench = await factory(topology)
+        run.bank = await factory(topology)
         run.state = "running"
-        return run.bench, note
+        return run.bank, note
 
     def _restart_idle_timer(self, run: Run) -> None:
         if self._idle_timer is not None:
@@ -340,7 +340,7 @@ class Runs:
         task.add_done_callback(self._bank_stop_tasks.discard)
 
     async def _stop_bank(self, run: Run) -> None:
-        bench, run.bench = run.bench, None
+        bench, run.bank = run.bank, None
         try:
             if bench is not None:
                 await bench.close()

@@ -126,10 +126,12 @@ class Figures:
             "done": number(self.achieved_rate),
             "operations": self._operations_label,
             "clients": "1 client" if self.clients == 1 else f"{self.clients:,} clients",
-            "p50": time(self.latency_ms.get("p50")),
-            "p99": time(self.latency_ms.get("p99")),
+            "p50": format_latency(self.latency_ms.get("p50")),
+            "p99": format_latency(self.latency_ms.get("p99")),
             # Little's law: latency = operations in flight / throughput.
-            "service_time": time(1e3 * self.clients / self.achieved_rate if self.achieved_rate else None),
+            "service_time": format_latency(
+                1e3 * self.clients / self.achieved_rate if self.achieved_rate else None
+            ),
             "duration": seconds(self.duration_s),
             "ended": f"{self.ended:,}",
             "planned": seconds(self.planned_s),
@@ -146,7 +148,7 @@ class Figures:
             "busy": percent(self.busy),
             "generator": percent(max(generator_cpu_shares)),
             "sweep_rate": number(float(sweep_row.get("rate") or 0)),
-            "sweep_p99": time(sweep_row.get("p99")),
+            "sweep_p99": format_latency(sweep_row.get("p99")),
         }
 
     @property
@@ -286,7 +288,7 @@ def percent(share: float) -> str:
     return f"{100 * share:.0f} %" if share >= 0.0995 else f"{100 * share:.1f} %"
 
 
-def time(ms: float | None) -> str:
+def format_latency(ms: float | None) -> str:
     """A latency with its unit: 0.85 ms, 12 ms, 41 s."""
     if ms is None:
         return "–"

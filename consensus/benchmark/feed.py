@@ -86,7 +86,7 @@ class Feed:
             was_empty = backlog.next is None
             backlog.add(due)
             if was_empty:
-                stream.more()  # wakes the stream
+                stream.resume()  # wakes the stream
 
     def _on_transfer_started(self) -> None:
         self._waiting_count -= 1

@@ -30,7 +30,9 @@ from consensus.protocol.messages.client import Level
 
 LOAD_PARAMETERS: Final = {parameter.field: parameter for parameter in PARAMETERS if parameter.field}
 """The parameters that define the load, by their names in :class:`BenchOptions`."""
-SIZES: Final = {parameter.name: parameter.default for parameter in PARAMETERS if parameter.group == BANK}
+DEFAULT_BANK_SIZES: Final = {
+    parameter.name: parameter.default for parameter in PARAMETERS if parameter.group == BANK
+}
 """The default size of the temporary bank that a benchmark starts for itself."""
 ANYBODY: Final = POPULATIONS[0]
 """The default population, in which any account may pay any other."""
@@ -85,7 +87,7 @@ class BenchOptions(msgspec.Struct, frozen=True):
             value = getattr(self, field)
             if not parameter.allows(value):
                 option = parameter.flag.removeprefix("--")
-                raise LoadError(f"{option}: {parameter.demand}, not {value}")
+                raise LoadError(f"{option}: {parameter.requirement}, not {value}")
         if self.population not in POPULATIONS:
             raise LoadError(f"population: must be one of {', '.join(POPULATIONS)}, not {self.population}")
         for name, count in (("connections", self.connections), ("generators", self.generators)):

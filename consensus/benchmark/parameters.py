@@ -46,7 +46,7 @@ class Parameter(NamedTuple):
         hint: explains it below the form field and in the command's help.
         least, most: the bounds of a number; for a string, ``most`` is the maximum length.
         choices: the allowed values of a string; empty if any value is allowed.
-        zero: the meaning of 0 or of an empty string, where that has a special meaning.
+        zero_means: the meaning of 0 or of an empty string, where that has a special meaning.
         field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if it is not part of it.
         group: ``load`` (how much is sent), ``drawn`` (how operations are chosen), ``bank`` (the size of a
             private bank) or ``file`` (how a file of transfers is read). It is empty for ``preset`` and
@@ -62,7 +62,7 @@ class Parameter(NamedTuple):
     least: float = 0
     most: float = 0
     choices: tuple[str, ...] = ()
-    zero: str = ""
+    zero_means: str = ""
     field: str = ""
     group: str = ""
     at_site: bool = True
@@ -77,7 +77,7 @@ class Parameter(NamedTuple):
         return self.kind is not str
 
     @property
-    def demand(self) -> str:
+    def requirement(self) -> str:
         """The allowed range or choices, worded for an error message."""
         if self.choices:
             return f"must be one of {', '.join(self.choices)}"
@@ -115,7 +115,7 @@ PARAMETERS: Final = (
         "Operations",
         "transfers and reads to measure",
         most=10**9,
-        zero="as many as come",
+        zero_means="as many as come",
     ),
     _load(
         "duration",
@@ -143,7 +143,7 @@ PARAMETERS: Final = (
         "Connections",
         "sockets that the clients share",
         most=CLIENTS_MAX,
-        zero="one per leader",
+        zero_means="one per leader",
     ),
     _load(
         "generators",
@@ -161,7 +161,7 @@ PARAMETERS: Final = (
         "Rate per second",
         "operations that begin each second, whether or not the bank keeps up",
         most=1e6,
-        zero="as fast as it goes",
+        zero_means="as fast as it goes",
     ),
     _load(
         "arrivals",
@@ -272,7 +272,7 @@ PARAMETERS: Final = (
         "Its columns",
         "columns of the replayed file: from=nameOrig,to=nameDest,amount=amount,time=step",
         most=1_000,
-        zero="recognised",
+        zero_means="recognised",
         group=FILE,
     ),
     _load(
@@ -292,7 +292,7 @@ PARAMETERS: Final = (
         "Its times are",
         "the format of the times in the replayed file",
         choices=times.FORMATS,
-        zero="recognised",
+        zero_means="recognised",
         group=FILE,
     ),
     Parameter(
@@ -302,7 +302,7 @@ PARAMETERS: Final = (
         "Its decimal mark",
         "decimal mark of the amounts in the replayed file",
         choices=tuple(numbers.MARKS),
-        zero="recognised",
+        zero_means="recognised",
         group=FILE,
     ),
 )

@@ -111,7 +111,7 @@ class Stream:
             self._idle = list(self.clients)
             self._dispatch()
 
-    def more(self) -> None:
+    def resume(self) -> None:
         """Resume the stream after operations were added to its empty schedule."""
         self._dispatch()
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 from consensus.benchmark.engines import TITLES
 from consensus.benchmark.parameters import PARAMETERS
 
-FIGURES: Final = {
+LABELS: Final = {
     **{
         parameter.field or parameter.name: parameter.label
         for parameter in PARAMETERS
@@ -19,14 +19,18 @@ FIGURES: Final = {
 """The label of each parameter, in display order. The keys are the parameter names used in results."""
 ZERO_MEANINGS: Final = {
     "replay": "none",
-    **{parameter.field: parameter.zero for parameter in PARAMETERS if parameter.zero and parameter.field},
+    **{
+        parameter.field: parameter.zero_means
+        for parameter in PARAMETERS
+        if parameter.zero_means and parameter.field
+    },
 }
 """The text to show for each parameter whose value 0 (or empty) has a special meaning."""
 
 
 def label(name: str) -> str:
     """The label of a parameter, or its name if it has no label."""
-    return FIGURES.get(name, name.replace("_", " "))
+    return LABELS.get(name, name.replace("_", " "))
 
 
 def meaning(name: str, value: Any) -> str:

@@ -57,7 +57,7 @@ class PropertyFile(NamedTuple):
     impossible: list[str]
     ignored: list[str]
 
-    def under(self, given: Mapping[str, Any]) -> dict[str, Any]:
+    def overridden_by(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return the file's options, overridden by the values in ``given`` that are not None."""
         overrides = {name: value for name, value in given.items() if value is not None}
         merged = dict(self.options)

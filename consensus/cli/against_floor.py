@@ -138,7 +138,7 @@ def _figures(load: Load, results: Mapping[str, Any]) -> Iterator[Figure]:
     tps = bank["throughput_tps"]
     share = tps / floor.tps if floor.tps else 0.0
     rates = {"bank per second": tps, "floor": floor.tps}
-    yield Figure("throughput over the floor's", share, load.share, least=True, details=rates)
+    yield Figure("throughput over the floor's", share, load.share, is_minimum=True, details=rates)
     for name, floor_ms, target in (
         ("p50", floor.p50_ms, load.p50_times),
         ("p99", floor.p99_ms, load.p99_times),

@@ -22,7 +22,7 @@ from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, PAXOS
 from consensus.benchmark.explain import explained
 from consensus.benchmark.htmlfile import write_html
-from consensus.benchmark.options import SIZES, SWEEP_SHARES, BenchOptions, chosen
+from consensus.benchmark.options import DEFAULT_BANK_SIZES, SWEEP_SHARES, BenchOptions, chosen
 from consensus.benchmark.parameters import BANK, BY_NAME, PARAMETERS
 from consensus.benchmark.runner import Engine, Progress, run_bench
 from consensus.benchmark.ycsb_file import PropertyFile, read_workload
@@ -63,7 +63,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             is_length = parameter.name in ("transactions", "duration")
             add_parameter(run_length_group if is_length else parser, parameter)
     parser.set_defaults(engine=PAXOS)
-    add_sizes(parser, balance=SIZES["balance"])
+    add_sizes(parser, balance=DEFAULT_BANK_SIZES["balance"])
     parser.set_defaults(accounts=None)  # a file may decide the size, unless the user gives one
     _add_file_options(parser)
     parser.add_argument(
@@ -156,7 +156,10 @@ async def _measure_locally(
         async with claimed(Path(options["bank"]), lock_info, to_stderr):
             result = await measured(topology, secret, load, on_progress, options["sweep"])
     else:
-        requested_sizes = {**{name: options[name] for name in SIZES}, **bench_replay.sizes(options, trace)}
+        requested_sizes = {
+            **{name: options[name] for name in DEFAULT_BANK_SIZES},
+            **bench_replay.sizes(options, trace),
+        }
         topology = topology_of(**bench_engines.shape(options["engine"], requested_sizes))
         result = await _start_and_measure(options, topology, load, on_progress)
     sizes = {
@@ -223,7 +226,7 @@ def with_workload(options: dict[str, Any]) -> dict[str, Any]:
         if options[name]:
             raise UsageError(f"--workload: the file decides the load; leave out --{name}")
     workload = PropertyFile(read_workload(options["workload"]), impossible=[], ignored=[])
-    return {**options, **workload.under(options)}
+    return {**options, **workload.overridden_by(options)}
 
 
 def bench_options(options: dict[str, Any]) -> BenchOptions:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from consensus.benchmark.options import SIZES, BenchOptions
+from consensus.benchmark.options import DEFAULT_BANK_SIZES, BenchOptions
 from consensus.benchmark.parameters import BY_NAME, FILE, names
 from consensus.benchmark.replay.length import length
 from consensus.benchmark.replay.text import open_text
@@ -99,7 +99,7 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
 def accounts_of(options: dict[str, Any]) -> int:
     """The value of ``--accounts``, or its default if it was not given."""
     accounts: int | None = options["accounts"]
-    return SIZES["accounts"] if accounts is None else accounts
+    return DEFAULT_BANK_SIZES["accounts"] if accounts is None else accounts
 
 
 def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:

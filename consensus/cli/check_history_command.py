@@ -9,7 +9,7 @@ from pathlib import Path
 
 from consensus.cli.command import EXIT_FAILED, EXIT_USAGE, print_json
 from consensus.spreadsheets import NoTextError
-from consensus.text_files import BROKEN, opened
+from consensus.text_files import DECOMPRESSION_ERRORS, opened
 from consensus.verification.checker.history import HistoryError, parse
 from consensus.verification.checker.judge import judge
 
@@ -30,7 +30,7 @@ def main(arguments: argparse.Namespace) -> int:
     try:
         with opened(arguments.file) as lines:
             verdict = judge(parse(lines))
-    except (HistoryError, NoTextError, *BROKEN) as error:
+    except (HistoryError, NoTextError, *DECOMPRESSION_ERRORS) as error:
         sys.stderr.write(f"{NAME}: {arguments.file}: {error}\n")
         return EXIT_USAGE
     finally:

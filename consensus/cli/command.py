@@ -40,7 +40,7 @@ def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, defa
     effective_default = parameter.default if default is None else default
     default_text: str | None
     if effective_default in (0, ""):
-        default_text = parameter.zero or "0"
+        default_text = parameter.zero_means or "0"
     elif parameter.kind is float:
         default_text = f"{effective_default:g}"
     else:

@@ -20,7 +20,7 @@ from consensus.supervisor import capacity
 from consensus.supervisor.temporary_bank import to_stderr
 
 ROUNDS_MAX: Final = 100
-MORE: Final = 5
+ROUNDS_FACTOR_MAX: Final = 5
 """If a median is too close to its target to call, a group runs up to this multiple of its planned rounds."""
 MEDIAN_ERROR_FACTOR: Final = math.sqrt(math.pi / 2)
 """Ratio of the median's standard error to the mean's, for normally distributed values."""
@@ -32,14 +32,14 @@ class Figure(NamedTuple):
     """One metric from one round.
 
     Attributes:
-        target: an upper bound, or a lower bound if ``least`` is set; None if there is no target.
+        target: an upper bound, or a lower bound if ``is_minimum`` is set; None if there is no target.
         details: further values that explain it.
     """
 
     name: str
     value: float
     target: float | None = None
-    least: bool = False
+    is_minimum: bool = False
     details: Mapping[str, float] = {}
 
 
@@ -61,7 +61,7 @@ class Row:
 
     def __init__(self, group: str, rounds: list[Figure]) -> None:
         self.group = group
-        self.name, _, self.target, self.least, details = rounds[0]
+        self.name, _, self.target, self.is_minimum, details = rounds[0]
         self.values = [figure.value for figure in rounds]
         self.value = median(self.values)
         self.details = {name: median(figure.details[name] for figure in rounds) for name in details}
@@ -73,7 +73,7 @@ class Row:
         """Whether the median meets the target; None if there is no target."""
         if self.target is None:
             return None
-        is_better = self.value > self.target if self.least else self.value < self.target
+        is_better = self.value > self.target if self.is_minimum else self.value < self.target
         return is_better or math.isclose(self.value, self.target)
 
     @property
@@ -85,7 +85,7 @@ class Row:
         ratio = round(self.value / self.target, 4) if self.target else None
         return {
             "group": self.group, "name": self.name, "value": self.value, "error": self.error,
-            "target": self.target, "least": self.least, "ratio": ratio, "met": self.met,
+            "target": self.target, "least": self.is_minimum, "ratio": ratio, "met": self.met,
             "open": self.is_open, "values": self.values, "details": self.details,
         }  # fmt: skip
 
@@ -102,10 +102,10 @@ class Report:
         """Add the rows of ``group``.
 
         The group is measured ``rounds`` times. While a target is within the margin of error of its median,
-        more rounds are added, up to ``MORE * rounds`` in all. A single round gives no error
+        more rounds are added, up to ``ROUNDS_FACTOR_MAX * rounds`` in all. A single round gives no error
         estimate, so it is never extended.
         """
-        max_rounds = rounds if rounds == 1 else min(MORE * rounds, ROUNDS_MAX)
+        max_rounds = rounds if rounds == 1 else min(ROUNDS_FACTOR_MAX * rounds, ROUNDS_MAX)
         figures_by_round: list[list[Figure]] = []
         rows: list[Row] = []
         while len(figures_by_round) < rounds or (
@@ -154,7 +154,7 @@ class Report:
             if row.group != group:
                 group = row.group
                 table.add_row(f"[bold]{group}[/]")
-            bound = "" if row.target is None else f"{'≥' if row.least else '≤'} {number(row.target)}"
+            bound = "" if row.target is None else f"{'≥' if row.is_minimum else '≤'} {number(row.target)}"
             table.add_row(
                 f"  {row.name}",
                 number(row.value),

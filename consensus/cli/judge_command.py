@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.benchmark.options import SIZES
+from consensus.benchmark.options import DEFAULT_BANK_SIZES
 from consensus.cli.command import EXIT_FAILED, UsageError, add_sizes, print_json, run, table_console
 from consensus.cli.judge_saving import Saver, WritePage
 from consensus.cli.judge_tables import show, show_all
@@ -26,7 +26,7 @@ from consensus.cli.report_command import SHIPPED
 from consensus.cli.testset_command import choose
 from consensus.course.judge.gradescope import results
 from consensus.course.judge.hidden import FIRST_NUMBER, hidden_sets
-from consensus.course.judge.isolation import isolated, why_not
+from consensus.course.judge.isolation import isolated, why_unavailable
 from consensus.course.judge.judging import Bank, Judged, Plan, judge
 from consensus.course.judge.marks import SetMarks
 from consensus.course.judge.submissions import Submission, submissions
@@ -103,7 +103,7 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
         results_folder = results_path if is_folder else results_path.parent
         if not results_folder.is_dir():
             raise UsageError(f"--results: there is no folder {results_folder}")
-    isolation_error = why_not() if is_folder or options["isolate"] else ""
+    isolation_error = why_unavailable() if is_folder or options["isolate"] else ""
     if isolation_error and options["isolate"]:
         raise UsageError(f"--isolate: {isolation_error}")
     if isolation_error:
@@ -203,7 +203,7 @@ def _rerun_command(options: dict[str, Any], program: str, number: int) -> str:
         arguments += ["--seed", str(options["seed"])]
     if options["file"] != SHIPPED:
         arguments += ["--file", str(options["file"])]
-    for name, default in {**SIZES, "balance": BALANCE}.items():
+    for name, default in {**DEFAULT_BANK_SIZES, "balance": BALANCE}.items():
         if options[name] != default:
             arguments += [f"--{name}", str(options[name])]
     return shlex.join(arguments)

@@ -19,7 +19,7 @@ import msgspec
 from consensus.cli.command import EXIT_FAILED, EXIT_USAGE, UsageError, print_json, run, table_console
 from consensus.cli.judge_saving import PAGE_SUFFIX, WritePage
 from consensus.cli.judged_program import command_of, memory_limit_gb
-from consensus.course.judge.isolation import isolated, why_not
+from consensus.course.judge.isolation import isolated, why_unavailable
 from consensus.course.maelstrom.network import CONSTANT, EXPONENTIAL, UNIFORM, Conditions
 from consensus.course.maelstrom.run import WORKLOADS, Plan, Result, play
 from consensus.course.maelstrom.topologies import TOPOLOGIES
@@ -212,7 +212,7 @@ def _command(options: dict[str, Any]) -> list[str]:
     command = command_of(options["program"])
     if not options["isolate"]:
         return command
-    isolation_error = why_not()
+    isolation_error = why_unavailable()
     if isolation_error:
         raise UsageError(f"--isolate: {isolation_error}")
     return isolated(command, Path.cwd())

@@ -73,7 +73,9 @@ def _figures(peers: list[str], results: Mapping[str, Any]) -> Iterator[Figure]:
             f"{TITLES[peer]} p99 ms": other["latency_ms"]["p99"],
         }
         ratio = bank["throughput_tps"] / other["throughput_tps"]
-        yield Figure(f"throughput over {TITLES[peer]}", ratio, TARGETS.get(peer), least=True, details=details)
+        yield Figure(
+            f"throughput over {TITLES[peer]}", ratio, TARGETS.get(peer), is_minimum=True, details=details
+        )
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -147,11 +147,11 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
     predicted = plan["predicted"]["cross_shard_pct"]
     shares = {"% before": plan["before"]["cross_shard_pct"], "% predicted": predicted, "% observed": observed}
     rates = {"per second before": before, "after": after}
-    yield Figure("throughput after, over before", after / before, target=1.5, least=True, details=rates)
+    yield Figure("throughput after, over before", after / before, target=1.5, is_minimum=True, details=rates)
     yield Figure(
-        "mean during the moves, over before", float(np.mean(during)) / before, target=0.85, least=True
+        "mean during the moves, over before", float(np.mean(during)) / before, target=0.85, is_minimum=True
     )
-    yield Figure("worst second of the moves, over before", min(during) / before, target=0.65, least=True)
+    yield Figure("worst second of the moves, over before", min(during) / before, target=0.65, is_minimum=True)
     yield Figure(
         "share across clusters, points from the prediction",
         abs(observed - predicted),
@@ -188,7 +188,9 @@ async def compare_with_fresh(
     def comparison_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
         after, fresh = (results[name]["throughput_tps"] for name in (MOVED, FRESH))
         rates = {"per second": after, "fresh": fresh}
-        yield Figure("throughput over a fresh bank's", after / fresh, target=0.9, least=True, details=rates)
+        yield Figure(
+            "throughput over a fresh bank's", after / fresh, target=0.9, is_minimum=True, details=rates
+        )
 
     async with private_bank(topology) as bank:
         measurements = {

@@ -178,7 +178,7 @@ def _open_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     details = {"per second": load.tps, **_details(load)}
     share = load.tps / RATE
     yield Figure(
-        f"committed, over {RATE:g} a second", share, COMMITTED_SHARE_MIN, least=True, details=details
+        f"committed, over {RATE:g} a second", share, COMMITTED_SHARE_MIN, is_minimum=True, details=details
     )
     yield Figure(f"p95 at {RATE:g} a second, ms", load.latency["p95"], P95_MS)
 
@@ -188,7 +188,7 @@ def _closed_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
         load = results[_load_label(clients, batch)]
         yield Figure(f"{_load_label(clients, batch)}, per second", load.tps, details=_details(load))
     best = max(results[_load_label(clients, batch)].tps for clients, batch in LOADS if batch > 1)
-    yield Figure("best of the batches, per second", best, BATCH_TPS_MIN, least=True)
+    yield Figure("best of the batches, per second", best, BATCH_TPS_MIN, is_minimum=True)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

@@ -24,7 +24,7 @@ from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
 from consensus.cli.site_target import site_target
 from consensus.scenarios.fitting import CLUSTERS, NODES, misfit
 from consensus.scenarios.recording import BankRecording
-from consensus.scenarios.runner import RESULT, Done, Guide, Report, play
+from consensus.scenarios.runner import RESULT_PREFIX, Done, Guide, Report, play
 from consensus.scenarios.scenario import Scenario, ScenarioError, Step, read, scenarios
 from consensus.scenarios.target_bank import private_target
 from consensus.supervisor.experiment_lock import claimed
@@ -180,7 +180,7 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
                 on_begin(step, at_us)
 
             def record_done(done: Done) -> None:
-                recording.add_event("mark", n=0, text=f"{RESULT}{done.told}")
+                recording.add_event("mark", n=0, text=f"{RESULT_PREFIX}{done.told}")
                 on_done(done)
 
             return await play(

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.scenarios.runner import Answer, Look, Wait
+from consensus.scenarios.runner import Answer, NodesSnapshot, WaitingStep
 from consensus.supervisor.temporary_bank import to_stderr
 
 CHUNK_BYTES: Final = 4_096
@@ -81,10 +81,10 @@ class ProgressGuide:
     def __init__(self, lines: Lines) -> None:
         self._lines = lines
 
-    def show_nodes(self, look: Look) -> None:
+    def show_nodes(self, look: NodesSnapshot) -> None:
         _write(looked=look)
 
-    async def wait(self, wait: Wait) -> None:
+    async def wait(self, wait: WaitingStep) -> None:
         _write(waits=wait)
         await self._lines.next()
 
@@ -99,12 +99,12 @@ class TerminalGuide:
         self._lines = lines
         self._user_answer = ""
 
-    def show_nodes(self, look: Look) -> None:
+    def show_nodes(self, look: NodesSnapshot) -> None:
         for account, by_node in look.balances.items():
             balances = ", ".join(f"n{node} {balance}" for node, balance in sorted(by_node.items()))
             to_stderr(f"    account {account}: {balances}")
 
-    async def wait(self, wait: Wait) -> None:
+    async def wait(self, wait: WaitingStep) -> None:
         to_stderr(f"\n{wait.caption}")
         if wait.asked is not None:
             to_stderr(f"  ? {wait.asked.question}")

@@ -23,11 +23,11 @@ NODES: Final = 3
 """Nodes per cluster."""
 BALANCE: Final = 100_000
 MILLION: Final = 1_000_000
-SHARE_OF_SMALL: Final = 0.9
+THROUGHPUT_RATIO_MIN: Final = 0.9
 """Minimum throughput with a million accounts, relative to the bank with the fewest accounts."""
-START_S: Final = 20.0
+STARTUP_MAX_S: Final = 20.0
 """The longest time that a bank with a million accounts may take to start."""
-RATE_P99_MS: Final = 25.0
+FIXED_RATE_P99_MAX_MS: Final = 25.0
 """The highest acceptable p99 latency when operations are sent at a fixed rate."""
 
 
@@ -93,10 +93,12 @@ def figures(sizes: tuple[Size, ...], results: Mapping[str, Any]) -> Iterator[Fig
         }
         yield Figure(f"{size.title}, per second", tps, details=details)
         if size.rate:
-            yield Figure(f"{size.title}, p99 ms", latency["p99"], RATE_P99_MS)
+            yield Figure(f"{size.title}, p99 ms", latency["p99"], FIXED_RATE_P99_MAX_MS)
         if size.accounts == MILLION:
-            yield Figure(f"{size.title}, throughput over the first", ratio, SHARE_OF_SMALL, least=True)
-            yield Figure(f"{size.title}, start in s", startup_s, START_S)
+            yield Figure(
+                f"{size.title}, throughput over the first", ratio, THROUGHPUT_RATIO_MIN, is_minimum=True
+            )
+            yield Figure(f"{size.title}, start in s", startup_s, STARTUP_MAX_S)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

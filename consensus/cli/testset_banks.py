@@ -17,7 +17,7 @@ from consensus.course.testset.report import SetReport
 from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 
-class FittingBackend:
+class AutoSizingBackend:
     """A shell back end that starts a bank of the right size for each test set.
 
     All other methods of :class:`~consensus.cli.shell.backend.Backend` are forwarded to the current bank.

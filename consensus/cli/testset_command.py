@@ -17,7 +17,7 @@ from consensus.cli.command import EXIT_FAILED, UsageError, add_sizes, print_json
 from consensus.cli.shell.backend import Backend, BackendError
 from consensus.cli.shell.commands import Shell
 from consensus.cli.shell.prompt import converse
-from consensus.cli.testset_banks import FittingBackend
+from consensus.cli.testset_banks import AutoSizingBackend
 from consensus.cli.testset_check import judged, show_check
 from consensus.cli.testset_tables import show_set
 from consensus.course.testset.banks import BankSize
@@ -70,7 +70,9 @@ async def _main(options: dict[str, Any]) -> int:
         else:
             show_check(console, options["file"].name, descriptions)
         return 0
-    async with FittingBackend(size, options["accounts"], options["balance"], options["deadline"]) as backend:
+    async with AutoSizingBackend(
+        size, options["accounts"], options["balance"], options["deadline"]
+    ) as backend:
         no_prompt = options["all"] or options["json"]
         if not no_prompt and sys.stdin.isatty() and sys.stdout.isatty():
             await backend.prepare(chosen[0])
@@ -78,7 +80,7 @@ async def _main(options: dict[str, Any]) -> int:
         return await _run_all(chosen, backend, None if options["json"] else console)
 
 
-async def _run_all(sets: list[TestSet], backend: FittingBackend, console: Console | None) -> int:
+async def _run_all(sets: list[TestSet], backend: AutoSizingBackend, console: Console | None) -> int:
     """Run all sets; print tables to ``console``, or JSON to stdout if there is none."""
     reports = []
     for test_set in sets:
@@ -96,7 +98,7 @@ async def _run_all(sets: list[TestSet], backend: FittingBackend, console: Consol
     return 0
 
 
-async def _open_shell(sets: list[TestSet], backend: FittingBackend, console: Console) -> int:
+async def _open_shell(sets: list[TestSet], backend: AutoSizingBackend, console: Console) -> int:
     """Open the shell with these sets loaded, so that the user runs or skips them one by one."""
     shell = Shell(cast(Backend, backend), console)
     shell.use(sets)

@@ -13,7 +13,13 @@ from rich.table import Table
 
 from consensus.course.testset.report import CommandResult, SetReport
 
-STYLES = {"committed": "green", "ok": "green", "aborted": "yellow", "refused": "yellow", "unknown": "red"}
+OUTCOME_STYLES = {
+    "committed": "green",
+    "ok": "green",
+    "aborted": "yellow",
+    "refused": "yellow",
+    "unknown": "red",
+}
 BALANCES_SHOWN = 40
 """If a set has more accounts than this, those with equal balances share a line."""
 COMMANDS_SHOWN = 40
@@ -51,7 +57,7 @@ def _command_table(commands: list[CommandResult]) -> Table:
         outcome = (
             command.outcome if command.resolved is None else f"{command.outcome}, then {command.resolved}"
         )
-        style = STYLES.get(command.resolved or command.outcome, "")
+        style = OUTCOME_STYLES.get(command.resolved or command.outcome, "")
         table.add_row(
             command.command,
             command.level or "",

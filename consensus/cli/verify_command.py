@@ -20,7 +20,7 @@ from consensus.verification.checker.history import collect, write
 from consensus.verification.checker.judge import judge
 from consensus.verification.nemesis.faults import ALL_KINDS, KINDS, NETWORK
 from consensus.verification.nemesis.network import NetworkError, enter_own_network
-from consensus.verification.nemesis.outcome import Paid
+from consensus.verification.nemesis.outcome import RestCounters
 from consensus.verification.nemesis.run import break_bank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
@@ -114,7 +114,7 @@ def judged(
     conserved: bool,
     injected: dict[str, int],
     unavailable_ms: dict[str, float],
-    rest: Paid | None = None,
+    rest: RestCounters | None = None,
 ) -> dict[str, Any]:
     """Check the history in ``events``, and build the document that ``--json`` prints.
 
@@ -124,7 +124,7 @@ def judged(
         unavailable_ms: the longest unavailability for each kind of fault.
         rest: the results of the payments that were sent over REST.
     """
-    rest = rest or Paid()
+    rest = rest or RestCounters()
     verdict = judge(collect(enumerate(events, 1)))
     anomalies = verdict.to_json()["anomalies"]
     longest_ms = max(unavailable_ms.values(), default=0.0)

@@ -136,7 +136,7 @@ class AdminClient:
         statuses = await self.wait(nodes, lambda polled: wanted.issubset(leaders_in(polled)), timeout_s)
         return leaders_in(statuses)
 
-    async def wait_led(self, leaders: Mapping[ClusterId, NodeId], timeout_s: float) -> None:
+    async def wait_led_by(self, leaders: Mapping[ClusterId, NodeId], timeout_s: float) -> None:
         """Wait until each cluster in ``leaders`` is led by the node given for it.
 
         Raises:

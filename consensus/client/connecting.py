@@ -156,7 +156,7 @@ def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) ->
 
 def _start_advice() -> str:
     return (
-        f"; start one with `{project.START}`, or pass connect() the data folder of a running bank "
+        f"; start one with `{project.START_COMMAND}`, or pass connect() the data folder of a running bank "
         "or the URL of its site"
     )
 

@@ -18,7 +18,7 @@ from consensus.protocol.types import NodeId
 
 RESTART_TIMEOUT_S: Final = 60.0
 """Timeout for a node to restart and catch up."""
-ANSWER_S: Final = 10.0
+STATUS_TIMEOUT_S: Final = 10.0
 """Timeout for status replies, including the TLS handshakes with all nodes."""
 POLL_S: Final = 0.1
 LAG_MAX: Final = 1_000
@@ -30,7 +30,7 @@ class RolloutError(Exception):
 
 
 async def rollout(
-    admin: AdminClient, report: Callable[[str], None], back_s: float = RESTART_TIMEOUT_S
+    admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float = RESTART_TIMEOUT_S
 ) -> None:
     """Restart every node. If this fails, it is safe to call it again.
 
@@ -45,18 +45,19 @@ async def rollout(
         stopped_at = time.monotonic()
         await _stop(admin, node)
         try:
-            async with asyncio.timeout(back_s):
+            async with asyncio.timeout(restart_timeout_s):
                 await _wait_until_restarted(admin, node, stopped_at)
         except TimeoutError:
             raise RolloutError(
-                f"node {node} has not come back within {back_s:g} s, and no further node was restarted. Its "
-                "log has the reason; its service manager must restart it even after exit status 0"
+                f"node {node} has not come back within {restart_timeout_s:g} s, and no further node was "
+                "restarted. Its log has the reason; its service manager must restart it even after exit "
+                "status 0"
             ) from None
 
 
 async def _healthy_statuses(admin: AdminClient) -> dict[NodeId, Status]:
     """The status of every node. Raises if one is down: restarting another could lose a majority."""
-    statuses = await admin.statuses(timeout_s=ANSWER_S)
+    statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
     not_voting = [
         node
         for node in admin.topology.nodes

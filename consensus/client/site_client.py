@@ -48,7 +48,7 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
     try:
         answer = await api.ask("GET", "clusters/", timeout_s=timeout_s)
     except UnreachableError as error:
-        advice = f"start the bank with `{project.START}`, or use the URL printed at its start"
+        advice = f"start the bank with `{project.START_COMMAND}`, or use the URL printed at its start"
         raise UnreachableError(f"{error}; {advice}") from error
     if answer.status == 401:
         raise SecretError(TOKEN_REFUSED)

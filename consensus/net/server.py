@@ -50,7 +50,7 @@ from consensus.protocol.types import NodeId
 CONNECTIONS_MAX: Final = 10_000
 """Maximum number of client connections, if there are enough file descriptors. Each connection uses about
 10 KB of memory."""
-OWN_DESCRIPTORS: Final = 192
+RESERVED_DESCRIPTORS: Final = 192
 """Descriptors reserved for the journal, checkpoints, logs, and connections that are being accepted."""
 PEER_DESCRIPTORS: Final = 8
 """Descriptors reserved per peer: both directions, and parallel attempts to connect."""
@@ -152,13 +152,13 @@ class Server:
         self._counters = counters
         self._queue_bytes_max = queue_bytes_max
         peer_count = len(topology.nodes) - 1
-        spare_descriptors = descriptors.limit() - OWN_DESCRIPTORS - PEER_DESCRIPTORS * peer_count
+        spare_descriptors = descriptors.limit() - RESERVED_DESCRIPTORS - PEER_DESCRIPTORS * peer_count
         self._clients_max = max(min(spare_descriptors, CONNECTIONS_MAX), 1)
         self._wires_max = self._clients_max + 2 * peer_count + OPERATORS_MAX
         self._wires: set[Wire] = set()
-        self._deadlines: dict[Wire, asyncio.TimerHandle] = {}
+        self._hello_timers: dict[Wire, asyncio.TimerHandle] = {}
         """The timeout of each connection whose hello has not arrived yet."""
-        self._held: dict[Wire, Hello] = {}
+        self._unanswered_hellos: dict[Wire, Hello] = {}
         """Hellos that arrived while :attr:`silent` was set, and are not answered yet."""
         self._last_client_number = 0
         self._server: asyncio.Server | None = None
@@ -172,10 +172,10 @@ class Server:
         """
         loop = asyncio.get_running_loop()
         if self._certificate is None:
-            self._server = await loop.create_server(self._accept, self._me.bind, self._me.port)
+            self._server = await loop.create_server(self._new_connection, self._me.bind, self._me.port)
         else:
             self._server = await loop.create_server(
-                self._accept,
+                self._new_connection,
                 self._me.bind,
                 self._me.port,
                 ssl=self._certificate.context,
@@ -198,7 +198,7 @@ class Server:
     def resume(self) -> None:
         """Clear :attr:`silent`, and answer the hellos that arrived while it was set."""
         self.silent = False
-        pending, self._held = self._held, {}
+        pending, self._unanswered_hellos = self._unanswered_hellos, {}
         for wire, hello in pending.items():
             self._accept_hello(wire, hello)
 
@@ -224,7 +224,7 @@ class Server:
                 wire.send(welcome)
 
     def _hello_was_answered(self, wire: Wire) -> bool:
-        return wire not in self._deadlines and wire not in self._held
+        return wire not in self._hello_timers and wire not in self._unanswered_hellos
 
     def send_incarnation(self, connection: int) -> None:
         """Send the node's incarnation to a client whose frame is stamped with a different incarnation."""
@@ -245,7 +245,7 @@ class Server:
 
     # --- handshake ---------------------------------------------------------------
 
-    def _accept(self) -> asyncio.Protocol:
+    def _new_connection(self) -> asyncio.Protocol:
         if len(self._wires) >= self._wires_max:
             self._counters["connections_refused"] += 1
             return _RejectedConnection()
@@ -265,7 +265,7 @@ class Server:
         wire.on_undecodable = partial(self._undecodable_hello, wire)
         wire.allowed = _HELLO_ONLY
         loop = asyncio.get_running_loop()
-        self._deadlines[wire] = loop.call_later(HELLO_TIMEOUT_S, self._hello_timed_out, wire)
+        self._hello_timers[wire] = loop.call_later(HELLO_TIMEOUT_S, self._hello_timed_out, wire)
         return wire
 
     def _answer_handshake(self, protocol: ServerProtocol, wire: Wire, request: Request) -> Response:
@@ -292,7 +292,7 @@ class Server:
 
     def _hello_timed_out(self, wire: Wire) -> None:
         self._counters["connections_refused"] += 1
-        del self._deadlines[wire]
+        del self._hello_timers[wire]
         if not wire.connected:  # the TLS handshake has failed
             self._wires.discard(wire)
         elif wire.open:
@@ -335,10 +335,10 @@ class Server:
             self._counters["connections_refused"] += 1
             wire.refuse(f"node {hello.node} was replaced: another process has its id now", REPLACED)
         else:
-            self._deadlines.pop(wire).cancel()
+            self._hello_timers.pop(wire).cancel()
             wire.on_undecodable = None
             if self.silent and hello.role is not Role.OPERATOR:
-                self._held[wire] = hello
+                self._unanswered_hellos[wire] = hello
                 wire.on_frame = _ignore
                 wire.allowed = None
             else:
@@ -417,8 +417,8 @@ class Server:
 
     def _lost(self, wire: Wire, reason: str) -> None:
         self._wires.discard(wire)
-        self._held.pop(wire, None)
-        deadline = self._deadlines.pop(wire, None)
+        self._unanswered_hellos.pop(wire, None)
+        deadline = self._hello_timers.pop(wire, None)
         if deadline is not None:
             deadline.cancel()
         for node, (_, peer_wire) in list(self.peers.items()):

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 CONNECT_EVERY_S: Final = 0.2
 """Time without an answer after which a parallel attempt starts."""
-LOOKUP_S: Final = 0.25
+LOOKUP_TIMEOUT_S: Final = 0.25
 """How long to wait for a DNS lookup before falling back to the cached result, if there is one."""
 UNANSWERED_MS: Final = 1_000
 """Time without a TCP acknowledgement after which a retransmitting connection counts as stuck."""
@@ -91,7 +91,7 @@ async def _look_up(host: str, port: int) -> Addresses:
     _pending_lookups.add(name)
     lookup = loop.create_task(loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     lookup.add_done_callback(partial(_looked_up, name))
-    await asyncio.wait([lookup], timeout=None if cached is None else LOOKUP_S)
+    await asyncio.wait([lookup], timeout=None if cached is None else LOOKUP_TIMEOUT_S)
     # If the lookup has succeeded, _looked_up has refreshed the cache.
     return _cached_addresses[name] if cached is not None else lookup.result()
 

@@ -118,7 +118,7 @@ class Wire(asyncio.Protocol):
         self._fast_path = False
         self._buffer = b""
         self._fragments: list[bytes] = []
-        self._beats: list[tuple[bytes, int, int, float]] = []
+        self._idle_messages: list[tuple[bytes, int, int, float]] = []
         """Unprocessed idle messages, each as (received bytes, payload start, payload end, arrival time)."""
         self.idle_arrived_s = 0.0
         """Arrival time (``time.monotonic``) of the idle message that is being processed; otherwise 0."""
@@ -328,11 +328,11 @@ class Wire(asyncio.Protocol):
         while self._fast_path:
             first_byte, start, end = framing.find_frame(data, offset, masked, codec.FRAME_BYTES_MAX)
             if first_byte == framing.BINARY and not self._fragments:
-                if self._beats:
+                if self._idle_messages:
                     self.process_idle()
                 self._handle_message(framing.unmask(data, start, end) if masked else data[start:end])
             elif first_byte == framing.PONG and end > start and self._can_buffer_idle():
-                self._beats.append((data, start, end, time.monotonic()))
+                self._idle_messages.append((data, start, end, time.monotonic()))
             elif first_byte >= 0:  # any other complete frame
                 self._feed(data[offset:end])
             elif first_byte == framing.INCOMPLETE[0]:
@@ -348,7 +348,9 @@ class Wire(asyncio.Protocol):
 
     def _can_buffer_idle(self) -> bool:
         """Whether to buffer a pong as an idle message. Only the dialling node sends idle messages."""
-        return self._masker is None and self.clock is not None and len(self._beats) < _IDLE_MESSAGES_MAX
+        return (
+            self._masker is None and self.clock is not None and len(self._idle_messages) < _IDLE_MESSAGES_MAX
+        )
 
     def process_idle(self) -> bool:
         """Process the idle messages that have arrived. Returns whether there were any.
@@ -356,9 +358,9 @@ class Wire(asyncio.Protocol):
         They are deferred until the next message arrives or this method is called. A process wakes up with
         cold CPU caches, so handling several in one wakeup saves most of an idle cluster's CPU time.
         """
-        if not self._beats:
+        if not self._idle_messages:
             return False
-        buffered, self._beats = self._beats, []
+        buffered, self._idle_messages = self._idle_messages, []
         for data, start, end, arrived_s in buffered:
             self.idle_arrived_s = arrived_s
             self._handle_message(framing.unmask(data, start, end))

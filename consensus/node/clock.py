@@ -11,7 +11,7 @@ import time
 from typing import Final
 
 
-def _choose() -> int:
+def _choose_clock() -> int:
     """The id of the system clock to read."""
     boot_clock: int | None = getattr(time, "CLOCK_BOOTTIME", None)
     if boot_clock is not None:
@@ -24,7 +24,7 @@ def _choose() -> int:
     return time.CLOCK_MONOTONIC  # on macOS it includes suspensions
 
 
-_CLOCK: Final = _choose()
+_CLOCK: Final = _choose_clock()
 
 
 def read_us() -> int:

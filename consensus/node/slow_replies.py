@@ -35,7 +35,7 @@ class SlowReplies:
 
     def __init__(self) -> None:
         self._frames: dict[SessionId, deque[_Frame]] = {}
-        self.above_us = 0
+        self.threshold_us = 0
         """The latency above which a reply is slow; 0 until enough latencies were measured."""
         self._histogram: Counter[int] = Counter()
         self._sample_count = 0
@@ -45,7 +45,7 @@ class SlowReplies:
         self._histogram[bucket] += 1
         self._sample_count += 1
         if self._sample_count >= SAMPLES_MIN:
-            self.above_us = self._quantile_us()
+            self.threshold_us = self._quantile_us()
             self._histogram.clear()
             self._sample_count = 0
 
@@ -76,13 +76,16 @@ class SlowReplies:
     def replied(self, message: Replies, now_us: int) -> list[tuple[int, int]]:
         """Check outgoing replies. Returns (index in the message, latency in µs) for each slow one."""
         frames = self._frames.get(message.session)
-        if not frames or not self.above_us or now_us - frames[0].arrived_us <= self.above_us:
+        if not frames or not self.threshold_us or now_us - frames[0].arrived_us <= self.threshold_us:
             return []
         slow = []
         last_numbers = [frame.last for frame in frames]
         for index, number in enumerate(message.numbers):
             frame_index = bisect_left(last_numbers, number)
-            if frame_index < len(last_numbers) and now_us - frames[frame_index].arrived_us > self.above_us:
+            if (
+                frame_index < len(last_numbers)
+                and now_us - frames[frame_index].arrived_us > self.threshold_us
+            ):
                 slow.append((index, now_us - frames[frame_index].arrived_us))
         return slow
 
@@ -90,4 +93,4 @@ class SlowReplies:
         """Drop all measurements. Called when no operator watches at trace level 1 or above any more."""
         self._frames.clear()
         self._histogram.clear()
-        self._sample_count = self.above_us = 0
+        self._sample_count = self.threshold_us = 0

@@ -113,9 +113,9 @@ class Telemetry:
         self._event_count = 0
 
         self._latencies: Counter[int] = Counter()
-        self._counted: dict[str, float] = {}
+        self._totals_at_window_start: dict[str, float] = {}
         """The running totals at the start of the current window."""
-        self._window: asyncio.TimerHandle | None = None
+        self._window_timer: asyncio.TimerHandle | None = None
         self._window_started_s = 0.0
         self._on_sample = on_sample
         self._heat = heat
@@ -176,13 +176,13 @@ class Telemetry:
         self._on_level(level)
         self._slots.watched(level)
         if old_level < 0:  # the first watcher: start all counts from zero
-            self._counted = dict(self._read_totals())
+            self._totals_at_window_start = dict(self._read_totals())
             self.messages.take_counts()
             self._latencies.clear()
             self._heat.restart()
         if level < 1:
             self.replies.slow.forget()
-        if level >= 0 and self._window is None:
+        if level >= 0 and self._window_timer is None:
             self._start_window()
 
     def _report(self, watcher: Watcher) -> None:
@@ -312,7 +312,7 @@ class Telemetry:
         self._latencies[bucket] += 1
         if self.level > 0:
             self.replies.slow.add_sample(bucket)
-        if self._window is None:
+        if self._window_timer is None:
             self._start_window()
 
     # --- windows -------------------------------------------------------------------------
@@ -323,17 +323,18 @@ class Telemetry:
 
     def _arm_window(self) -> None:
         delay_s = _aligned_delay_s(WINDOW_MS / 1e3)
-        self._window = asyncio.get_running_loop().call_later(delay_s, self._close_window)
+        self._window_timer = asyncio.get_running_loop().call_later(delay_s, self._close_window)
 
     def _close_window(self) -> None:
         """Record the counts of the window and start the next one, or extend the window of an idle node."""
-        self._window = None
+        self._window_timer = None
         if self.level < 0:
             return
         self._measure_traffic()
         totals = dict(self._read_totals())
         tx_counts = {
-            name: round(_growth(self._counted.get(name, 0), value)) for name, value in totals.items()
+            name: round(_growth(self._totals_at_window_start.get(name, 0), value))
+            for name, value in totals.items()
         }
         answered = bool(self._latencies or any(tx_counts.values()))
         busy = answered or self.messages.has_counts
@@ -345,7 +346,7 @@ class Telemetry:
         if busy and not answered and may_extend and self.messages.only_heartbeats:
             self._arm_window()
             return
-        self._counted = totals
+        self._totals_at_window_start = totals
         if busy:
             self._record_window(tx_counts)
         elif self.level < 1:

@@ -88,12 +88,12 @@ class Argument(NamedTuple):
         return 100 if self.most == 1 else 1
 
     @property
-    def shown_usual(self) -> str:
+    def suggested_text(self) -> str:
         """The suggested value, in the unit that forms display."""
         return f"{self.usual * self.scale:g}"
 
     @property
-    def shown_most(self) -> str:
+    def maximum_text(self) -> str:
         """The upper bound, in the unit that forms display."""
         return f"{(self.most or 0) * self.scale:g}"
 
@@ -127,14 +127,14 @@ class Fault(NamedTuple):
 
     Attributes:
         name: the name used in commands, REST, scenario files and simulator schedules.
-        hits: the kind of target.
+        target_kind: the kind of target.
         where: where it can be caused.
         about: what happens, as a sentence.
         ended_by: the action that ends the fault, if users or scenarios end it.
     """
 
     name: str
-    hits: str
+    target_kind: str
     where: tuple[str, ...]
     about: str
     ended_by: str = ""
@@ -189,4 +189,6 @@ BY_NAME: Final = {fault.name: fault for fault in FAULTS}
 
 def names(where: str, *hits: str) -> tuple[str, ...]:
     """Names of the faults that can be caused at ``where``; ``hits``, if given, filters them by target."""
-    return tuple(fault.name for fault in FAULTS if where in fault.where and (not hits or fault.hits in hits))
+    return tuple(
+        fault.name for fault in FAULTS if where in fault.where and (not hits or fault.target_kind in hits)
+    )

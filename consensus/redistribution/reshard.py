@@ -83,7 +83,7 @@ async def reshard(
     return await _move_accounts(fleet, moves, before, predicted, on_progress)
 
 
-async def remembered(fleet: AdminClient) -> list[tuple[AccountId, ...]]:
+async def logged_transactions(fleet: AdminClient) -> list[tuple[AccountId, ...]]:
     """Return the accounts of each transaction in the nodes' access logs, since the last reset.
 
     A retried request is listed again, and transactions that did not commit are included.

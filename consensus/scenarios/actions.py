@@ -46,13 +46,13 @@ class Actions:
     """Carries out steps, and keeps the state that later steps and questions refer to.
 
     Attributes:
-        named: transfers by their name in the file; the latest is also stored under ``""``.
+        transfers_by_name: transfers by their name in the file; the latest is also stored under ``""``.
         victims: nodes that the last fault hit.
         dead: nodes that were killed and not restarted. Calling such a node would block until the deadline.
         cut_off: nodes that no other node reaches.
         partners: accounts that each account has traded with.
         changes: each account's balance changes from this run's transfers.
-        away: nodes that miss changes because of a fault, each with the time and kind of the fault.
+        absences: nodes that miss changes because of a fault, each with the time and kind of the fault.
         on_progress: called with a progress message while a long step runs.
     """
 
@@ -63,13 +63,13 @@ class Actions:
         fleet: AdminClient,
         on_progress: Callable[[str], None] = lambda text: None,
     ) -> None:
-        self.named: dict[str, asyncio.Task[TxResult] | TxResult] = {}
+        self.transfers_by_name: dict[str, asyncio.Task[TxResult] | TxResult] = {}
         self.victims: list[NodeId] = []
         self.dead: set[NodeId] = set()
         self.cut_off: set[NodeId] = set()
         self.partners: dict[AccountId, set[AccountId]] = defaultdict(set)
         self.changes: dict[AccountId, list[Change]] = defaultdict(list)
-        self.away: dict[NodeId, Absence] = {}
+        self.absences: dict[NodeId, Absence] = {}
         self.on_progress = on_progress
         self._recorded: set[TxId] = set()
         self._bank = stage
@@ -100,14 +100,18 @@ class Actions:
         legs = transfer_legs(args.from_, args.to, args.amount)
         call = self._client.submit(legs, deadline_s=args.deadline_s, keep=True)
         if args.background:
-            self.named[args.as_] = self.named[""] = asyncio.ensure_future(call)
+            self.transfers_by_name[args.as_] = self.transfers_by_name[""] = asyncio.ensure_future(call)
             return "sent"
-        result = self.named[args.as_] = self.named[""] = self._record_changes(await call)
+        result = self.transfers_by_name[args.as_] = self.transfers_by_name[""] = self._record_changes(
+            await call
+        )
         expected = [args.expect] if isinstance(args.expect, str) else args.expect
         return _check_outcome(result, expected, args.reason)
 
     async def _legs(self, args: spec.Legs) -> str:
-        result = self.named[""] = self._record_changes(await self._client.submit(args.legs, keep=True))
+        result = self.transfers_by_name[""] = self._record_changes(
+            await self._client.submit(args.legs, keep=True)
+        )
         return _check_outcome(result, [COMMITTED], "")
 
     async def _burst(self, args: spec.Burst) -> str:
@@ -149,12 +153,12 @@ class Actions:
             result = await self._client.resolve(
                 result.id, cluster=result.clusters[0], payer=payer_of(result.legs), deadline_s=WAIT_S
             )
-        self.named[args.name] = self.named[""] = self._record_changes(result, legs)
+        self.transfers_by_name[args.name] = self.transfers_by_name[""] = self._record_changes(result, legs)
         return _check_outcome(result, args.expect, "")
 
     async def result(self, name: str) -> TxResult:
         """The result of the transfer that the file calls ``name``; ``""`` is the last one."""
-        transfer = self.named[name]
+        transfer = self.transfers_by_name[name]
         return self._record_changes(await transfer) if isinstance(transfer, asyncio.Task) else transfer
 
     async def _trade(self, args: spec.Trade) -> str:
@@ -225,7 +229,7 @@ class Actions:
         balances = [body["accounts"][0][1] for body in bodies.values() if body["accounts"]]
         return balances == [args.balance] * len(members)
 
-    async def held(self, accounts: Sequence[AccountId]) -> dict[AccountId, dict[NodeId, int]]:
+    async def balances_by_node(self, accounts: Sequence[AccountId]) -> dict[AccountId, dict[NodeId, int]]:
         """Each account's balance on each node.
 
         This waits up to ``SYNC_TIMEOUT_S`` until the nodes without a fault agree.
@@ -238,7 +242,7 @@ class Actions:
                 for account, balance, *_ in body["accounts"]:
                     balances[account][node] = balance
             in_sync = all(
-                len({balance for node, balance in by_node.items() if node not in self.away}) <= 1
+                len({balance for node, balance in by_node.items() if node not in self.absences}) <= 1
                 for by_node in balances.values()
             )
             if in_sync or time.monotonic() > deadline:
@@ -291,7 +295,7 @@ class Actions:
             self.victims = nodes
             self._last_fault = _phrase(nodes, _FAULT_VERBS[args.kind])
             self._last_fault_at = time.monotonic()
-            self.away |= {
+            self.absences |= {
                 node: Absence(node, time.time(), f"{_FAULT_VERBS[args.kind]} before") for node in nodes
             }
         for node in nodes:
@@ -312,7 +316,7 @@ class Actions:
         if kind == "restart":
             self.dead.discard(node)
         if kind in _RECOVERY_VERBS:
-            self.away.pop(node, None)
+            self.absences.pop(node, None)
 
     async def _break_links(self, args: spec.Cause) -> str:
         for source in self.members(args.from_):
@@ -323,7 +327,7 @@ class Actions:
     async def _heal(self) -> str:
         await self._bank.heal()
         for node in self.cut_off:
-            self.away.pop(node, None)
+            self.absences.pop(node, None)
         self.cut_off.clear()
         return "all links work"
 
@@ -347,9 +351,9 @@ class Actions:
             raise UnexpectedError(f"cluster {cluster} has no running follower")
         return followers[:1] if role == "follower" else followers
 
-    async def filled(self, text: str) -> str:
+    async def fill_placeholders(self, text: str) -> str:
         """Replace descriptions in braces, such as ``{leader of 1}``, with node names."""
-        for node_spec in spec.NAMED.findall(text):
+        for node_spec in spec.NODE_PLACEHOLDER.findall(text):
             text = text.replace(f"{{{node_spec}}}", f"n{(await self.nodes(node_spec))[0]}")
         return text
 

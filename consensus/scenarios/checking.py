@@ -14,7 +14,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.faults import SPAN_MS_MAX
 from consensus.protocol.topology import Topology
 from consensus.scenarios.fitting import CLUSTERS, NODES, accounts_of
-from consensus.scenarios.steps import FAULTS, NAMED, Question, Scenario, ScenarioError, Step
+from consensus.scenarios.steps import FAULTS, NODE_PLACEHOLDER, Question, Scenario, ScenarioError, Step
 
 STEPS_MAX: Final = 50
 TITLE_MAX: Final = 80
@@ -158,7 +158,7 @@ class StepChecker:
             yield where, f"there is no cluster {cluster}; there are 1 to {CLUSTERS}"
 
     def _placeholders(self, where: tuple[str, ...], text: str) -> Iterator[Mistake]:
-        for node_spec in NAMED.findall(text):
+        for node_spec in NODE_PLACEHOLDER.findall(text):
             yield from self._node(where, node_spec, single=True)
 
     def _node(self, where: tuple[str, ...], node_spec: str, single: bool = False) -> Iterator[Mistake]:
@@ -183,7 +183,7 @@ class StepChecker:
         yield from _check_length(("question",), ask.question, TEXT_MAX)
         yield from self._placeholders(("question",), ask.question)
         try:
-            kind, value = ask.sought
+            kind, value = ask.kind_and_value
         except ScenarioError as error:
             yield (), str(error)
             return

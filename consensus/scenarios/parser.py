@@ -12,7 +12,7 @@ import yaml
 
 from consensus.protocol.faults import LinkFault
 from consensus.scenarios import checking, steps
-from consensus.scenarios.steps import FIRST, Question, Scenario, ScenarioError, Step
+from consensus.scenarios.steps import FIRST_SCENARIO, Question, Scenario, ScenarioError, Step
 from consensus.spreadsheets import NoTextError, decoded
 
 BYTES_MAX: Final = 64 << 10
@@ -107,7 +107,7 @@ def _scenario(document: Any, errors: list[tuple[KeyPath, str]]) -> Scenario | No
     if not isinstance(document, dict) or not isinstance(document.get("steps"), list):
         errors.append(((), "a scenario needs 'title', 'about' and a list of 'steps'"))
         return None
-    without_steps = _convert({"next": FIRST, **document, "steps": []}, Scenario, (), errors)
+    without_steps = _convert({"next": FIRST_SCENARIO, **document, "steps": []}, Scenario, (), errors)
     converted_steps = [
         _convert(step, Step, ("steps", index), errors) for index, step in enumerate(document["steps"])
     ]

@@ -27,7 +27,7 @@ from consensus.scenarios.checking import (
     TOGETHER,
 )
 from consensus.scenarios.observer import Event, ScenarioObserver, sentences
-from consensus.scenarios.steps import NAMED, Held, NewLeader, Place, Question, Step
+from consensus.scenarios.steps import NODE_PLACEHOLDER, Held, NewLeader, Place, Question, Step
 from consensus.trace.balances import names as node_names
 from consensus.trace.balances import why_balance
 from consensus.trace.words import explained
@@ -96,14 +96,14 @@ class Questions:
     async def ask(self, question: Question) -> Asked:
         """Prepare a question for display: fill in node names, choices and the facts needed to answer it."""
         self._nodes = {}
-        node_specs = NAMED.findall(question.question)
+        node_specs = NODE_PLACEHOLDER.findall(question.question)
         if question.balance:
             node_specs.append(question.balance.node)
         for node_spec in node_specs:
             if node_spec:
                 self._nodes[node_spec] = (await self._actions.nodes(node_spec))[0]
-        text = NAMED.sub(lambda match: f"n{self._nodes[match[1]]}", question.question)
-        kind, value = question.sought
+        text = NODE_PLACEHOLDER.sub(lambda match: f"n{self._nodes[match[1]]}", question.question)
+        kind, value = question.kind_and_value
         if kind == "leader":
             self._leader_before = await self._leader_of(value.cluster)
         if kind in ("home", "together"):
@@ -126,7 +126,7 @@ class Questions:
     def _choices(self, question: Question) -> list[Choice]:
         if isinstance(question.choices, dict):
             return [Choice(str(value), label) for value, label in question.choices.items()]
-        kind, value = question.sought
+        kind, value = question.kind_and_value
         options = [str(choice) for choice in question.choices]
         labels = dict(LABELS)
         if not options and kind == "leader" and self._leader_before is not None:
@@ -150,7 +150,7 @@ class Questions:
         ``steps`` are the indexes of the steps that have run since ``since_us``.
         """
         assert step.ask is not None
-        kind, value = step.ask.sought
+        kind, value = step.ask.kind_and_value
         try:
             truth, reason = await getattr(self, f"_{kind}")(value, since_us)
         except (TimeoutError, ConnectionError, OperatorError) as error:
@@ -211,15 +211,15 @@ class Questions:
 
     async def _balance(self, value: Held, since_us: int) -> tuple[str, str]:
         account = value.account
-        balance_by_node = (await self._actions.held([account]))[account]
-        healthy = [node for node in balance_by_node if node not in self._actions.away]
+        balance_by_node = (await self._actions.balances_by_node([account]))[account]
+        healthy = [node for node in balance_by_node if node not in self._actions.absences]
         candidates = healthy or list(balance_by_node)
         if not value.node and not candidates:
             return "", f"No node that holds account {account} is running."
         node = self._nodes[value.node] if value.node else candidates[0]
         if node not in balance_by_node:
             return "", f"n{node} cannot be asked: its process is not running."
-        absences = [absence for absence in self._actions.away.values() if absence.node in balance_by_node]
+        absences = [absence for absence in self._actions.absences.values() if absence.node in balance_by_node]
         reason = why_balance(
             balance_by_node, self._topology.initial_balance, self._actions.changes[account], absences
         )

@@ -24,10 +24,10 @@ from consensus.scenarios.steps import Scenario, Step
 from consensus.scenarios.target_bank import TargetBank
 
 __all__ = [
-    "COMMITTED", "GROUP", "IN_FLIGHT", "POLL_S", "WAIT_S", "Answer", "Done", "Guide", "Look", "Report",
-    "UnexpectedError", "Wait", "play",
+    "COMMITTED", "GROUP", "IN_FLIGHT", "POLL_S", "WAIT_S", "Answer", "Done", "Guide", "NodesSnapshot",
+    "Report", "UnexpectedError", "WaitingStep", "play",
 ]  # fmt: skip
-RESULT: Final = "→ "
+RESULT_PREFIX: Final = "→ "
 """The prefix of a step's result in a recording.
 
 Each step is recorded as two ``mark`` events: its caption, and then its result.
@@ -79,7 +79,7 @@ class Report(msgspec.Struct, frozen=True):
         return plain
 
 
-class Look(msgspec.Struct, frozen=True):
+class NodesSnapshot(msgspec.Struct, frozen=True):
     """A snapshot of the nodes between two steps.
 
     ``nodes`` gives each node's role or fault, such as ``leader``, ``killed`` or ``cut off``, by cluster and
@@ -90,7 +90,7 @@ class Look(msgspec.Struct, frozen=True):
     balances: dict[int, dict[int, int]]
 
 
-class Wait(msgspec.Struct, frozen=True):
+class WaitingStep(msgspec.Struct, frozen=True):
     """The step that waits for permission to run.
 
     ``step`` is its index, ``of`` the total number of steps, and ``asked`` its question, if it has one. Any
@@ -106,10 +106,10 @@ class Wait(msgspec.Struct, frozen=True):
 class Guide(Protocol):
     """The user interface of a scenario that runs step by step. It decides when each step may run."""
 
-    def show_nodes(self, look: Look) -> None:
+    def show_nodes(self, look: NodesSnapshot) -> None:
         """Show the nodes. Called before the first step and after each."""
 
-    async def wait(self, wait: Wait) -> None:
+    async def wait(self, wait: WaitingStep) -> None:
         """Return when the next step may run."""
 
     def show_answer(self, answer: Answer) -> None:
@@ -191,12 +191,12 @@ class _Run:
         first = self._scenario.steps[step_indexes[0]]
         try:
             asked = None if first.ask is None else await self._questions.ask(first.ask)
-            caption = await self._actions.filled(first.caption)
+            caption = await self._actions.fill_placeholders(first.caption)
         except UnexpectedError as error:  # the text names a node that does not exist
             self._finish_step(first, time.monotonic(), str(error), ok=False)
             return False
         if guide is not None:
-            await guide.wait(Wait(step_indexes[0], len(self._scenario.steps), caption, asked))
+            await guide.wait(WaitingStep(step_indexes[0], len(self._scenario.steps), caption, asked))
         since_us = _now_us()
         for index in step_indexes:
             if not await self._run_step(self._scenario.steps[index]):
@@ -211,7 +211,7 @@ class _Run:
     async def _run_step(self, step: Step) -> bool:
         step_started_s = time.monotonic()
         try:
-            step = msgspec.structs.replace(step, caption=await self._actions.filled(step.caption))
+            step = msgspec.structs.replace(step, caption=await self._actions.fill_placeholders(step.caption))
             step_started_s = time.monotonic()  # filling in the caption is not part of the step's duration
             self._on_begin(step, _now_us())
             result, ok = await self._actions.do(step), True
@@ -228,7 +228,9 @@ class _Run:
         self._on_done(done)
 
 
-async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, next_step: int) -> Look:
+async def _snapshot(
+    admin: AdminClient, actions: Actions, scenario: Scenario, next_step: int
+) -> NodesSnapshot:
     """Take a snapshot of the nodes just before the step with index ``next_step``.
 
     It includes the balances of the accounts that this step and the previous one use.
@@ -249,11 +251,11 @@ async def _snapshot(admin: AdminClient, actions: Actions, scenario: Scenario, ne
     adjacent_steps = scenario.steps[max(0, next_step - 1) : next_step + 1]
     distinct_accounts = dict.fromkeys(account for step in adjacent_steps for account in accounts_of(step))
     accounts = list(distinct_accounts)[:SNAPSHOT_ACCOUNTS_MAX]
-    balances = await actions.held(accounts) if accounts else {}
+    balances = await actions.balances_by_node(accounts) if accounts else {}
     nodes = {
         cluster.id: {node: states[node] for node in cluster.members} for cluster in admin.topology.clusters
     }
-    return Look(nodes, balances)
+    return NodesSnapshot(nodes, balances)
 
 
 def _now_us() -> int:

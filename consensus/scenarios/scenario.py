@@ -10,7 +10,7 @@ from consensus.scenarios.parser import parse
 from consensus.scenarios.steps import (
     ACTIONS,
     FAULTS,
-    FIRST,
+    FIRST_SCENARIO,
     Burst,
     Cause,
     Legs,
@@ -53,7 +53,7 @@ def scenarios() -> dict[str, Scenario]:
     """All shipped scenarios by name, ordered by following their ``next`` fields."""
     by_name = {path.stem: read(path) for path in sorted(FOLDER.glob("*.yaml"))}
     ordered: dict[str, Scenario] = {}
-    name = FIRST
+    name = FIRST_SCENARIO
     while name not in ordered:
         ordered[name] = by_name[name]
         name = by_name[name].next

@@ -18,16 +18,16 @@ FAULTS: Final = tuple(
     )
 )
 """The allowed values of a fault's ``kind``: the supported faults, and the actions that clear them."""
-FIRST: Final = "first-transfer"
+FIRST_SCENARIO: Final = "first-transfer"
 """The first scenario in the lists."""
 
 
-NAMED: Final = re.compile(r"\{([^{}]*)\}")
+NODE_PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
 """Matches a node placeholder such as ``{victim}`` in a caption or question; the run fills in the name."""
 _PLACEHOLDER_WITH_COMMAS: Final = re.compile(r",? \{[^{}]*\}(,(?= ))?")
 
 
-def unnamed(text: str) -> str:
+def without_placeholders(text: str) -> str:
     """Remove node placeholders from a text that is shown before the run."""
     return _PLACEHOLDER_WITH_COMMAS.sub("", text)
 
@@ -189,7 +189,7 @@ class Question(Strict, frozen=True):
     together: Place | None = None
 
     @property
-    def sought(self) -> tuple[str, Any]:
+    def kind_and_value(self) -> tuple[str, Any]:
         """The kind of question, such as ``leader``, and the value of the field with that name."""
         given = [(name, value) for name in _QUESTION_KINDS if (value := getattr(self, name)) is not None]
         if len(given) != 1:

@@ -236,7 +236,7 @@ class SimClient:
                     next_due_us = min(next_due_us, tx.sent_us + retry_us, tx.again_us or FAR_US)
         if self._reads.pending:
             busy_clusters = {tx.place.cluster.id for tx in self._open.values()}
-            frames += self._reads.repeat(now_us, busy_clusters)
+            frames += self._reads.resend_overdue(now_us, busy_clusters)
             next_due_us = min(next_due_us, self._reads.oldest_us + retry_us)
         if self._routes.urgent:
             self._routes.clear_urgent()

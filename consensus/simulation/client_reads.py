@@ -79,7 +79,7 @@ class ClientReads:
         read = self.pending[self._last_request_number] = PendingRead(item, min_versions, now_us, place)
         return self._pick_node(read), [Read([item])]
 
-    def repeat(self, now_us: int, busy: Collection[ClusterId]) -> list[Frame]:
+    def resend_overdue(self, now_us: int, busy: Collection[ClusterId]) -> list[Frame]:
         """Resend unanswered reads. ``busy`` lists the clusters in which the client has open transactions."""
         cutoff_us = now_us - self._habits.retry_us
         timed_out = [read for read in self.pending.values() if read.sent_us <= cutoff_us]

@@ -141,7 +141,7 @@ class Search:
         self._scope = scope
         self._on_progress = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
-        self._locals: list[Local] = []
+        self._node_states: list[Local] = []
         """All distinct node states. A ``local_id`` is an index into this list."""
         self._local_ids: dict[object, int] = {}
         self._move_cache: list[dict[tuple[int | str, bool], Move | None]] = []
@@ -215,7 +215,7 @@ class Search:
         return self._summary()
 
     def _summary(self) -> Found:
-        self.found.node_states = len(self._locals)
+        self.found.node_states = len(self._node_states)
         self.found.messages = len(self._messages)
         return self.found
 
@@ -233,7 +233,7 @@ class Search:
 
     def _unneeded(self, local_ids: list[int], sent: int) -> int:
         """The subset of messages ``sent`` that has no further effect."""
-        local_states = [self._locals[local_id] for local_id in local_ids]
+        local_states = [self._node_states[local_id] for local_id in local_ids]
         may_restart = sum(local.budget.restarts for local in local_states) < self._scope.restarts
         unneeded = 0
         for local_id in local_ids:
@@ -259,7 +259,7 @@ class Search:
 
         Once a majority has voted for a value in a ballot, further votes for it are dropped.
         """
-        promised = tuple(self._locals[local_id].promised for local_id in local_ids)
+        promised = tuple(self._node_states[local_id].promised for local_id in local_ids)
         relevant = self._relevant_votes_cache.get((promised, votes))
         if relevant is None:
             votes_by_value: dict[tuple[Slot, Ballot, bytes], list[int]] = {}
@@ -280,7 +280,7 @@ class Search:
         """Bit set of the messages that can no longer affect the node state with index ``local_id``."""
         examined, mask = self._spent_cache.get((local_id, may_restart), (0, 0))
         if examined < len(self._messages):
-            local = self._locals[local_id]
+            local = self._node_states[local_id]
             for message_id in range(examined, len(self._messages)):
                 source, target, message = self._messages[message_id]
                 if target == local.node and spent(source, message, local, may_restart):
@@ -291,7 +291,7 @@ class Search:
     def _possible_steps(self, state: State) -> Iterator[Step]:
         """All steps that are possible in a state."""
         scope = self._scope
-        local_states = [self._locals[local_id] for local_id in state[:3]]
+        local_states = [self._node_states[local_id] for local_id in state[:3]]
         may_crash = sum(local.budget.restarts for local in local_states) < scope.restarts
         crashes = (False, True) if may_crash else (False,)
         sent = state[3]
@@ -317,7 +317,7 @@ class Search:
         cached = cache.get((event, crash), cache)
         if cached is not cache:
             return cached  # type: ignore[return-value]
-        local = self._locals[local_id]
+        local = self._node_states[local_id]
         message = None
         if isinstance(event, int):
             source, _, content = self._messages[event]
@@ -335,9 +335,9 @@ class Search:
     def _intern(self, node: NodeId, done: Done) -> Move:
         """Assign indexes to the new state, messages and votes of an event."""
         key = done.after.key
-        local_id = self._local_ids.setdefault(key, len(self._locals))
-        if local_id == len(self._locals):
-            self._locals.append(done.after)
+        local_id = self._local_ids.setdefault(key, len(self._node_states))
+        if local_id == len(self._node_states):
+            self._node_states.append(done.after)
             self._move_cache.append({})
         sent = 0
         for target, message in done.sent:
@@ -368,7 +368,7 @@ class Search:
         chosen = self._chosen.get(votes)
         if chosen is None:
             chosen = self._chosen[votes] = self._chosen_values(votes)
-        check_chosen(self._locals[state[node - 1]], chosen)
+        check_chosen(self._node_states[state[node - 1]], chosen)
 
     def _chosen_values(self, votes: int) -> dict[Slot, bytes]:
         """Chosen values by slot."""

@@ -111,7 +111,7 @@ class Checker(ReplyChecker):
         self._changed_accounts: dict[Slot, set[AccountId]] = {}
         self._values_by_ballot: dict[Slot, dict[Ballot, bytes]] = {}
         self._acceptors: dict[Slot, dict[Ballot, set[NodeId]]] = {}
-        self._own: dict[NodeId, dict[Slot, AcceptedValue]] = {node: {} for node in cluster.members}
+        self._synced_accepts: dict[NodeId, dict[Slot, AcceptedValue]] = {node: {} for node in cluster.members}
         """For each node and slot, the last accepted value that the node has synced."""
         self._ever_damaged: set[NodeId] = set()
         self.state_transfers = 0
@@ -149,7 +149,7 @@ class Checker(ReplyChecker):
             if kind is AcceptedValue:
                 assert isinstance(record, AcceptedValue)
                 watched.synced_promise = max(watched.synced_promise, record.ballot)
-                self._own[node][record.slot] = record
+                self._synced_accepts[node][record.slot] = record
                 acceptors = self._acceptors.setdefault(record.slot, {}).setdefault(record.ballot, set())
                 acceptors.add(node)
                 if len(acceptors) >= self.majority:
@@ -199,14 +199,14 @@ class Checker(ReplyChecker):
                 raise Violation("disk", f"n{node} became a learner without any damage: {replica.damage}")
             watched.damaged = watched.marked = True
             watched.synced_promise = BALLOT_NONE
-            self._own[node] = {}
+            self._synced_accepts[node] = {}
         else:
             watched.damaged = False
             if acceptor.promised < watched.synced_promise:
                 raise Violation(
                     "promise never goes back", f"n{node}: {watched.synced_promise} to {acceptor.promised}"
                 )
-            for slot, record in self._own[node].items():
+            for slot, record in self._synced_accepts[node].items():
                 if slot > log.floor:
                     entry = log.get(slot)
                     if entry is None or (entry.ballot <= record.ballot and entry.value != record.value):
@@ -350,7 +350,7 @@ class Checker(ReplyChecker):
         if kind is Accepted:
             assert isinstance(message, Accepted)
             self._check_vote(node, replica, message.ballot)
-            last_synced = self._own[node].get(message.slot)
+            last_synced = self._synced_accepts[node].get(message.slot)
             is_synced = last_synced is not None and last_synced.ballot >= message.ballot
             if not is_synced and message.slot not in self.chosen:
                 raise Violation("synced before sent", f"n{node}: Accepted of slot {message.slot}")

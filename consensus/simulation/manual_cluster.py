@@ -58,7 +58,7 @@ class ManualCluster:
     ) -> None:
         self.topology = topology or topology_of(nodes, accounts=10, balance=100, limits=limits)
         self.now_us = 1_000_000
-        self.flying: list[Flight] = []
+        self.in_flight: list[Flight] = []
         """Messages that were sent and not yet delivered, oldest first."""
         self.dropped: list[Flight] = []
         """Messages dropped by cut links, for tests that deliver them later."""
@@ -69,7 +69,7 @@ class ManualCluster:
         """Called for each message that is sent. If it returns False, the message is dropped."""
         self.stuck: set[NodeId] = set()
         """Nodes whose disk never finishes a sync."""
-        self.unsaved: set[NodeId] = set()
+        self.stuck_checkpoints: set[NodeId] = set()
         """Nodes whose checkpoints are not written."""
         self.stopped: set[NodeId] = set()
         """Nodes whose process is paused."""
@@ -159,7 +159,7 @@ class ManualCluster:
         if (flight.source, flight.target) in self._cut or not self.intercept(flight):
             self.dropped.append(flight)
         else:
-            self.flying.append(flight)
+            self.in_flight.append(flight)
 
     def request(self, node: NodeId, *messages: Message, connection: int = 1) -> None:
         """Deliver a client's frame to ``node``."""
@@ -179,17 +179,17 @@ class ManualCluster:
 
     def deliver(self, source: NodeId, target: NodeId, count: int = 0) -> int:
         """Deliver all messages on one link, or the first ``count``, even if it is held. Returns how many."""
-        due = [f for f in self.flying if (f.source, f.target) == (source, target)]
+        due = [f for f in self.in_flight if (f.source, f.target) == (source, target)]
         due = due[:count] if count else due
         for flight in due:
-            self.flying.remove(flight)
+            self.in_flight.remove(flight)
             self.arrive(flight)
         return len(due)
 
     def drop(self, source: NodeId, target: NodeId) -> int:
         """Drop the messages on one link."""
-        lost = [f for f in self.flying if (f.source, f.target) == (source, target)]
-        self.flying = [f for f in self.flying if (f.source, f.target) != (source, target)]
+        lost = [f for f in self.in_flight if (f.source, f.target) == (source, target)]
+        self.in_flight = [f for f in self.in_flight if (f.source, f.target) != (source, target)]
         self.dropped.extend(lost)
         return len(lost)
 
@@ -244,11 +244,11 @@ class ManualCluster:
     def quiet(self) -> None:
         """Sync, deliver, wake and write checkpoints until nothing is due at the current time."""
         for _ in range(ROUNDS_MAX):
-            if not self._once():
+            if not self._run_one_event():
                 return
         raise AssertionError(f"infinite loop at {self.now_us} µs")
 
-    def _once(self) -> bool:
+    def _run_one_event(self) -> bool:
         """Run one event that is due. Returns False if there is none."""
         # Crash tests call this hundreds of thousands of times. The cheap conditions below avoid needless
         # method calls.
@@ -260,11 +260,11 @@ class ManualCluster:
                 return True
             if replica.wake_at_us <= self.now_us and self.wake(node):
                 return True
-            if sim_node.capture is not None and node not in self.unsaved and self.checkpoint(node):
+            if sim_node.capture is not None and node not in self.stuck_checkpoints and self.checkpoint(node):
                 return True
-        for i, flight in enumerate(self.flying):
+        for i, flight in enumerate(self.in_flight):
             if (flight.source, flight.target) not in self._held and flight.target not in self.stopped:
-                del self.flying[i]
+                del self.in_flight[i]
                 self.arrive(flight)
                 return True
         return False
@@ -322,7 +322,7 @@ class ManualCluster:
         self._cut.clear()
         self._held.clear()
         self.stuck.clear()
-        self.unsaved.clear()
+        self.stuck_checkpoints.clear()
         self.stopped.clear()
 
     def crash(self, node: NodeId) -> None:

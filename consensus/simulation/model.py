@@ -139,12 +139,16 @@ class Bank(ModelState):
             return
         for i, number in enumerate(numbers):
             payer = payers[i] if i < len(payers) else 0
-            if TxId(session_id, number) in self.held or payer in self.migrating or self._is_elsewhere(payer):
+            if (
+                TxId(session_id, number) in self.held
+                or payer in self.migrating
+                or self._is_owned_elsewhere(payer)
+            ):
                 continue
             if number not in session.verdicts and session.accepts(number):
                 self._record_outcome(session_id, session, number, Verdict(reason, self.slot, ()))
 
-    def _is_elsewhere(self, payer: AccountId) -> bool:
+    def _is_owned_elsewhere(self, payer: AccountId) -> bool:
         """Whether another cluster owns ``payer``."""
         return payer not in self.balances and 1 <= payer <= self.accounts_total
 

@@ -93,7 +93,7 @@ class Local:
             self.pending_acceptors = {
                 slot: frozenset(proposal.accepted_by) for slot, proposal in leader.in_flight.items()
             }
-        self.may_commit = replica.leader is not None and replica.leader.commit_us > 0
+        self.may_commit = replica.leader is not None and replica.leader.commit_due_us > 0
         """Whether this node leads, and has chosen slots that it has not announced yet."""
         self.may_campaign = replica.leader is None
         self.chosen = {slot: entry.value for slot, entry in _entries(replica).items() if entry.chosen}
@@ -205,7 +205,7 @@ def act(
     elif event == "commit":
         leader = run.replica.leader
         assert leader is not None
-        run.wake_until(lambda: leader.commit_us == 0)
+        run.wake_until(lambda: leader.commit_due_us == 0)
     if not crash and event != "restart":
         return Done(Local(run, budget, disk), _searched_messages(run.sends[sends_before:]), run.votes)
     budget = budget._replace(restarts=budget.restarts + 1)
@@ -264,8 +264,8 @@ def _key(replica: Replica) -> tuple[Any, ...]:
             (slot, proposal.value, () if slot in chosen else tuple(sorted(proposal.accepted_by)))
             for slot, proposal in leader.in_flight.items()
         )
-        leader_key = (leader.ballot, leader.next_slot, leader.view_slot, leader.commit_us > 0, proposals)
-    catchup_key = (catchup.target, catchup.source, catchup.too_old) if catchup.retry_us else None
+        leader_key = (leader.ballot, leader.next_slot, leader.view_slot, leader.commit_due_us > 0, proposals)
+    catchup_key = (catchup.target, catchup.source, catchup.needs_state_transfer) if catchup.retry_us else None
     return (
         acceptor.promised,
         acceptor.log.watermark,

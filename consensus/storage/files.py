@@ -54,9 +54,9 @@ def run_in_thread(work: Callable[[], None], name: str) -> threading.Thread | Non
 class Files:
     """Operations on the real file system. All raise OSError."""
 
-    _writes_sync = bool(_DSYNC)
+    _can_write_and_sync = bool(_DSYNC)
     """Whether one system call can write and sync."""
-    _full_sync = bool(_FULL_SYNC)
+    _can_full_sync = bool(_FULL_SYNC)
     """Whether a sync can flush the disk's own cache (macOS)."""
     _folders_sync = True
     """Whether a single folder can be synced."""
@@ -79,14 +79,14 @@ class Files:
         It uses one system call (``pwritev2`` with ``RWF_DSYNC``) if the kernel has it, because each call from
         a thread releases and reacquires the GIL.
         """
-        if self._writes_sync:
+        if self._can_write_and_sync:
             try:
                 if os.pwritev(fd, (data,), offset, _DSYNC) == len(data):
                     return
             except OSError as error:
                 if error.errno not in _UNSUPPORTED_ERRNOS:
                     raise
-                self._writes_sync = False
+                self._can_write_and_sync = False
                 _log.warning("synchronous writes are not supported (%s): using fdatasync", error.strerror)
         self.write(fd, data, offset)
         self.sync_data(fd)
@@ -110,14 +110,14 @@ class Files:
 
     def _try_full_sync(self, fd: int) -> bool:
         """Sync with ``F_FULLFSYNC``. Returns False if the system does not support that."""
-        if self._full_sync:
+        if self._can_full_sync:
             try:
                 fcntl.fcntl(fd, _FULL_SYNC)
             except OSError as error:
                 if error.errno not in _UNSUPPORTED_ERRNOS:
                     raise
-                self._full_sync = False
-        return self._full_sync
+                self._can_full_sync = False
+        return self._can_full_sync
 
     def sync_folder(self, path: Path) -> None:
         """Make renames and removals in a folder durable."""

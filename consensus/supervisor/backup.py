@@ -139,7 +139,7 @@ async def _download(admin: AdminClient, node: NodeId, file: IO[bytes]) -> None:
             await asyncio.sleep(POLL_S)  # this node has not applied the cut yet
 
 
-def read_about(path: Path) -> Backup:
+def read_metadata(path: Path) -> Backup:
     """Read the metadata of the backup in ``path``.
 
     Raises:
@@ -169,7 +169,7 @@ async def restore(fleet: AdminClient, path: Path, report: Report) -> Backup:
         TimeoutError, ConnectionError: a node does not answer. The bank is unchanged, unless the final reset
             had already begun.
     """
-    metadata = await asyncio.to_thread(read_about, path)
+    metadata = await asyncio.to_thread(read_metadata, path)
     _require_same_accounts(metadata, fleet.topology)
     statuses = await fleet.statuses(timeout_s=CALL_TIMEOUT_S)
     unreachable = sorted(set(fleet.topology.nodes) - statuses.keys())

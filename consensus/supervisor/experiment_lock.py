@@ -16,7 +16,7 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, Final
 
-HELD: Final = "PAXOS_BANK_EXPERIMENT"
+LOCK_HELD_VARIABLE: Final = "PAXOS_BANK_EXPERIMENT"
 """This environment variable is set for child processes of the lock's holder, which then skip locking."""
 FOLDER: Final = "experiments"
 LOAD: Final = "load"
@@ -75,7 +75,7 @@ def _read_holder_description(file: IO[str]) -> dict[str, Any]:
 @asynccontextmanager
 async def claimed(folder: Path, about: dict[str, Any], report: Callable[[str], None]) -> AsyncIterator[None]:
     """Hold the lock within the ``with`` block. If the bank is in use, say so via ``report``, and wait."""
-    if os.environ.get(HELD):
+    if os.environ.get(LOCK_HELD_VARIABLE):
         yield
         return
     reported = False

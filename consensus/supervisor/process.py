@@ -21,7 +21,7 @@ TAIL_BYTES: Final = 4_096
 LAST_WORDS_LINES: Final = 50
 """The number of log lines that :meth:`Child.last_words` searches."""
 _POLL_S: Final = 0.1
-_REAP_S: Final = 10.0
+_KILL_WAIT_S: Final = 10.0
 """How long to wait for a process to exit after SIGKILL."""
 
 
@@ -128,11 +128,11 @@ class Child:
             return
         self._process.send_signal(signal.SIGKILL)
         try:
-            self._process.wait(_REAP_S)
+            self._process.wait(_KILL_WAIT_S)
         except subprocess.TimeoutExpired as error:
             raise TimeoutError(
                 f"{self.name} (process {self._process.pid}) was killed but still exists after "
-                f"{_REAP_S:g} s: it waits for a disk or a network drive that does not respond"
+                f"{_KILL_WAIT_S:g} s: it waits for a disk or a network drive that does not respond"
             ) from error
 
     def pause(self) -> None:
@@ -182,7 +182,7 @@ class Child:
         except TimeoutError:
             self.signal(signal.SIGKILL)
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self.wait(), _REAP_S)
+                await asyncio.wait_for(self.wait(), _KILL_WAIT_S)
 
     def tail(self, lines: int = 12) -> str:
         """The last lines of the log since the last start, or the reason why there is no log."""

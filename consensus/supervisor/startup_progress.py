@@ -17,7 +17,7 @@ class StartupProgress:
     """Watches a starting process, which counts as making progress if it uses CPU time or its log grows."""
 
     def __init__(self, child: Child) -> None:
-        self.used_s = 0.0
+        self.cpu_time_s = 0.0
         """The CPU time of the process."""
         self._child = child
         self._started_at = self._progress_at = time.monotonic()
@@ -26,20 +26,20 @@ class StartupProgress:
 
     def idle_s(self) -> float:
         """The time since the last progress."""
-        self.used_s = max(self.used_s, _cpu_time_s(self._child))
+        self.cpu_time_s = max(self.cpu_time_s, _cpu_time_s(self._child))
         log_bytes = self._child.logged()
-        has_used_cpu = self.used_s - self._cpu_s_at_progress >= PROGRESS_CPU_MIN_S
+        has_used_cpu = self.cpu_time_s - self._cpu_s_at_progress >= PROGRESS_CPU_MIN_S
         if has_used_cpu or log_bytes != self._log_bytes_at_progress:
             self._progress_at = time.monotonic()
-            self._cpu_s_at_progress = self.used_s
+            self._cpu_s_at_progress = self.cpu_time_s
             self._log_bytes_at_progress = log_bytes
         return time.monotonic() - self._progress_at
 
     def describe(self) -> str:
         """The elapsed time and CPU time in words, with a note if other programs use the machine."""
         elapsed_s = time.monotonic() - self._started_at
-        text = f"{elapsed_s:.0f} s, {self.used_s:.1f} s of CPU time"
-        if self.used_s < BUSY_SHARE * elapsed_s:
+        text = f"{elapsed_s:.0f} s, {self.cpu_time_s:.1f} s of CPU time"
+        if self.cpu_time_s < BUSY_SHARE * elapsed_s:
             return f"{text}; other programs keep this machine busy"
         return text
 

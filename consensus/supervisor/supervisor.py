@@ -29,7 +29,7 @@ _FOLDER_POLL_S: Final = 0.5
 _NEW_NODE_RESTARTS_MAX: Final = 2
 """The start of the bank fails if a new node still exits after this many restarts."""
 _SITE_STOP_TIMEOUT_S: Final = 5.0
-_LINE_EVERY_S: Final = 5.0
+_REPORT_EVERY_S: Final = 5.0
 SITE_PROCESSOR_MAX_S: Final = 300.0
 """CPU time after which the start of the site fails. It normally needs about three seconds."""
 _HANG_MESSAGE: Final = (
@@ -130,13 +130,13 @@ class Supervisor:
             return
         child = self.site_process.child
         progress = StartupProgress(child)
-        next_report_at = time.monotonic() + _LINE_EVERY_S
+        next_report_at = time.monotonic() + _REPORT_EVERY_S
         while not await self._site.answers():
             if not child.running:
                 raise StartError(f"the site {child.describe_end()}; {_end_of_log(child)}")
             if progress.idle_s() > timeout_s:
                 raise StartError(f"the site hangs: {_HANG_MESSAGE.format(timeout_s)}; {_end_of_log(child)}")
-            if progress.used_s > SITE_PROCESSOR_MAX_S:
+            if progress.cpu_time_s > SITE_PROCESSOR_MAX_S:
                 raise StartError(
                     f"the site does not finish its start ({progress.describe()}); {_end_of_log(child)}"
                 )
@@ -144,7 +144,7 @@ class Supervisor:
                 last_line = child.tail(1)
                 log_note = f"; its last line: {last_line}" if last_line else ""
                 self._report(f"waiting for the site to start: {progress.describe()}{log_note}")
-                next_report_at += _LINE_EVERY_S
+                next_report_at += _REPORT_EVERY_S
             await asyncio.sleep(_POLL_S)
 
     def _site_child(self, command: Sequence[str]) -> Child:

@@ -36,7 +36,7 @@ MEMBER_BYTES: Final = 6 << 20
 """Uncompressed size of a gzip member. It is smaller than a block, so that blocks end where members do."""
 PIECE_BYTES: Final = 1 << 18
 """Bytes that are read at a time from an uncompressed file."""
-PACKED_BYTES: Final = 1 << 14
+COMPRESSED_PIECE_BYTES: Final = 1 << 14
 """Bytes that are read at a time from a compressed file."""
 LINE_BYTES_MAX: Final = 16 << 20
 """A longer line means that the file is corrupt. Even the largest keyframe is far smaller."""
@@ -55,7 +55,7 @@ One index takes up to 15 MB: 128 blocks, each with a 40 KB decompressor state, a
 snapshot of the displayed state.
 """
 TAIL_CHUNKS: Final = 40
-"""Number of chunks that :func:`ending` keeps from the end of a file.
+"""Number of chunks that :func:`end_of` keeps from the end of a file.
 
 They hold a few MB, which is more than the distance between two keyframes.
 """
@@ -136,7 +136,7 @@ class _StoredBlock(NamedTuple):
     digest: Digest
 
 
-_skim: Final = msgspec.json.Decoder(Line).decode_lines
+_decode_lines: Final = msgspec.json.Decoder(Line).decode_lines
 
 
 def _is_keyframe(line: Line) -> bool:
@@ -174,7 +174,7 @@ class _Decompressor:
                 data = self._inflate.unused_data
                 self.member_offset = self._file.tell() - len(data)
                 self._inflate = zlib.decompressobj(GZIP_WBITS)
-            data = data or self._file.read(PACKED_BYTES)
+            data = data or self._file.read(COMPRESSED_PIECE_BYTES)
             if not data:
                 break
             try:
@@ -203,7 +203,7 @@ def _decode_with_rising_times(chunks: Iterable[bytes], highest_ts: int) -> Itera
     """Decode lines, raising each line's time to the highest time so far, which starts at ``highest_ts``."""
     for chunk in chunks:
         try:
-            lines = _skim(chunk)
+            lines = _decode_lines(chunk)
         except msgspec.DecodeError as error:
             raise malformed(error) from error
         for line in lines:
@@ -275,7 +275,7 @@ def opened(block: Block) -> Block:
     """Return a segment's block with its start filled in, if the segment's first keyframe is written."""
     if block.start is not None:
         return block
-    point = _opening(block.path, *_size_and_mtime(block.path))
+    point = _first_keyframe(block.path, *_size_and_mtime(block.path))
     return block._replace(start=point, keyframe=point)
 
 
@@ -288,7 +288,7 @@ def _size_and_mtime(path: Path) -> tuple[int, int]:
 
 
 @lru_cache(SEGMENTS_MAX)
-def _opening(path: Path, size: int, mtime_ns: int) -> Point | None:
+def _first_keyframe(path: Path, size: int, mtime_ns: int) -> Point | None:
     """The position of the keyframe after a segment's header. ``size`` and ``mtime_ns`` only key the cache."""
     lines = (line for line, _ in read(Block(path)))
     second_line = next(islice(lines, 1, 2), None)
@@ -297,7 +297,7 @@ def _opening(path: Path, size: int, mtime_ns: int) -> Point | None:
     return Point(second_line.ts, second_line.q)
 
 
-def digested(block: Block) -> Digest:
+def digest_of(block: Block) -> Digest:
     """The digest of a block. For a segment it is computed once, and again whenever the segment has grown."""
     return _segment_digest(block.path, *_size_and_mtime(block.path)) if block.digest is None else block.digest
 
@@ -312,7 +312,7 @@ def _segment_digest(path: Path, size: int, mtime_ns: int) -> Digest:
     return digest
 
 
-def ending(path: Path) -> Point:
+def end_of(path: Path) -> Point:
     """The position after the last line of a file.
 
     It comes from the stored index or, without an index, from the last keyframe and the lines after it.
@@ -325,13 +325,13 @@ def ending(path: Path) -> Point:
     lines = [line for line, _ in _decode_with_rising_times(tail, 0)]
     if any(_is_keyframe(line) for line in lines):
         return Point(lines[-1].ts, lines[-1].q)
-    return digested(divided(path)[-1]).end
+    return digest_of(blocks_of(path)[-1]).end
 
 
 # --- a single file ----------------------------------------------------------------------
 
 
-def divided(path: Path) -> tuple[Block, ...]:
+def blocks_of(path: Path) -> tuple[Block, ...]:
     """The blocks of a single file. The first call reads all of it."""
     return _divided(path, *_size_and_mtime(path))
 

@@ -16,7 +16,7 @@ from consensus.trace import fold as folding
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import SCHEMA_VERSION, SOURCES, TraceError, problems
 from consensus.trace.recorder import KEYFRAME_EVENTS
-from consensus.trace.schema import Header, inexact, mismatch
+from consensus.trace.schema import Header, exact_schema_problems, mismatch
 from consensus.trace.schema_state import Keyframe
 
 PLAIN_BYTES_MAX: Final = 1 << 30
@@ -96,7 +96,7 @@ def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
                 yield value
             continue
         needs_keyframe = False
-        errors = problems(value) or inexact(value)
+        errors = problems(value) or exact_schema_problems(value)
         q: Any = value.get("q")
         if type(q) is not int or q <= last_q:
             errors.append(f"q: must be an integer above {last_q}")
@@ -120,7 +120,7 @@ def _check_keyframe(number: int, value: dict[str, Any]) -> None:
     errors = mismatch(value, Keyframe)
     if not errors:
         for event in value["state"]["feed"]:
-            errors += problems(event) or inexact(event)
+            errors += problems(event) or exact_schema_problems(event)
     if errors:
         raise TraceError(f"line {number}: {'; '.join(errors)}")
 

@@ -76,7 +76,7 @@ class Recording:
                 yield line
 
     def _blocks(self) -> Sequence[Block]:
-        return [Block(path) for path in self._paths] if self._is_ring else blocks.divided(self._paths[0])
+        return [Block(path) for path in self._paths] if self._is_ring else blocks.blocks_of(self._paths[0])
 
     def _blocks_from(self, ts: int, q: int = -1) -> Sequence[Block]:
         """The last block that starts at or before time ``ts`` or number ``q``, and all later blocks.
@@ -122,7 +122,7 @@ class Recording:
             if kinds is None or (self._is_ring and block is selected[-1]):
                 yield from blocks.read(block)
                 continue
-            digest = blocks.digested(block)
+            digest = blocks.digest_of(block)
             wants_only_rare_kinds = digest.common.isdisjoint(kinds)
             yield from digest.rare if wants_only_rare_kinds else blocks.read(block)
 
@@ -210,7 +210,7 @@ class Recording:
     def span(self) -> tuple[int, int, int, int]:
         """The first and last time (UTC microseconds), and the first and last order number."""
         first = next(self.lines(), None)
-        last = blocks.ending(self._paths[-1])
+        last = blocks.end_of(self._paths[-1])
         start = self.header["t0"] if first is None or not self.header["truncated"] else first["ts"]
         first_q = 0 if first is None else first["q"]
         return start, max(last.ts, start), first_q, last.q

@@ -108,7 +108,7 @@ class Recorder:
         if self._bytes_in_segment >= self._segment_bytes:
             self._close_segment()
             # Index the finished segment now, so that a page can find its rare events without reading it.
-            blocks.digested(blocks.Block(self.folder / _segment_name(self._segment_number)))
+            blocks.digest_of(blocks.Block(self.folder / _segment_name(self._segment_number)))
             self._open_segment()
         elif self._since_keyframe >= self._keyframe_events:
             self._write_keyframe()

@@ -168,7 +168,7 @@ assert set(NODE_STATUS) == set(Status.__struct_fields__)
 EVENTS: Final[dict[str, type[Struct]]] = {kind: _struct_for(kind) for kind in KINDS}
 
 
-def inexact(event: dict[str, Any]) -> list[str]:
+def exact_schema_problems(event: dict[str, Any]) -> list[str]:
     """Check an event against the exact schema. Returns its first violation, or an empty list.
 
     The event must have passed :func:`~consensus.trace.events.problems`.

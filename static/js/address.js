@@ -1,7 +1,7 @@
 /** Reads and writes the page's query parameters without adding history entries. */
 
 /** The value of a query parameter; "" when there is none. */
-export const asked = (name) => new URLSearchParams(location.search).get(name) ?? "";
+export const queryParameter = (name) => new URLSearchParams(location.search).get(name) ?? "";
 
 /** The page's URL with parameters set, or removed if the value is "". */
 export function addressWith(values) {
@@ -14,7 +14,7 @@ export function addressWith(values) {
 }
 
 /** Write parameters into the URL, so that a reload restores them. A value of "" removes the parameter. */
-export function keep(values) {
+export function writeToUrl(values) {
   const address = addressWith(values);
   if (address.href !== location.href) history.replaceState(history.state, "", address);
 }

@@ -88,7 +88,7 @@ export class Live {
     } else if (frame.type === "frame" && this.link === "live") {
       this.handlers.frame(frame);
       this.lastFrame = frame.f;
-      this.tell({ type: "ack", f: frame.f });
+      this.send({ type: "ack", f: frame.f });
     } else if (frame.type === "gap") {
       // No frame can be applied until the next key frame.
       this.link = "waiting";
@@ -97,7 +97,7 @@ export class Live {
   }
 
   /** Send a message to the site. */
-  tell(message) {
+  send(message) {
     this.socket.send(JSON.stringify(message));
   }
 

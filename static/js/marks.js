@@ -54,7 +54,7 @@ export const RECORDED_MAX = 5_000;
  * @property {string} cls
  * @property {object} first the first event that it covers
  * @property {object} last the last one; usually the same
- * @property {number} stands how many events the mark stands for
+ * @property {number} eventCount how many events the mark stands for
  */
 
 /**
@@ -82,7 +82,7 @@ export class Marks {
     const fresh = [];
     for (const event of events) {
       const cls = markOf(event);
-      if (cls !== "") fresh.push({ cls, first: event, last: event, stands: 1 });
+      if (cls !== "") fresh.push({ cls, first: event, last: event, eventCount: 1 });
     }
     if (fresh.length === 0) return;
     this.version += 1;
@@ -106,7 +106,7 @@ export class Marks {
   /** How many events of each class the marks cover. @returns {Record<string, number>} */
   get counts() {
     const counts = {};
-    for (const { cls, stands } of this.marks) counts[cls] = (counts[cls] ?? 0) + stands;
+    for (const { cls, eventCount } of this.marks) counts[cls] = (counts[cls] ?? 0) + eventCount;
     return counts;
   }
 
@@ -123,12 +123,12 @@ export class Marks {
   between(from, to, places = 100) {
     const width = Math.max(1, (to - from) / places);
     const combined = new Map();
-    for (const { cls, first, stands } of this.marks) {
+    for (const { cls, first, eventCount } of this.marks) {
       if (first.ts < from || first.ts > to) continue;
       const key = `${cls} ${Math.floor((first.ts - from) / width)}`;
       const mark = combined.get(key);
-      if (mark) mark[2] += stands; // the event count
-      else combined.set(key, [cls, first, stands]);
+      if (mark) mark[2] += eventCount;
+      else combined.set(key, [cls, first, eventCount]);
     }
     return [...combined.values()];
   }
@@ -153,7 +153,7 @@ export class Marks {
       const previous = latestByClass[mark.cls];
       if (previous && mark.last.ts - previous.first.ts < MERGE_WITHIN_US) {
         previous.last = mark.last;
-        previous.stands += mark.stands;
+        previous.eventCount += mark.eventCount;
       } else {
         latestByClass[mark.cls] = { ...mark };
         merged.push(latestByClass[mark.cls]);

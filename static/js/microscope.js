@@ -54,10 +54,10 @@ export function pace(chart) {
 }
 
 /** The real time, in milliseconds, that is shown at a playback position (0 to 1). */
-export const momentOf = (paced, play) => interpolate(paced.points, "play", "at", play);
+export const realTimeAt = (paced, play) => interpolate(paced.points, "play", "at", play);
 
 /** The playback position (0 to 1) at which a real time is shown. */
-export const playOf = (paced, at) => interpolate(paced.points, "at", "play", at);
+export const playbackPositionAt = (paced, at) => interpolate(paced.points, "at", "play", at);
 
 function interpolate(points, inputKey, outputKey, value) {
   const next = points.findIndex((point) => point[inputKey] >= value);
@@ -104,7 +104,7 @@ function flightOf(arrow, paced, at) {
   const sent = arrow.m === "submit" ? paced.start : arrow.sent;
   const got = arrow.m === "reply" ? paced.answer : Math.max(arrow.got, sent);
   if (at < sent || at >= got) return [];
-  const [playSent, playNow, playGot] = [sent, at, got].map((moment) => playOf(paced, moment));
+  const [playSent, playNow, playGot] = [sent, at, got].map((moment) => playbackPositionAt(paced, moment));
   const part = (playNow - playSent) / (playGot - playSent);
   return [{ from: arrow.from, to: arrow.to, m: arrow.m, part, guessed }];
 }

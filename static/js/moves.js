@@ -19,7 +19,7 @@ export function numberOf(parameters, name) {
   return value !== null && /^\d{1,17}$/.test(value) ? Number(value) : null;
 }
 
-export class Moves {
+export class PlaybackControls {
   /**
    * @param {import("./store.js").Store} store
    * @param {{page: string, replays: boolean, say: (words: string) => void}} options `page` is the URL of the page that
@@ -124,7 +124,7 @@ export class Moves {
   #jump(direction) {
     this.hold();
     const word = landmarkWord(this.store.view);
-    this.#move(this.store.timeline.round(direction, this.marks), `No ${direction < 0 ? "earlier" : "later"} ${word} is recorded.`);
+    this.#move(this.store.timeline.goToLandmark(direction, this.marks), `No ${direction < 0 ? "earlier" : "later"} ${word} is recorded.`);
   }
 
   /** A shareable URL of the current moment. */

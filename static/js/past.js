@@ -8,7 +8,7 @@
 /**
  * The progress of a state: its run id, its incarnation (which a reset increments), and each cluster's last chosen slot.
  */
-export function seen({ run, inc, clusters }) {
+export function progressOf({ run, inc, clusters }) {
   const slots = Object.fromEntries(Object.values(clusters).map(({ id, watermark }) => [id, watermark]));
   return { run, inc, slots };
 }

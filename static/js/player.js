@@ -106,13 +106,13 @@ export class Player {
    * Go to the next (1) or previous (-1) election. In a recorded test of an external program, go to a failure of that
    * program instead. Returns false if there is none.
    */
-  round(direction) {
+  goToLandmark(direction) {
     const markClass = landmarkOf(this.state);
     return this.step(direction, (event) => markOf(event) === markClass);
   }
 
   /** Go to the event with the sequence number `q`. Returns false if this player does not have it. */
-  find(q) {
+  goToSequence(q) {
     const index = this.events.findLastIndex((event) => event.q === q);
     if (index >= 0) this.goto(index + 1);
     return index >= 0;

@@ -44,7 +44,7 @@ export function playableUntil(steps, index, shownMs, speed) {
  * - `{stop}`: stop at that time. It is the end of the step that is played alone, and always before the next step.
  * @param {number} soloStep index of the step that is played alone; -1 while all are played
  */
-export function onward(steps, time, soloStep) {
+export function nextPlaybackAction(steps, time, soloStep) {
   const index = soloStep < 0 ? stepAt(steps, time) : soloStep;
   if (index < 0) return null;
   const nextStep = steps[index + 1];

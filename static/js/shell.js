@@ -6,12 +6,12 @@
  * bank; a "moment" is a point in time within it.
  */
 
-import { keep as setQueryParameters } from "./address.js";
+import { writeToUrl } from "./address.js";
 import { find, findAll, show } from "./dom.js";
 import { leveled, startLevels } from "./level.js";
 import { Live } from "./live.js";
 import { RECORDED_MAX } from "./marks.js";
-import { Moves, numberOf } from "./moves.js";
+import { PlaybackControls, numberOf } from "./moves.js";
 import { named, narrator, notability } from "./narrate.js";
 import { startCopy } from "./parts/copy.js";
 import { startAnnouncements } from "./parts/announce.js";
@@ -27,7 +27,7 @@ import { RANGE_US, TimeBar } from "./parts/timebar.js";
 import { startTerms } from "./parts/terms.js";
 import { startToasts, toast } from "./parts/toasts.js";
 import { Why } from "./parts/why.js";
-import { Past, seen as progressOf } from "./past.js";
+import { Past, progressOf } from "./past.js";
 import { Recorded } from "./recorded.js";
 import { Store } from "./store.js";
 import { Timeline } from "./timeline.js";
@@ -54,7 +54,7 @@ const levelListeners = [];
 let live = null;
 const { page, live: livePath, replay: replayBase, recordings: recordingsUrl, moment: momentPageUrl } = document.body.dataset;
 const store = new Store();
-const moves = new Moves(store, {
+const moves = new PlaybackControls(store, {
   page: momentPageUrl ?? "/", replays: find("[data-replays]") !== null, say: (words) => toast(words),
 });
 
@@ -99,19 +99,19 @@ function startLive(path, narrate) {
         return;
       }
       const earlierProgress = run === "" ? past.recall() : progressOf(store.head);
-      store.key(frame);
+      store.applyKeyframe(frame);
       if (frame.run === run) return;
       // Send the site the progress that this tab saw before. If an older backup was restored since, the site replies
       // with a `history` message.
       if (earlierProgress && earlierProgress.run !== frame.run) {
-        live.tell({ type: "seen", inc: earlierProgress.inc, slots: earlierProgress.slots });
+        live.send({ type: "seen", inc: earlierProgress.inc, slots: earlierProgress.slots });
       }
       const isFirst = run === "";
       run = frame.run;
       await useRecording(run);
       if (isFirst) openMoment();
     },
-    frame: (frame) => store.frame(frame),
+    frame: (frame) => store.applyFrame(frame),
     history: ({ text }) => toast(text, "bad"),
     // The header shows how many events were skipped.
     gap: (frame) => store.gap(frame),
@@ -166,7 +166,7 @@ async function startReplay(base, narrate) {
   document.body.dataset.replayReady = "";
   if (autoplays) {
     // A reload must not start playback again.
-    setQueryParameters({ play: "" });
+    writeToUrl({ play: "" });
     moves.play(true);
   }
 }

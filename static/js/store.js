@@ -36,7 +36,7 @@ export class Store {
     /** False in a recording, which has no live state to return to. */
     this.live = true;
     /** How many events, other than `agg`, have arrived since the pause. */
-    this.fresh = 0;
+    this.eventsSincePause = 0;
     /** How many events this page has not received, because the site dropped them or reported a gap. */
     this.missing = 0;
     this.pastFrames = [];
@@ -63,7 +63,7 @@ export class Store {
   }
 
   /** The current event of a held view. */
-  get at() {
+  get currentEvent() {
     return this.timeline?.event ?? null;
   }
 
@@ -87,7 +87,7 @@ export class Store {
   }
 
   /** Replace the head with a keyframe, which is a complete snapshot of the state. A held view stays where it is. */
-  key(frame) {
+  applyKeyframe(frame) {
     this.head = frame.state;
     this.pastFrames = [];
     this.pastEventCount = 0;
@@ -97,14 +97,14 @@ export class Store {
   }
 
   /** Apply a frame of events to the head. */
-  frame({ events, dropped = 0 }) {
+  applyFrame({ events, dropped = 0 }) {
     this.missing += dropped;
     if (events.length > 0) {
       const before = this.head;
       this.head = foldAll(before, events);
       this.#rememberFrame(before, events);
       if (this.timeline) {
-        this.fresh += events.filter(isVisible).length;
+        this.eventsSincePause += events.filter(isVisible).length;
         this.timeline.extend(events, this.head.ts, this.heldEventsMax);
       }
       for (const listener of this.eventListeners) listener(events);
@@ -123,7 +123,7 @@ export class Store {
     if (this.timeline) {
       this.timeline.playing = false;
     } else {
-      this.fresh = 0;
+      this.eventsSincePause = 0;
       const player = new Player(this.pastFrames[0]?.state ?? this.head, this.pastFrames.flatMap((entry) => entry.events));
       player.goto(player.events.length);
       this.heldEventsMax = player.events.length + AHEAD_EVENTS_MAX;

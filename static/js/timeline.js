@@ -96,7 +96,7 @@ export class Timeline {
   /** Go to the event with sequence number `q` at `time`. The time alone is not enough, because events may share one. */
   async goto(time, q) {
     await this.seek(time);
-    if (this.player.find(q)) this.#syncClock();
+    if (this.player.goToSequence(q)) this.#syncClock();
   }
 
   /** Step one event back or forward; false when there is none. */
@@ -110,7 +110,7 @@ export class Timeline {
     const { q } = this.state;
     this.clock = justOutside;
     await this.#fetch(justOutside);
-    const moved = this.player.find(q) ? this.player.step(direction) : this.error === "";
+    const moved = this.player.goToSequence(q) ? this.player.step(direction) : this.error === "";
     this.#syncClock();
     return moved;
   }
@@ -119,10 +119,10 @@ export class Timeline {
    * Go to the previous (-1) or next (1) election. In a recorded test of an external program, go to a failure of that
    * program instead. `marks` (marks.js) is searched if the stretch has none. Resolves to false if nothing is found.
    */
-  async round(direction, marks = null) {
+  async goToLandmark(direction, marks = null) {
     this.playing = false;
     await this.fetching;
-    if (this.player.round(direction)) return this.#syncClock();
+    if (this.player.goToLandmark(direction)) return this.#syncClock();
     const mark = marks?.next(this.event?.q ?? this.state.q, direction, landmarkOf(this.state));
     if (!mark) return false;
     await this.goto(mark.ts, mark.q);

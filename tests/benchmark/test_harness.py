@@ -12,7 +12,7 @@ import pytest
 
 from consensus.benchmark.options import BenchOptions
 from consensus.cli import live_bench, memory_bench, rest_bench, sizes_bench
-from consensus.cli.harness import MORE, Figure, Group, Report, run_program
+from consensus.cli.harness import ROUNDS_FACTOR_MAX, Figure, Group, Report, run_program
 from consensus.cli.served_bank import ServedBank, served_bank
 from consensus.cli.sizes_bench import MILLION, Size
 from consensus.protocol.topology import Topology
@@ -34,7 +34,7 @@ def group_of(
 
     def figures(results: Mapping[str, float]) -> Iterator[Figure]:
         for name, value in results.items():
-            yield Figure(name, value, target, least=True, details={"double": 2 * value})
+            yield Figure(name, value, target, is_minimum=True, details={"double": 2 * value})
 
     return Group("group", {name: measurement(name, found) for name, found in values.items()}, figures)
 
@@ -53,7 +53,7 @@ async def test_further_rounds_settle_a_close_verdict(capsys: pytest.CaptureFixtu
     report = Report()
     await report.measure(group_of({"share": [0.41, 0.49, 0.46, 0.47, 0.47, 0.47, 0.47]}, 0.45), 3)
     (row,) = report.rows
-    assert 3 < len(row.values) < MORE * 3 and row.met and not row.is_open
+    assert 3 < len(row.values) < ROUNDS_FACTOR_MAX * 3 and row.met and not row.is_open
     assert "share, round 4 of at most 15, as the targets are close" in capsys.readouterr().err
 
 
@@ -61,7 +61,7 @@ async def test_further_rounds_settle_a_close_verdict(capsys: pytest.CaptureFixtu
     ("values", "rounds", "taken"),
     [
         ([0.6, 0.62, 0.61], 3, 3),  # far from the target
-        ([0.41, 0.45, 0.49] * 10, 3, 3 * MORE),  # never settled
+        ([0.41, 0.45, 0.49] * 10, 3, 3 * ROUNDS_FACTOR_MAX),  # never settled
         ([0.45], 1, 1),  # one round has no spread
     ],
 )
@@ -83,7 +83,7 @@ def test_exit_status_and_document(
         async def take(turn: int) -> dict[str, Any]:
             return result
 
-        group = Group("group", {"one": take}, lambda _: [Figure("share", value, 0.5, least=True)])
+        group = Group("group", {"one": take}, lambda _: [Figure("share", value, 0.5, is_minimum=True)])
         await report.measure(group, options.rounds)
 
     def program(*arguments: str) -> int:
@@ -108,7 +108,9 @@ def test_a_million_accounts_may_cost_a_tenth(tps: float, started_s: float, met: 
     sizes = (Size("few"), Size("many", accounts=MILLION))
     results = {"few": result_of(100), "many": result_of(tps, started_s=started_s)}
     share, start = [figure for figure in sizes_bench.figures(sizes, results) if figure.target is not None]
-    assert (share.value >= sizes_bench.SHARE_OF_SMALL and start.value <= sizes_bench.START_S) is met
+    assert (
+        share.value >= sizes_bench.THROUGHPUT_RATIO_MIN and start.value <= sizes_bench.STARTUP_MAX_S
+    ) is met
 
 
 @pytest.mark.process
@@ -150,7 +152,7 @@ async def test_sizes_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     await sizes_bench.measure(report, ["rate"], rounds=1, duration_s=0.5)
     few, slowly, latency = report.rows
     assert report.conserved and few.details["start s"] > 0
-    assert 0 < slowly.value < 100 and latency.target == sizes_bench.RATE_P99_MS
+    assert 0 < slowly.value < 100 and latency.target == sizes_bench.FIXED_RATE_P99_MAX_MS
 
 
 async def memory_is_watched_all_the_time(topology: Topology) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from consensus.cli import bench_command, scenario_command
 from consensus.protocol import topology_file
-from consensus.supervisor.experiment_lock import HELD, ExperimentLock, claim
+from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE, ExperimentLock, claim
 
 
 class ReachedError(Exception):
@@ -34,7 +34,7 @@ async def test_a_command_begins_when_the_bank_is_free(
         raise ReachedError
 
     topology = topology_file.generate(clusters=3, nodes=3, accounts=9_000, balance=10)
-    monkeypatch.delenv(HELD, raising=False)
+    monkeypatch.delenv(LOCK_HELD_VARIABLE, raising=False)
     monkeypatch.setattr(command, "running_bank", lambda folder: (topology, "secret"))
     monkeypatch.setattr(command, first, reached)
     parser = argparse.ArgumentParser()

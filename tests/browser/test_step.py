@@ -53,7 +53,9 @@ def test_each_rule_is_broken_by_hand_at_par_and_then_holds(
             make(page, move)
             expect(page.locator(".step-turns a")).to_have_count(number)
         expect(page.locator("#goal-title")).to_have_text("Broken")
-        expect(page.locator("#goal-title + .tag")).to_have_text(f"{rule.par} moves, best possible {rule.par}")
+        expect(page.locator("#goal-title + .tag")).to_have_text(
+            f"{rule.fewest_moves} moves, best possible {rule.fewest_moves}"
+        )
         broken = page.url
         page.get_by_role("link", name="The same moves with the rule on").click()
         expect(page.locator("#goal-title")).to_have_text("Here the rule stops it")

@@ -274,8 +274,8 @@ def stuck_disk_goes_unnoticed(patch: Patch) -> None:
 
     def unworried(self: Leader, value: bytes, work: Any = None, traced: bool = False) -> int:
         slot = propose(self, value, work, traced)
-        position, own, _ = self._own.pop()
-        self._own.append((position, own, 1 << 60))
+        position, own, _ = self._unsynced.pop()
+        self._unsynced.append((position, own, 1 << 60))
         return slot
 
     patch.setattr(Leader, "propose", unworried)

@@ -42,7 +42,7 @@ def outcomes_stay_behind(patch: Patch) -> None:
     def bare(self: Source, number: int, since: int) -> list[tuple[list[MovedAccount], list[MovedSession]]]:
         return [(accounts_of(self._state(), number), [])]
 
-    patch.setattr(Source, "_contents", bare)
+    patch.setattr(Source, "_split_into_chunks", bare)
 
 
 def what_moves_in_opens_its_session(patch: Patch) -> None:
@@ -84,14 +84,14 @@ def unknown_batches_are_rolled_back(patch: Patch) -> None:
 
 def whoever_is_asked_ends_it(patch: Patch) -> None:
     """A cluster gives a transaction up although another one owns the payer's account."""
-    patch.setattr(Machine, "_is_elsewhere", lambda self, account: account in self.state.moves.forwards)
+    patch.setattr(Machine, "_is_owned_elsewhere", lambda self, account: account in self.state.moves.forwards)
 
 
 def former_owners_end_it(patch: Patch) -> None:
     """44: a cluster that is asked about a transaction ends it, although the payer's account has left."""
     for bank in (Machine, Bank):
         # The model, too: what is left to find is that clients are told what did not happen.
-        patch.setattr(bank, "_is_elsewhere", lambda self, account: False)
+        patch.setattr(bank, "_is_owned_elsewhere", lambda self, account: False)
 
 
 def who_makes_room_depends_on_the_process(patch: Patch) -> None:

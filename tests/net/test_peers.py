@@ -176,7 +176,7 @@ async def test_idle_messages_are_pongs_only_for_nodes_that_read_them(monkeypatch
         await owner.heard("incarnation")
         peers.wires[1].send_idle(NACK)
         here = node.server.peers[2][1]
-        await until(lambda: here._beats)
+        await until(lambda: here._idle_messages)
         assert not node.owner.of("peer frame") and here.process_idle()
     # A node of the first release: its welcome has four fields, and it ignores pongs.
     welcome = codec.encode([121, PROTOCOL_VERSION, 1, 9, 3])  # type: ignore[arg-type]
@@ -185,4 +185,4 @@ async def test_idle_messages_are_pongs_only_for_nodes_that_read_them(monkeypatch
         await owner.heard("incarnation")
         peers.wires[1].send_idle(NACK)
         assert await node.owner.heard("peer frame") == [("peer frame", 2, 3, [Nack(Ballot(1, 1))])]
-        assert not node.server.peers[2][1]._beats
+        assert not node.server.peers[2][1]._idle_messages

@@ -150,7 +150,7 @@ async def play(firsts: list[bytes], events: list[Any]) -> Station:
     asyncio.get_running_loop().set_exception_handler(lambda _, context: raised.append(context))
     node = Station()
     server = node.server
-    connections = [Connection(server._accept()) for _ in firsts]
+    connections = [Connection(server._new_connection()) for _ in firsts]
     for connection, first in zip(connections, firsts, strict=True):
         connection.feed(first, len(first))
     for event in events:
@@ -167,7 +167,7 @@ async def play(firsts: list[bytes], events: list[Any]) -> Station:
             case "alive":
                 server.check_alive()
             case "late":
-                for wire, timer in list(server._deadlines.items()):
+                for wire, timer in list(server._hello_timers.items()):
                     timer.cancel()
                     server._hello_timed_out(wire)
             case "turn":
@@ -193,7 +193,7 @@ def test_whatever_is_said_nothing_breaks_and_nothing_is_kept(examples: int) -> N
 def nothing_breaks_and_nothing_is_kept(firsts: list[bytes], events: list[Any]) -> None:
     node = asyncio.run(play(firsts, events))
     server = node.server
-    assert (server._wires, server._deadlines, server._held, server.clients, server.peers) == (
+    assert (server._wires, server._hello_timers, server._unanswered_hellos, server.clients, server.peers) == (
         set(),
         {},
         {},

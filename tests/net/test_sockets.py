@@ -80,7 +80,7 @@ async def test_addresses_are_remembered_while_the_name_server_is_silent(
         return look_up("127.0.0.1", port, *args, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", lookup)
-    monkeypatch.setattr(sockets, "LOOKUP_S", 0.01)
+    monkeypatch.setattr(sockets, "LOOKUP_TIMEOUT_S", 0.01)
     port = listener.getsockname()[1]
     try:
         async with asyncio.timeout(5):

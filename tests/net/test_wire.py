@@ -252,7 +252,7 @@ async def test_idle_messages_wait_for_the_next_message_or_for_a_call() -> None:
         here = node.server.peers[2][1]
         first, second, third = map(codec.encode, nacks(1, 2, 3))
         wire.send_idle(first)
-        await until(lambda: here._beats)
+        await until(lambda: here._idle_messages)
         assert not node.owner.of("peer frame")
         assert here.process_idle() and not here.process_idle()
         wire.send_idle(second)

@@ -50,6 +50,6 @@ def test_a_sandbox_without_that_clock_has_the_other(monkeypatch: pytest.MonkeyPa
     def refuse(which: int) -> int:
         raise OSError(22, "Invalid argument")
 
-    assert clock._choose() == getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+    assert clock._choose_clock() == getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     monkeypatch.setattr(time, "clock_gettime_ns", refuse)
-    assert clock._choose() == time.CLOCK_MONOTONIC
+    assert clock._choose_clock() == time.CLOCK_MONOTONIC

@@ -70,7 +70,7 @@ async def test_clients_beyond_the_limit_are_told_and_the_node_goes_on(
                 wires.append(await connect(port, Role.CLIENT, lost))
             except DialError as error:
                 refused.add(str(error))
-        assert len(wires) == DESCRIPTORS - server.OWN_DESCRIPTORS - 1, "the bank's client has one"
+        assert len(wires) == DESCRIPTORS - server.RESERVED_DESCRIPTORS - 1, "the bank's client has one"
         assert refused == {
             "refused with status 503: 64 connections are open; close some, or raise the limit (ulimit -n)"
         }

@@ -28,7 +28,7 @@ async def follower_with_heartbeats(bank: Bank, monkeypatch: pytest.MonkeyPatch) 
     """A follower that has stored a heartbeat, and what it receives from now on."""
     leader = await bank.leader()
     node = next(running.node for me, running in bank.nodes.items() if me != leader)
-    await until(lambda: leader in node._server.peers and node._server.peers[leader][1]._beats)
+    await until(lambda: leader in node._server.peers and node._server.peers[leader][1]._idle_messages)
     inputs: list[Any] = []
     monkeypatch.setattr(node._engine, "enqueue", inputs.append)
     return node, inputs

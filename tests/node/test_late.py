@@ -30,8 +30,8 @@ def late() -> SlowReplies:
 
 
 def test_one_in_a_hundred_is_late(late: SlowReplies) -> None:
-    assert 1_000 <= late.above_us < 2_000
-    assert late.above_us == int(hist_bound_us(hist_index(1_000)))
+    assert 1_000 <= late.threshold_us < 2_000
+    assert late.threshold_us == int(hist_bound_us(hist_index(1_000)))
 
 
 def test_nothing_is_late_before_that_is_known() -> None:
@@ -72,4 +72,4 @@ def test_all_of_it_is_bounded(late: SlowReplies) -> None:
         late.submitted(submit(1, session=number.to_bytes(16, "big")), 0)
     assert len(late._frames) == SESSIONS_MAX
     late.forget()
-    assert not late._frames and not late.above_us
+    assert not late._frames and not late.threshold_us

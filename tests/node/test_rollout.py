@@ -114,7 +114,7 @@ async def rollout_of(bank: Bank, fleet: AdminClient, reports: list[str]) -> None
     async with AdminClient(
         msgspec.structs.replace(fleet.topology, clusters=fleet.topology.clusters[:1]), SECRET
     ) as old:
-        await rollout(old, reports.append, back_s=WAIT_S)
+        await rollout(old, reports.append, restart_timeout_s=WAIT_S)
 
 
 async def test_a_node_that_does_not_come_back_ends_the_rollout(
@@ -127,9 +127,9 @@ async def test_a_node_that_does_not_come_back_ends_the_rollout(
         async with AdminClient(bank.topology, SECRET) as fleet:
             reports: list[str] = []
             with pytest.raises(RolloutError, match=r"has not come back within 0\.5 s, and no further node"):
-                await rollout(fleet, reports.append, back_s=0.5)
+                await rollout(fleet, reports.append, restart_timeout_s=0.5)
             assert len(reports) == 1
-            monkeypatch.setattr("consensus.client.rollout.ANSWER_S", 1.0)
+            monkeypatch.setattr("consensus.client.rollout.STATUS_TIMEOUT_S", 1.0)
             with pytest.raises(RolloutError, match=r"nodes \[\d\] do not vote"):
                 await rollout(fleet, reports.append)
             assert len(reports) == 1

@@ -90,11 +90,11 @@ async def test_an_idle_node_closes_no_windows(bank: Bank) -> None:
     watcher = Watcher(bank, leader)
     await watcher.operator.call("watch", hz=50.0, level=0)
     telemetry = bank.nodes[leader].node._telemetry
-    await until(lambda: telemetry._window is None)
+    await until(lambda: telemetry._window_timer is None)
     telemetry.latency(3)
-    assert telemetry._window is not None, "an answer begins one"
+    assert telemetry._window_timer is not None, "an answer begins one"
     await watcher.until_kinds("agg")
-    await until(lambda: telemetry._window is None)
+    await until(lambda: telemetry._window_timer is None)
     await watcher.operator.close()
 
 
@@ -111,13 +111,13 @@ async def test_a_second_watcher_takes_no_counts_away(bank: Bank) -> None:
     watcher, other = Watcher(bank, leader), Watcher(bank, leader)
     await watcher.operator.call("watch", hz=50.0, level=0)
     telemetry = bank.nodes[leader].node._telemetry
-    await until(lambda: telemetry._window is None)
-    counted = telemetry._counted
+    await until(lambda: telemetry._window_timer is None)
+    counted = telemetry._totals_at_window_start
     await other.operator.call("watch", hz=50.0, level=0)
-    assert telemetry._counted is counted
+    assert telemetry._totals_at_window_start is counted
     await other.operator.call("watch", hz=0.0, level=0)
     await watcher.operator.call("watch", hz=20.0, level=1)
-    assert telemetry._counted is counted, "nor does a change of what the first wants"
+    assert telemetry._totals_at_window_start is counted, "nor does a change of what the first wants"
     await watcher.operator.close()
     await other.operator.close()
 

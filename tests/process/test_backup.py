@@ -42,7 +42,7 @@ async def test_the_bank_goes_back_to_one_moment_of_its_load(tmp_path: Path) -> N
                 done.set()
             assert all(task.result() for task in loads)
             assert (await client.transfer(2, 1, 50)).outcome == "committed"
-        assert (about.total, about.accounts) == (MONEY, 60) and backup.read_about(file) == about
+        assert (about.total, about.accounts) == (MONEY, 60) and backup.read_metadata(file) == about
 
         await backup.restore(fleet, file, reports.append)
         cut = await take_cut(topology, fleet.ask_one, lambda cluster: cluster.members, accounts=True)

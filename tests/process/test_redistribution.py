@@ -78,10 +78,10 @@ def test_accounts_that_trade_together_come_together(tmp_path: Path) -> None:
         status, body = bank.rest("GET", f"redistributions/{key}/")
         assert body["status"] == "paused"
 
-        def goes_on() -> bool:
+        def mark_started() -> bool:
             return bank.rest("POST", f"redistributions/{key}/resume/")[0] == 200
 
-        until(goes_on, "the new site takes up what the old one left")
+        until(mark_started, "the new site takes up what the old one left")
 
         def over() -> Any:
             found = bank.rest("GET", f"redistributions/{key}/")[1]

@@ -128,7 +128,7 @@ async def test_a_step_on_a_node_that_there_is_not_fails_in_words(nodes: Nodes, a
 
     nodes.wait_leaders = never
     with pytest.raises(UnexpectedError, match="cluster 1 has no leader, so there is no leader of 1"):
-        await acting.filled("The process of {leader of 1} dies.")
+        await acting.fill_placeholders("The process of {leader of 1} dies.")
 
 
 async def test_a_scenario_makes_links_between_clusters_faulty(acting: Actions, nodes: Nodes) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from consensus.cli.scenario_guide import Lines, TerminalGuide
 from consensus.scenarios.questions import Answer, Asked, Choice
-from consensus.scenarios.runner import Wait
+from consensus.scenarios.runner import WaitingStep
 
 CHOICES = [Choice("n2", "n2"), Choice("none", "no node")]
 
@@ -53,7 +53,7 @@ async def test_an_answer_is_marked(pipe: tuple[int, int], capsys: pytest.Capture
     os.write(target, b"N2\nnone\n")
     os.close(target)
     for _ in range(3):
-        await guide.wait(Wait(0, 1, "The leader dies.", Asked("Who leads?", CHOICES)))
+        await guide.wait(WaitingStep(0, 1, "The leader dies.", Asked("Who leads?", CHOICES)))
         guide.show_answer(Answer(0, 0, "Who leads?", CHOICES, "n2", "n2", "It won."))
     said = capsys.readouterr().err
     assert "none: no node" in said

@@ -103,7 +103,9 @@ async def test_the_answer_says_that_a_refusal_is_no_decision(
         ("refused", "is not final"),
         ("unknown", "may still commit or abort"),
     ):
-        actions.named[""] = TxResult(TxId(bytes(16), 1), outcome, "unavailable", (2,), (), None, 0, 1502.6)
+        actions.transfers_by_name[""] = TxResult(
+            TxId(bytes(16), 1), outcome, "unavailable", (2,), (), None, 0, 1502.6
+        )
         answer = await questions.answer([0], step, asked, 0)
         assert (answer.truth, answer.label) == ("open", "nothing")
         assert words in answer.reason

@@ -31,7 +31,7 @@ class OldProcessChecker:
     def __init__(self, world: World, checker: Checker, node: NodeId) -> None:
         self._world, self._checker = world, checker
         checker._watched[-node], checker._watched[node] = checker._watched[node], Watched()
-        checker._own[-node], checker._own[node] = checker._own[node], {}
+        checker._synced_accepts[-node], checker._synced_accepts[node] = checker._synced_accepts[node], {}
         checker._watched[node].sent_promise = checker._watched[-node].sent_promise
         checker.lost(node)
         self.appended = checker.appended
@@ -49,7 +49,7 @@ class OldProcessChecker:
         """An acceptance of the old process is a vote, unless its proposer knows of the replacement."""
         for record in records:
             if isinstance(record, AcceptedValue) and self._is_ignored(node, record):
-                self._checker._own[-node][record.slot] = record
+                self._checker._synced_accepts[-node][record.slot] = record
             else:
                 self._checker.synced(-node, [record])
 

@@ -44,7 +44,7 @@ SECOND = Ballot(2, 2)
 
 
 def sent(cluster: ManualCluster, kind: type, source: int) -> list[Flight]:
-    return [f for f in cluster.flying if type(f.message) is kind and f.source == source]
+    return [f for f in cluster.in_flight if type(f.message) is kind and f.source == source]
 
 
 def read(cluster: ManualCluster, node: int, request: int, account: int = 2, connection: int = 9) -> None:
@@ -182,7 +182,7 @@ def test_07_gap_repair_tells_chosen_values_only() -> None:
     assert cluster.replica(2).acceptor.log.last == 2
     cluster.arrive(Flight(3, 2, Fetch(1, 2)))
     answer = sent(cluster, Chosen, 2)
-    answer = [f for f in cluster.flying if type(f.message) is Chosen] or answer
+    answer = [f for f in cluster.in_flight if type(f.message) is Chosen] or answer
     assert [value.slot for value in answer[-1].message.entries] == [1]
 
 
@@ -510,7 +510,7 @@ def test_40_truncation_keeps_the_promise_and_slots_that_are_not_chosen() -> None
     client.transfers(leader, 12)
     cluster.run(30)
     assert all(node.disk.segments_dropped for node in cluster.nodes.values())
-    cluster.unsaved |= set(cluster.nodes)
+    cluster.stuck_checkpoints |= set(cluster.nodes)
     while not all(node.capture for node in cluster.nodes.values()):
         client.transfers(leader, 1)
         cluster.run(10)
@@ -518,7 +518,7 @@ def test_40_truncation_keeps_the_promise_and_slots_that_are_not_chosen() -> None
     for _ in range(8):
         client.send(leader)
         cluster.run(4)
-    cluster.unsaved.clear()
+    cluster.stuck_checkpoints.clear()
     cluster.run(4)
     promised = {n: cluster.replica(n).acceptor.promised for n in cluster.nodes}
     held = {n: cluster.replica(n).acceptor.log.last for n in cluster.nodes}

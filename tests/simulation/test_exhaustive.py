@@ -60,7 +60,7 @@ class Seeing(Search):
 
     def _check(self, state: State, node: int) -> None:
         super()._check(state, node)
-        self.together.add(tuple(self._locals[number].key for number in state[:3]))
+        self.together.add(tuple(self._node_states[number].key for number in state[:3]))
 
 
 @pytest.mark.long

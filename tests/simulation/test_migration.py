@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from consensus.core.migration.source import CHUNKS
+from consensus.core.migration.source import CHUNKS_PER_BATCH_MAX
 from consensus.core.step_io import Move, Receive
 from consensus.protocol.messages.client import Open, Outcome, Refusal, Refused, Replies, Submit
 from consensus.protocol.messages.entries import Item
@@ -218,7 +218,7 @@ def test_an_answer_to_an_earlier_leader_stands_for_no_chunk_of_this_one() -> Non
     move(clusters, 1)
     clusters.run(20)
     (chunk,) = set(sent)
-    for answered in (0, chunk - CHUNKS, chunk):
+    for answered in (0, chunk - CHUNKS_PER_BATCH_MAX, chunk):
         told = MoveReply(2, 1, 1, Step.RESERVED, 0, answered)
         clusters.step(SOURCE, Receive(DESTINATION, [told]))
         clusters.run(1)
@@ -276,13 +276,13 @@ class Points:
         clusters = self.clusters
         moving = MigrationMessage.__args__  # type: ignore[attr-defined]
         while True:
-            before = list(clusters.flying)
+            before = list(clusters.in_flight)
             synced = {node: clusters.replica(node).ctx.synced for node in (SOURCE, DESTINATION)}
-            if not clusters._once():
+            if not clusters._run_one_event():
                 return
             names = [f"sync {n}" for n in synced if clusters.replica(n).ctx.synced != synced[n]]
-            came = [f.message for f in before if f not in clusters.flying]
-            went = [f.message for f in clusters.flying if f not in before]
+            came = [f.message for f in before if f not in clusters.in_flight]
+            went = [f.message for f in clusters.in_flight if f not in before]
             names += [f"{type(m).__name__} arrives" for m in came if isinstance(m, moving)]
             names += [f"{type(m).__name__} leaves" for m in went if isinstance(m, moving)]
             for name in names:

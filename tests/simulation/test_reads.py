@@ -102,8 +102,8 @@ def test_a_follower_that_was_told_the_index_waits_until_it_has_applied_it() -> N
     cluster.quiet()
     asked = reader.ask(2, Level.LINEARIZABLE)
     cluster.quiet()
-    for flight in [f for f in cluster.flying if isinstance(f.message, IndexReply)]:
-        cluster.flying.remove(flight)
+    for flight in [f for f in cluster.in_flight if isinstance(f.message, IndexReply)]:
+        cluster.in_flight.remove(flight)
         cluster.arrive(flight)
     assert reader.balance(asked) is None
     cluster.heal()

@@ -61,7 +61,7 @@ def test_lost_and_doubled_chunks_are_asked_for_again(monkeypatch: pytest.MonkeyP
         if type(flight.message) is StateChunk:
             count[0] += 1
             if count[0] % 3 == 1:
-                cluster.flying.append(flight)
+                cluster.in_flight.append(flight)
             return count[0] % 3 != 0
         return True
 
@@ -130,7 +130,7 @@ def test_state_that_arrives_at_a_new_leader_is_ignored() -> None:
     cluster.intercept = lambda f: type(f.message) is not Accept
     cluster.arrive(Flight(1, 3, Chosen(floor, floor, [])))
     cluster.quiet()
-    state = [f for f in cluster.flying if type(f.message) is StateChunk]
+    state = [f for f in cluster.in_flight if type(f.message) is StateChunk]
     assert len(state) == 1 and state[0].message.last and state[0].message.slot >= floor
     cluster.crash(1)
     cluster.campaign(3)
@@ -166,7 +166,7 @@ def test_crash_between_state_and_its_checkpoint_starts_over() -> None:
     cluster = ManualCluster(limits=SMALL)
     client = left_behind(cluster, 3)
     cluster.heal()
-    cluster.unsaved.add(3)
+    cluster.stuck_checkpoints.add(3)
     cluster.run_until(lambda: cluster.replica(3).acceptor.installing)
     client.transfers(1, 3)
     cluster.run(30)
@@ -192,7 +192,7 @@ def test_damaged_chunk_is_not_believed() -> None:
             spoilt[0] += 1
             rows = bytearray(message.rows)
             rows[-3] ^= 1
-            cluster.flying.append(
+            cluster.in_flight.append(
                 flight._replace(message=StateChunk(message.slot, 0, message.last, bytes(rows)))
             )
             return False
@@ -208,5 +208,5 @@ def test_chunk_that_the_source_no_longer_holds_is_refused() -> None:
     cluster = ManualCluster(limits=SMALL)
     ManualClient(cluster).open(1).transfers(1, 3)
     cluster.arrive(Flight(2, 1, StateRequest(3, 4)))
-    answer = next(f.message for f in cluster.flying if type(f.message) is StateChunk)
+    answer = next(f.message for f in cluster.in_flight if type(f.message) is StateChunk)
     assert (answer.slot, answer.index, answer.last) == (0, 4, False)

@@ -20,7 +20,7 @@ from tests.simulation.test_exhaustive import FOUND_IN, STATES_MAX
 pytestmark = pytest.mark.long
 
 SCOPE = {
-    **{rule: NAME for rule, about in RULES.items() if about.commit},
+    **{rule: NAME for rule, about in RULES.items() if about.is_two_phase_commit},
     "promise-on-disk": "restarts",
     "accepted-on-disk": "restarts",
     "highest-ballot": "ballots",

@@ -10,7 +10,7 @@ import pytest
 from consensus.simulation.exhaustive import SCOPES, Search, State, ViolationError
 from consensus.simulation.small_world import Done, Local
 from consensus.simulation.stepping.counterexample import moves_of
-from consensus.simulation.stepping.play import View, play, play_kept
+from consensus.simulation.stepping.play import View, play, play_with_rule_on
 from consensus.simulation.stepping.rules import RULES, switched_off
 from consensus.simulation.stepping.words import move_in_words
 from consensus.trace.checking import checked
@@ -28,7 +28,7 @@ class ForTwoValues(Search):
     def _check(self, state: State, node: int) -> None:
         seen: dict[int, bytes] = {}
         for number in state[:3]:
-            for slot, value in self._locals[number].chosen.items():
+            for slot, value in self._node_states[number].chosen.items():
                 if seen.setdefault(slot, value) != value:
                     raise ViolationError(f"two values in slot {slot}")
 
@@ -61,13 +61,13 @@ def shortest(rule: str) -> list[str]:
 @pytest.mark.parametrize("rule", RULES)
 def test_each_rule_is_broken_at_par_and_holds_when_it_is_on(rule):
     moves = shortest(rule)
-    assert len(moves) == RULES[rule].par, moves
+    assert len(moves) == RULES[rule].fewest_moves, moves
     broken = play(moves, rule)
     assert broken.end == "broken", (moves, broken.turns)
     assert len(broken.turns) == len(moves)
-    kept = play_kept(moves, rule)
+    kept = play_with_rule_on(moves, rule)
     assert kept.end == "kept"
-    assert play(moves, commit=RULES[rule].commit).end in ("", "impossible")
+    assert play(moves, commit=RULES[rule].is_two_phase_commit).end in ("", "impossible")
 
 
 def test_a_filmed_play_is_a_recording_with_a_caption_for_each_move():
@@ -89,7 +89,7 @@ def test_fewer_moves_do_not_break_it(rule):
     """Tries every list of moves, one of each that lead to the same state."""
     ways: list[list[str]] = [[]]
     seen = set()
-    for _ in range(RULES[rule].par - 1):
+    for _ in range(RULES[rule].fewest_moves - 1):
         following = []
         for way in ways:
             for move in _possible(play(way, rule)):

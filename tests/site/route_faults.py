@@ -240,10 +240,10 @@ async def next_process(outside: Outside, machines: Machines) -> None:
     ):  # fmt: skip
         held.cache_clear()
     outside.died = asyncio.Event()
-    records.STARTED = datetime.datetime.now(datetime.UTC)  # type: ignore[misc]
+    records.PROCESS_STARTED = datetime.datetime.now(datetime.UTC)  # type: ignore[misc]
     machines.connect()
     for begin in (
-        service.redistributions().resume_unfinished, trigger.trigger().begin, resolver.take_up,
+        service.redistributions().resume_unfinished, trigger.trigger().begin, resolver.resolve_inherited,
         benchmark_records.fail_unfinished, lab_records.fail_unfinished, ambient.ambient().begin,
     ):  # fmt: skip
         await begin()

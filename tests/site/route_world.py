@@ -81,8 +81,8 @@ class World:
         await until(is_settled, "the site is at rest")
         if self.outside.died.is_set():
             return None
-        shown = [(run.state, run.at, run.bench is not None) for run in runs().newest_first()]
-        carrying = redistributions().carrying
+        shown = [(run.state, run.next_index, run.bank is not None) for run in runs().newest_first()]
+        carrying = redistributions().execution
         return shown, ambient().switched_on, carrying and carrying.mover.state
 
     async def ask(self, door: Door, found: Any) -> Answer | None:

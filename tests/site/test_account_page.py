@@ -121,7 +121,7 @@ async def test_a_long_history_does_not_claim_to_be_whole(
 ) -> None:
     from bankweb.ledger import account_history
 
-    monkeypatch.setattr(account_history, "ROWS", 2)
+    monkeypatch.setattr(account_history, "ROWS_MAX", 2)
     for _ in range(3):
         await send(site, 1, 2, 1)
     page = (await site.get("/accounts/1/")).text

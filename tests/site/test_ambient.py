@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from bankweb.ledger.ambient import ACCOUNTS, Ambient, ambient, ranges
+from bankweb.ledger.ambient import ACCOUNTS_PER_CLUSTER, Ambient, ambient, ranges
 from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
 from consensus.protocol.types import AMBIENT_PREFIX
 from tests.site.database_faults import KINDS, DatabaseFaults
@@ -35,7 +35,7 @@ async def test_money_goes_back_and_forth_among_few_accounts(
     took_part = {account for one in ranges() for account in range(one.first, one.last + 1)}
     touched = {account for _, legs in bank.submitted for account in legs[::2]}
     assert touched <= took_part
-    assert len(took_part) <= ACCOUNTS * len(ranges())
+    assert len(took_part) <= ACCOUNTS_PER_CLUSTER * len(ranges())
     assert len({bank.cluster_of(legs[0]) for _, legs in bank.submitted}) == 2
     assert any(bank.cluster_of(legs[0]) != bank.cluster_of(legs[2]) for _, legs in bank.submitted)
     assert {tx.session[:4] for tx, _ in bank.submitted} == {AMBIENT_PREFIX}

@@ -160,11 +160,11 @@ async def test_files_nobody_names_go(site: Site) -> None:
 async def test_only_runs_of_an_earlier_process_are_failed(site: Site) -> None:
     from bankweb.benchmarks.models import Benchmark
     from bankweb.benchmarks.records import records
-    from bankweb.runs.records import FAILED, QUEUED, STARTED
+    from bankweb.runs.records import FAILED, PROCESS_STARTED, QUEUED
 
     rows = []
     for seconds in (-1, 1):
-        created = STARTED + datetime.timedelta(seconds=seconds)
+        created = PROCESS_STARTED + datetime.timedelta(seconds=seconds)
         row = Benchmark(created=created, actor="a", name="x", bank="private", status=QUEUED, parameters={})
         await records.add(row)
         rows.append(row.pk)
@@ -176,9 +176,9 @@ async def test_only_runs_of_an_earlier_process_are_failed(site: Site) -> None:
 async def test_what_became_of_runs_when_the_site_stopped(site: Site, endless: None) -> None:
     from bankweb.benchmarks.models import Benchmark
     from bankweb.benchmarks.records import records
-    from bankweb.runs.records import QUEUED, RUNNING, STARTED
+    from bankweb.runs.records import PROCESS_STARTED, QUEUED, RUNNING
 
-    created = STARTED - datetime.timedelta(seconds=1)
+    created = PROCESS_STARTED - datetime.timedelta(seconds=1)
     errors = {}
     for status in (QUEUED, RUNNING):
         row = Benchmark(

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from bankweb.orchestration import clocks as module
-from bankweb.orchestration.clocks import ROUNDS_KEPT, Clocks, Reading
+from bankweb.orchestration.clocks import READINGS_MAX, Clocks, Reading
 from tests.site.fakes import Site
 
 
@@ -51,7 +51,7 @@ async def test_the_shortest_round_of_the_last_minute_counts(wire: Wire) -> None:
     wire.there_us, wire.back_us = 4_000, 9_000
     await clocks.read(1)
     assert clocks.reading(1) == Reading(690, 20)
-    for _ in range(ROUNDS_KEPT):
+    for _ in range(READINGS_MAX):
         await clocks.read(1)
     reading = clocks.reading(1)
     assert reading is not None and reading.within_us == 6_500

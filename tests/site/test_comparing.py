@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from consensus.benchmark.options import SIZES, BenchOptions
-from consensus.benchmark.words import FIGURES
+from consensus.benchmark.options import DEFAULT_BANK_SIZES, BenchOptions
+from consensus.benchmark.words import LABELS
 from tests.site.fakes import Site
 
 
@@ -30,10 +30,10 @@ def test_the_same_load_on_two_systems_has_two_names() -> None:
 
 def test_every_parameter_has_words() -> None:
     assert {field.name for field in msgspec.structs.fields(BenchOptions)} | {
-        *SIZES,
+        *DEFAULT_BANK_SIZES,
         "engine",
         "preset",
-    } == FIGURES.keys()
+    } == LABELS.keys()
 
 
 def test_what_differs_is_in_words() -> None:

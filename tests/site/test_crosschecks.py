@@ -49,7 +49,7 @@ async def test_ends_that_agree_and_what_cannot_be_compared(site: Site, workers: 
 
 
 async def test_locks_that_stay_are_told_unless_a_cluster_has_no_leader(site: Site, workers: Workers) -> None:
-    from bankweb.observatory.crosschecks import HELD_S, Locks
+    from bankweb.observatory.crosschecks import LOCK_TIME_MAX_S, Locks
 
     now = 0.0
     check = Locks(lambda: now)
@@ -59,7 +59,7 @@ async def test_locks_that_stay_are_told_unless_a_cluster_has_no_leader(site: Sit
     assert (await check.look())["detail"] == "none is held"
     workers[4].answers["locks"] = {"locks": [{"account": 33, "tx": TX, "coordinator": 1}], "waiting": []}
     assert (await check.look())["ok"]
-    now += HELD_S + 1
+    now += LOCK_TIME_MAX_S + 1
     verdict = await check.look()
     assert (verdict["ok"], TX in verdict["detail"]) == (False, True)
     await workers[1].close()

@@ -42,7 +42,7 @@ def free(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
     from bankweb.orchestration import disks
 
     room = {"bytes": 1 << 40}
-    monkeypatch.setattr(disks, "_free", lambda folder: room["bytes"])
+    monkeypatch.setattr(disks, "_free_bytes", lambda folder: room["bytes"])
     return room
 
 

@@ -110,16 +110,16 @@ async def test_a_command_on_this_machine_has_the_bank(site: Site, settings: Any)
 
 async def test_a_reset_waits_for_the_experiment(site: Site) -> None:
     here = Experiments()
-    here.require_reset()
+    here.require_reset_allowed()
     here.take(STORY)
-    here.require_reset()  # the one that the scenario begins with
-    here.goes_on(STORY)
+    here.require_reset_allowed()  # the one that the scenario begins with
+    here.mark_started(STORY)
     with pytest.raises(Problem, match=r"Kill the leader uses the live bank; cancel it \(/lab/7/\)"):
-        here.require_reset()
+        here.require_reset_allowed()
     here.give(STORY)
     here.take(SET)
     with pytest.raises(Problem, match=r"course\.csv"):
-        here.require_reset()
+        here.require_reset_allowed()
 
 
 async def test_pages_have_a_banner_and_rest_says_who(site: Site) -> None:

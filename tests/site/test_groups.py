@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from bankweb.redistribution.groups import ANYBODY, SETTLED, SETTLED_PCT, doubt
+from bankweb.redistribution.groups import ALREADY_TOGETHER, NO_GROUPS, SETTLED_PCT, likely_refusal
 from consensus.benchmark.communities import Traffic
 from consensus.redistribution.partitioner import planner
 from consensus.redistribution.partitioner.traffic import Sample
@@ -42,35 +42,35 @@ def planned(sample: Sample, current: NDArray[np.int32]) -> str:
 @pytest.mark.parametrize("seed", [1, 2])
 def test_uniform_traffic_has_no_groups(seed: int) -> None:
     sample, _ = drawn("uniform", 8_000, seed)
-    assert doubt(sample, RANGES, K) == ANYBODY
+    assert likely_refusal(sample, RANGES, K) == NO_GROUPS
     assert planned(sample, RANGES) == "refused"
 
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_the_sites_own_transfers_have_no_groups(seed: int) -> None:
     sample = few_in_each_cluster(820, seed)
-    assert doubt(sample, RANGES, K) == ANYBODY
+    assert likely_refusal(sample, RANGES, K) == NO_GROUPS
     assert planned(sample, RANGES) == "refused"
 
 
 @pytest.mark.parametrize("transactions", [6_500, 40_000])
 def test_communities_over_all_clusters_are_worth_a_plan(transactions: int) -> None:
     sample, _ = drawn("planted", transactions, 1)
-    assert doubt(sample, RANGES, K) == ""
+    assert likely_refusal(sample, RANGES, K) == ""
     assert planned(sample, RANGES) == "planned"
 
 
 def test_communities_that_share_a_cluster_are_settled() -> None:
     sample, traffic = drawn("planted", 8_000, 1)
     together = (traffic.community % K).astype(np.int32)
-    assert doubt(sample, together, K) == SETTLED
+    assert likely_refusal(sample, together, K) == ALREADY_TOGETHER
     assert planned(sample, together) == "refused"
 
 
 def test_an_uneven_load_is_worth_a_plan_without_groups() -> None:
     sample, _ = drawn("uniform", 8_000, 1)
     crowded = np.where(np.arange(ACCOUNTS) < 2_000, 0, 1 + np.arange(ACCOUNTS) % 2).astype(np.int32)
-    assert doubt(sample, crowded, K) == ""
+    assert likely_refusal(sample, crowded, K) == ""
     assert planned(sample, crowded) == "planned"
 
 

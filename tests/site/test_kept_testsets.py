@@ -47,7 +47,7 @@ async def test_a_run_goes_on_after_a_restart(site: Site, bench: type[FakeBench])
 
 
 async def test_a_run_that_was_forgotten_stays_forgotten(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runs_module, "KEPT_MAX", 1)
+    monkeypatch.setattr(runs_module, "STORED_RUNS_MAX", 1)
     first, second = await added(site), await added(site)
     await restart()
     assert [run.id for run in runs().newest_first()] == [second]
@@ -65,7 +65,7 @@ async def test_a_crash_within_a_record_costs_that_set(site: Site, folder: Path) 
     await runs_module.close()
     path.write_bytes(path.read_bytes()[:-5])
     runs().restore()
-    assert (runs().get(run).at, path.read_bytes()) == (1, whole)
+    assert (runs().get(run).next_index, path.read_bytes()) == (1, whole)
     assert (await run_next(site, run))["sets_over"] == 2
 
 

@@ -248,6 +248,6 @@ async def test_what_an_earlier_process_left_in_doubt_is_settled(
     await site.post(URL, TRANSFER)
     await kill_site()
     monkeypatch.setattr(resolver, "FIRST_WAIT_S", 0.0)
-    await resolver.take_up()
+    await resolver.resolve_inherited()
     await asyncio.wait_for(asyncio.gather(*resolver._tasks), 10)
     assert [row.outcome async for row in Kept.objects.all()] == ["committed"]

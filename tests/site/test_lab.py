@@ -328,14 +328,14 @@ async def test_a_bank_that_is_none(site: Site, bank: Any) -> None:
 async def test_a_run_that_never_started_can_be_run_again(site: Site) -> None:
     from bankweb.lab.models import Verdict
     from bankweb.lab.records import records
-    from bankweb.runs.records import QUEUED, STARTED
+    from bankweb.runs.records import PROCESS_STARTED, QUEUED
 
     begun = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 5})
     asked = (await ended(site, begun.json["id"]))["parameters"]
     waiting = {"simulation": asked, "scenario": {"scenario": "kill-the-leader", "bank": "private"}}
     await site.sign_in()
     for kind, parameters in waiting.items():
-        created = STARTED - datetime.timedelta(seconds=1)
+        created = PROCESS_STARTED - datetime.timedelta(seconds=1)
         row = Verdict(created=created, actor="a", kind=kind, name="x", status=QUEUED, parameters=parameters)
         await records.add(row)
         await records.fail_unfinished()
@@ -348,9 +348,12 @@ async def test_a_run_that_never_started_can_be_run_again(site: Site) -> None:
 
 def test_a_scenario_says_what_it_does_before_its_first_step() -> None:
     from bankweb.lab.models import Verdict
-    from bankweb.lab.scenario_panel import _now
+    from bankweb.lab.scenario_panel import _current_activity
 
-    assert _now(Verdict(status="running", progress={"prepares": "A bank starts."})) == "A bank starts."
+    assert (
+        _current_activity(Verdict(status="running", progress={"prepares": "A bank starts."}))
+        == "A bank starts."
+    )
 
 
 async def test_a_scenario_that_does_not_fit_is_refused_in_one_sentence(site: Site) -> None:

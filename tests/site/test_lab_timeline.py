@@ -32,7 +32,7 @@ def test_faults_at_no_node_have_rows_of_their_own() -> None:
 def test_every_kind_has_a_shape_and_a_colour_that_no_other_sort_has() -> None:
     for kind in {*ALL_KINDS, *KINDS}:
         (bar,) = of_schedule([{"at_us": 0, "kind": kind, "node": 1}])["bars"]
-        (family,) = (family for family in FAMILIES if BY_NAME[kind].hits in family.hits)
+        (family,) = (family for family in FAMILIES if BY_NAME[kind].target_kind in family.hits)
         assert (bar["shape"], bar["hue"]) == (family.shape, family.hue)
     assert (
         len({family.shape for family in FAMILIES})

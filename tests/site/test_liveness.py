@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from bankweb.orchestration.liveness import CALM_S, LOOK_S, SILENT_S, SLOW_NODE_TIMEOUT_S, Listening, Pulse
+from bankweb.orchestration.liveness import (
+    CALM_S,
+    CHECK_INTERVAL_S,
+    SILENT_S,
+    SLOW_NODE_TIMEOUT_S,
+    Pulse,
+    UnblockedClock,
+)
 from tests.site.fakes import FakeWorker, Site, until
 
 
@@ -45,14 +52,14 @@ def test_an_outage_earns_no_patience() -> None:
 
 def test_time_in_which_this_process_stood_still_is_no_silence() -> None:
     clock = Clock()
-    listening = Listening(clock)
+    listening = UnblockedClock(clock)
     before = listening.seconds()
     clock.now += 60
-    assert listening.seconds() - before <= 2 * LOOK_S
+    assert listening.seconds() - before <= 2 * CHECK_INTERVAL_S
     for _ in range(20):
         listening.look()
-        clock.now += LOOK_S
-    assert listening.seconds() - before >= 20 * LOOK_S
+        clock.now += CHECK_INTERVAL_S
+    assert listening.seconds() - before >= 20 * CHECK_INTERVAL_S
 
 
 def _silence(node: int) -> None:

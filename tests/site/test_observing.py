@@ -11,7 +11,7 @@ import pytest
 
 from bankweb.redistribution import observing
 from bankweb.redistribution.observing import Outlook, in_words, outlook
-from bankweb.redistribution.traffic import covered
+from bankweb.redistribution.traffic import coverage_of
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import TOO_THIN
 from consensus.redistribution.partitioner.traffic import Sample
@@ -91,14 +91,14 @@ async def test_who_traded_before_a_load_says_nothing_about_it(site: Site) -> Non
     here, own = Gatherer(), [[1, 2], [2, 3], [1, 3]] * 40
     loads()
     here.traffic.add(1, remembered(own, now_ms() - 60_000))
-    assert covered(await here.window()).is_enough
+    assert coverage_of(await here.window()).is_enough
     connections().on_event(
         {"k": "experiment", "n": 0, "phase": "begin", "what": "benchmark", "title": "", "path": ""}
     )
     assert (await here.window()).count == 0
     here.traffic.add(2, remembered([[5, 6], [7, 8]], now_ms() + 1))
     seen = await here.window()
-    assert (seen.count, covered(seen).is_enough) == (2, False)
+    assert (seen.count, coverage_of(seen).is_enough) == (2, False)
     connections().on_event(
         {"k": "experiment", "n": 0, "phase": "begin", "what": "redistribution", "title": "", "path": ""}
     )
@@ -113,8 +113,8 @@ async def test_a_slow_bank_is_given_more_time_to_show_its_habits(site: Site) -> 
     at_ms = now_ms()
     for node, ago_s in enumerate(range(0, 1_000, 10)):
         here.traffic.add(node, remembered(pairs[4 * node : 4 * node + 4], at_ms - 1_000 * ago_s))
-    assert not covered(here.traffic.window(at_ms, HALF_LIFE_S)).is_enough
-    assert covered(await here.window()).is_enough
+    assert not coverage_of(here.traffic.window(at_ms, HALF_LIFE_S)).is_enough
+    assert coverage_of(await here.window()).is_enough
     assert (await here.stats())["half_life_s"] > HALF_LIFE_S, "that of the window, not the shortest"
 
 
@@ -148,7 +148,7 @@ async def traffic(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
         return True
 
     standing = Traffic()
-    monkeypatch.setattr(observing, "LOOK_S", 0.001)
+    monkeypatch.setattr(observing, "POLL_S", 0.001)
     monkeypatch.setattr(observing, "outlook_now", standing.look)
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan)
     monkeypatch.setattr("bankweb.redistribution.planning.is_warm", warm)

@@ -93,7 +93,7 @@ async def starts_again() -> None:
 async def over(site: Site) -> dict[str, Any]:
     from bankweb.redistribution.service import redistributions
 
-    await until(lambda: redistributions().carrying is None)
+    await until(lambda: redistributions().execution is None)
     return await said(site)
 
 
@@ -365,7 +365,7 @@ async def test_what_only_watches_cannot_be_paused(
     leader.over = True
     await planned(range(1, 3))
     await site.post(f"/api/redistributions/{KEY}/apply/")
-    await until(lambda: service.redistributions().carrying.phase == "verify")
+    await until(lambda: service.redistributions().execution.phase == "verify")
     refused = await site.post(f"/api/redistributions/{KEY}/pause/")
     assert (refused.status, refused.json["detail"]) == (409, "cannot pause: moving is done")
     assert (await said(site))["status"] == "running"
@@ -432,7 +432,7 @@ async def test_a_plan_is_in_the_trace_with_its_trial_and_its_end(
     ]
     leader.over = True
     await site.post(f"/api/redistributions/{body['id']}/apply/")
-    await until(lambda: service.redistributions().carrying is None)
+    await until(lambda: service.redistributions().execution is None)
     assert live_feed().state["plans"][0]["state"] == "done"
     ended = (await site.get(f"/api/redistributions/{body['id']}/")).json
     assert [row[0] for row in ended["series"][:10]] == [float(-ago) for ago in range(10, 0, -1)]
@@ -540,7 +540,7 @@ async def test_why_an_account_stays(site: Site, leader: Leader) -> None:
 async def test_an_account_that_a_scenario_moved_says_why_and_what_it_saves(
     site: Site, leader: Leader
 ) -> None:
-    from bankweb.redistribution.account_moves import home_in_words
+    from bankweb.redistribution.account_moves import describe_placement
     from bankweb.redistribution.traffic import gatherer, loads, now_ms
 
     loads.cache_clear()
@@ -549,7 +549,7 @@ async def test_an_account_that_a_scenario_moved_says_why_and_what_it_saves(
     gatherer().traffic.add(1, remembered(rows, now_ms() - 1_000))
     await gatherer().gather()  # the first one reads the map anew
     gatherer().placement.update(1, 2, 1)
-    words = await home_in_words(1)
+    words = await describe_placement(1)
     assert "It began in cluster 1." in words and "It lives in cluster 2" in words
     assert "3 of them would cross clusters; 1 do now, so 2 fewer need two-phase commit" in words
 
@@ -558,7 +558,7 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
     site: Site, leader: Leader
 ) -> None:
     from bankweb import store
-    from bankweb.redistribution.account_moves import home_in_words
+    from bankweb.redistribution.account_moves import describe_placement
     from bankweb.redistribution.traffic import gatherer, loads, now_ms
 
     loads.cache_clear()
@@ -567,19 +567,19 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
         gatherer().traffic.add(node, remembered([[1, 2], [1, far]], now_ms() - 540_000))
     loads().on_report(1, {"incarnation": 1}, [], 0)
     loads().on_event({"k": "experiment", "phase": "begin", "what": "benchmark"})
-    words = await home_in_words(1)
+    words = await describe_placement(1)
     assert "6 with cluster 1, 6 with cluster 2" in words, "a window would have left most of them out"
     assert "reset" not in words
     loads().on_report(1, {"incarnation": 2}, [], 0)
-    words = await home_in_words(1)
+    words = await describe_placement(1)
     assert words.startswith("Account 1 has not moved. It lives in cluster 1, and has no recent transactions.")
     assert re.search(r"The bank was reset on .* UTC: every account went back to its first cluster", words)
     await action_log.record("local", "reset", {"incarnation": 2, "scenario": "Learn and move"}, "ok")
-    assert "UTC by the scenario “Learn and move”: every account" in await home_in_words(1)
+    assert "UTC by the scenario “Learn and move”: every account" in await describe_placement(1)
     noticed = loads().reset_ms
     await store.writer().write(lambda rows: [None] * len(rows), "written after the reset")
     loads.cache_clear()
-    await loads().recall()
+    await loads().load_last_reset()
     assert loads().reset_ms == noticed, "a site that starts afterwards knows it, too"
     loads.cache_clear()
 
@@ -593,7 +593,7 @@ async def test_an_apply_is_stored_with_its_entry_in_the_log_or_not_at_all(
     await planned(range(1, 3))
     database.fail("full", use)
     answer = await site.post(f"/api/redistributions/{KEY}/apply/")
-    begun = redistributions().carrying is not None
+    begun = redistributions().execution is not None
     database.heal()
     assert (answer.status == 200) == begun
     assert ((await said(site))["status"] != "planned") == begun

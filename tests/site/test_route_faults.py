@@ -232,7 +232,7 @@ async def world(
 
 def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) -> None:
     """For what the site starts or asks outside of its process; and no test waits for a clock."""
-    from bankweb.decisions import insist
+    from bankweb.decisions import write_until_stored
     from bankweb.redistribution import pages, service
     from bankweb.runs.processes import Processes
     from bankweb.runs.records import CANCELLED, RUNNING, now
@@ -240,7 +240,7 @@ def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) ->
     from consensus.supervisor import control_socket
 
     async def job(self: Any, row: Any) -> None:
-        await insist(lambda: self._records.change(row, status=RUNNING, started=now()))
+        await write_until_stored(lambda: self._records.change(row, status=RUNNING, started=now()))
         # A command ends some time after it was cancelled: here, once that request has its answer.
         while not self._cancelled or outside.is_asked:  # noqa: ASYNC110
             await asyncio.sleep(0.002)
@@ -262,7 +262,7 @@ def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) ->
         return {"leads": True, "over": False} if name == "move" else None
 
     watch_writes(patch, outside)
-    patch.setattr("bankweb.orchestration.processes._socket", lambda: Path(__file__))
+    patch.setattr("bankweb.orchestration.processes._socket_path", lambda: Path(__file__))
     patch.setattr(control_socket, "ask", machines.steer)
     patch.setattr(Processes, "_run", job)
     patch.setattr(runs, "bank_factory", bench)

@@ -20,7 +20,7 @@ def test_more_nodes_than_the_machine_can_carry(tmp_path: Path, monkeypatch: pyte
     out = io.StringIO()
     options = dict.fromkeys(("clusters", "nodes", "accounts", "balance", "config", "ambient"))
     options |= {"host": "127.0.0.1", "port": 22398, "data_dir": tmp_path, "clusters": 50, "nodes": 5}
-    supervisor, _ = Command(stdout=out)._make(options)
+    supervisor, _ = Command(stdout=out)._prepare(options)
     lines = [line for line in out.getvalue().splitlines() if line.startswith("warning: 250 nodes")]
     assert len(lines) == 2
     assert len(supervisor.bank.local_nodes()) == 250

@@ -27,7 +27,7 @@ def own_players(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
     players = stepping.Player(100), stepping.Player(100)
     monkeypatch.setattr(step_pages, "player", players[0])
-    monkeypatch.setattr(step_pages, "run_player", players[1])
+    monkeypatch.setattr(step_pages, "failed_run_player", players[1])
     yield
     for player in players:
         if player._process is not None:

@@ -60,7 +60,7 @@ async def test_late_steps_are_added(site: Site, workers: Workers, kept: str) -> 
     await workers[5].report(late)
     from bankweb.ledger.steps import steps
 
-    await until(lambda: steps()._held[kept].is_stored and len(steps()._held[kept].events) == 2)
+    await until(lambda: steps()._buffers[kept].is_stored and len(steps()._buffers[kept].events) == 2)
     body = (await site.get(f"/api/transactions/{kept}/steps/")).json
     assert (body["steps"], body["settled"]) == ([first, late], True)
 
@@ -74,7 +74,7 @@ async def test_one_transaction_and_all_of_them_are_bounded(
     monkeypatch.setattr(steps, "HELD_MAX", 2)
     for number in range(5):
         await workers[1].report(_step("tx.lock", 1, number, kept))
-    held = steps.steps()._held
+    held = steps.steps()._buffers
     await until(lambda: kept in held and len(held[kept].events) == 3)
     for number in range(3):
         await workers[1].report(_step("tx.lock", 1, number, f"{kept}{number}"))

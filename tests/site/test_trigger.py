@@ -27,7 +27,7 @@ class Service:
     """Keeps what it was asked for; every plan ends as ``status``."""
 
     def __init__(self, status: str) -> None:
-        self.carrying = self.planning = None
+        self.execution = self.planning = None
         self.status = status
         self.locked: list[set[int]] = []
         self.applied = 0

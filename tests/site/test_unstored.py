@@ -221,7 +221,7 @@ async def test_the_next_process_goes_on_by_itself(
     await kill_site()
     await Spill(settings.BANK_DATA / unstored.FILE).change("of a later release", b"?")
     database.heal()
-    await resolver.take_up()
+    await resolver.resolve_inherited()
     await stored()
     await until(lambda: not resolver.unknown_outcomes())
     assert [row.outcome async for row in Kept.objects.all()] == ["committed"] * 2

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from consensus.supervisor.experiment_lock import HELD, ExperimentLock, claim, claimed
+from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE, ExperimentLock, claim, claimed
 
 SCENARIO = {"what": "scenario", "title": "Kill the leader", "path": "/lab/7/"}
 BENCHMARK = {"what": "benchmark", "title": "stress", "path": ""}
@@ -77,10 +77,10 @@ async def test_a_command_waits_and_says_for_whom(tmp_path: Path, monkeypatch: py
     waiting = asyncio.create_task(command())
     await asyncio.wait_for(over.wait(), 10)
     assert "Kill the leader is using the bank" in said[0] and not waiting.done()
-    monkeypatch.setenv(HELD, "1")
+    monkeypatch.setenv(LOCK_HELD_VARIABLE, "1")
     async with claimed(tmp_path, BENCHMARK, said.append):
         pass  # a process that the holder has started does not wait for it
-    monkeypatch.delenv(HELD)
+    monkeypatch.delenv(LOCK_HELD_VARIABLE)
     first.release()
     await asyncio.wait_for(waiting, 10)
     assert len(said) == 1

@@ -76,8 +76,8 @@ async def test_a_control_socket_with_a_long_path(tmp_path: Path) -> None:
 def test_a_sync_flushes_the_cache_of_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     full_sync, asked = 51, []
     monkeypatch.setattr(files, "_FULL_SYNC", full_sync)
-    monkeypatch.setattr(files.Files, "_full_sync", True)
-    monkeypatch.setattr(files.Files, "_writes_sync", False)
+    monkeypatch.setattr(files.Files, "_can_full_sync", True)
+    monkeypatch.setattr(files.Files, "_can_write_and_sync", False)
     monkeypatch.setattr(fcntl, "fcntl", lambda fd, command: asked.append(command))
     monkeypatch.setattr(os, "fsync", None)
     monkeypatch.setattr(files, "_fdatasync", None)

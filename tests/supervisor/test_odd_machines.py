@@ -184,7 +184,7 @@ class Stuck:
 async def test_a_process_that_nothing_ends_holds_nobody_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(process, "_REAP_S", 0.1)
+    monkeypatch.setattr(process, "_KILL_WAIT_S", 0.1)
     log_path = tmp_path / "log"
     child = Child("node-1", [], env={}, cwd=tmp_path, log_path=log_path, start=lambda child, log: Stuck())
     child.spawn()

@@ -25,7 +25,7 @@ HANG = "import time; print('asking the database', flush=True); time.sleep(600)"
 
 
 async def test_a_site_that_computes_may_take_longer(make_bank: Make, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(supervisor, "_LINE_EVERY_S", 0.5)
+    monkeypatch.setattr(supervisor, "_REPORT_EVERY_S", 0.5)
     told: list[str] = []
     bank = make_bank()
     started = Supervisor(bank, make_site(ports.free_ports(1)[0], COMPUTE + SITE), report=told.append)

@@ -25,5 +25,5 @@ def test_rows_of_several_terms_are_divided() -> None:
 
 def test_a_word_stands_for_one_term() -> None:
     marked = json.loads(glossary.document())["marked"]
-    assert sum(len(words) for words in glossary.MARKED.values()) == len(marked)
+    assert sum(len(words) for words in glossary.TOOLTIP_WORDS.values()) == len(marked)
     assert all(word == word.lower() for word in marked)

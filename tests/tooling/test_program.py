@@ -25,7 +25,7 @@ def test_the_list_has_a_line_for_each_command(tmp_path):
     done = run("--help", folder=tmp_path)
     assert done.returncode == 0, done.stderr
     names = [line.split()[0] for line in done.stdout.splitlines() if line.startswith("  ")]
-    assert names == ["run", *sorted(set(program.commands()) - program.HIDDEN)]
+    assert names == ["run", *sorted(set(program.commands()) - program.HIDDEN_COMMANDS)]
     assert {"bench", "testset", "verify"} < set(names)
 
 

@@ -33,7 +33,7 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(blocks, "BLOCK_BYTES", 20_000)
     monkeypatch.setattr(blocks, "MEMBER_BYTES", 4_000)
     monkeypatch.setattr(blocks, "PIECE_BYTES", 3_000)
-    monkeypatch.setattr(blocks, "PACKED_BYTES", 500)
+    monkeypatch.setattr(blocks, "COMPRESSED_PIECE_BYTES", 500)
     monkeypatch.setattr(blocks, "RARE_MAX", 5)
 
 
@@ -90,13 +90,13 @@ FORMS = [ring, dropping_ring, saved, plain, members, packed]
 def skimmed(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Bytes of lines that were looked at."""
     sizes: list[int] = []
-    skim = blocks._skim
+    skim = blocks._decode_lines
 
     def counted(bunch: bytes) -> Any:
         sizes.append(len(bunch))
         return skim(bunch)
 
-    monkeypatch.setattr(blocks, "_skim", counted)
+    monkeypatch.setattr(blocks, "_decode_lines", counted)
     return sizes
 
 
@@ -219,7 +219,7 @@ def test_another_recording_under_the_same_name_has_its_own_index(tmp_path: Path)
 
 def forget() -> None:
     """As a new process begins."""
-    for cache in (blocks._opening, blocks._segment_digest, blocks._divided):
+    for cache in (blocks._first_keyframe, blocks._segment_digest, blocks._divided):
         cache.cache_clear()
 
 

@@ -186,13 +186,13 @@ class Driver:
 
     def do_deliver(self, args: list[str]) -> None:
         for flight in self._flights(args):
-            self.cluster.flying.remove(flight)
+            self.cluster.in_flight.remove(flight)
             self.cluster.arrive(flight)
             self._wake_due()
 
     def do_drop(self, args: list[str]) -> None:
         for flight in self._flights(args):
-            self.cluster.flying.remove(flight)
+            self.cluster.in_flight.remove(flight)
             self.cluster.dropped.append(flight)
             self._out.append(f"lost {_flight(flight)}")
 
@@ -206,7 +206,7 @@ class Driver:
         self.cluster.arrive(found[0])
 
     def _flights(self, args: list[str]) -> list[Flight]:
-        flying = list(self.cluster.flying)
+        flying = list(self.cluster.in_flight)
         if args[0] != "all":
             link = _link(args[0])
             flying = [f for f in flying if f[:2] == link]
@@ -232,7 +232,7 @@ class Driver:
         cluster.watch = self._watch
         for node in cluster.nodes:
             cluster.replica(node).trace_level = 1
-        for flight in cluster.flying:
+        for flight in cluster.in_flight:
             self._out.append(_flight(flight))
 
     def do_start(self, args: list[str]) -> None:

@@ -35,4 +35,4 @@ def test_a_link_fault_reads_as_a_sentence() -> None:
     for argument in LINK_ARGUMENTS:
         fault = LinkFault.usual(argument.name)
         assert fault != LinkFault()
-        assert str(fault) == argument.state.format(argument.shown_usual)
+        assert str(fault) == argument.state.format(argument.suggested_text)

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { fill, typed } from "../../static/js/parts/drafts.js";
+import { fill, changedFields } from "../../static/js/parts/drafts.js";
 
 globalThis.Event ??= class {};
 
@@ -19,7 +19,7 @@ const transfer = (sender, memo, urgent, to) => form("/transactions/",
   { name: "urgent", type: "checkbox", checked: urgent, defaultChecked: false }, { name: "to", type: "select-one", options: options(to) });
 
 test("what was typed comes back in a new copy of the form, and nothing secret is kept", () => {
-  const rows = typed([transfer("1001", "as it was", true, "c")]);
+  const rows = changedFields([transfer("1001", "as it was", true, "c")]);
   assert.ok(!JSON.stringify(rows).includes("secret"));
   assert.deepEqual(rows.map(([, , name]) => name), ["sender", "urgent", "to"]);
   const fresh = transfer("", "as it was", false, "a");
@@ -30,5 +30,5 @@ test("what was typed comes back in a new copy of the form, and nothing secret is
 });
 
 test("a form that is no longer there is left out", () => {
-  assert.equal(fill([form("/lab/", { name: "seed" })], typed([transfer("1001", "", false, "a")])), 0);
+  assert.equal(fill([form("/lab/", { name: "seed" })], changedFields([transfer("1001", "", false, "a")])), 0);
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { columns } from "../../static/js/parts/coursechart.js";
-import { cividis, shape, share, tinted } from "../../static/js/parts/heat.js";
+import { cividis, shape, logScale, tinted } from "../../static/js/parts/heat.js";
 import { cut, film, homesAfter, positions } from "../../static/js/parts/hypergraph.js";
 
 const SNAPSHOT = {
@@ -54,9 +54,9 @@ test("one cluster stands in the middle", () => {
 });
 
 test("heat is a share on a log scale, and a colour", () => {
-  assert.equal(share(0, 100), 0);
-  assert.equal(share(100, 100), 1);
-  assert.ok(share(10, 100) > 0.5);
+  assert.equal(logScale(0, 100), 0);
+  assert.equal(logScale(100, 100), 1);
+  assert.ok(logScale(10, 100) > 0.5);
   assert.deepEqual(cividis(0), [0, 34, 78]);
   assert.deepEqual(cividis(1), [254, 232, 56]);
   assert.deepEqual(tinted([0, 100, 200], [255, 255, 255], 1), [0, 100, 200]);

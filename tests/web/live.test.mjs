@@ -107,7 +107,7 @@ test("the site's word on another history is handed on", () => {
   live.handlers.history = ({ text }) => heard.push(text);
   const [socket] = sockets;
   socket.say(key);
-  live.tell({ type: "seen", inc: 1, slots: { 1: 7 } });
+  live.send({ type: "seen", inc: 1, slots: { 1: 7 } });
   socket.say({ type: "history", text: "older" });
   assert.deepEqual(socket.sent, [{ type: "seen", inc: 1, slots: { 1: 7 } }]);
   assert.deepEqual(heard, ["older"]);

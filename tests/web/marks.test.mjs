@@ -47,7 +47,7 @@ test("ten minutes of many marks keep the newest whole, thin those before, and lo
     assert.ok(marks.marks.length <= 600 + 2 * 100);
   }
   assert.deepEqual(marks.counts, { fault: 2_000, mend: 2_000, election: 2_000 });
-  assert.ok(marks.marks.slice(-100).every(({ stands }) => stands === 1));
+  assert.ok(marks.marks.slice(-100).every(({ eventCount }) => eventCount === 1));
   assert.equal(marks.marks.at(-1).last, all.at(-1));
   const drawn = marks.between(0, 600 * SECOND, 120);
   assert.ok(drawn.length >= 3 * 115, `every place of every class is drawn: ${drawn.length}`);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { momentOf, pace, playOf, sceneAt } from "../../static/js/microscope.js";
+import { realTimeAt, pace, playbackPositionAt, sceneAt } from "../../static/js/microscope.js";
 import { waterfall } from "../../static/js/waterfall.js";
 
 const { clusters, steps } = JSON.parse(readFileSync(new URL("../data/cross-transfer.json", import.meta.url), "utf8"));
@@ -24,11 +24,11 @@ test("time runs on from before the request to after the answer, and every step h
 
 test("moments and playing time are each other's inverse, and end at the ends", () => {
   for (const play of [0, 0.11, 0.37, 0.5, 0.93, 1]) {
-    assert.ok(Math.abs(playOf(paced, momentOf(paced, play)) - play) < 1e-9);
+    assert.ok(Math.abs(playbackPositionAt(paced, realTimeAt(paced, play)) - play) < 1e-9);
   }
-  assert.equal(momentOf(paced, 2), paced.end);
-  assert.equal(momentOf(paced, -1), paced.start);
-  assert.equal(playOf(paced, 1e9), 1);
+  assert.equal(realTimeAt(paced, 2), paced.end);
+  assert.equal(realTimeAt(paced, -1), paced.start);
+  assert.equal(playbackPositionAt(paced, 1e9), 1);
 });
 
 test("before the request nothing has happened but that it is on its way", () => {
@@ -90,7 +90,7 @@ test("clocks that disagree let no message arrive before it left", () => {
   ], clusters);
   const run = pace(skewed);
   for (let play = 0; play <= 1; play += 0.01) {
-    assert.ok(!sceneAt(skewed, run, momentOf(run, play)).flights.some((flight) => flight.m === "tx.prepare"));
+    assert.ok(!sceneAt(skewed, run, realTimeAt(run, play)).flights.some((flight) => flight.m === "tx.prepare"));
   }
 });
 

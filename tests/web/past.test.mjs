@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Past, seen } from "../../static/js/past.js";
+import { Past, progressOf } from "../../static/js/past.js";
 
 function storage() {
   const items = new Map();
@@ -14,15 +14,15 @@ test("the next page of a tab has what this one saw, of this bank", () => {
   const tab = storage();
   const past = new Past("a1", tab);
   assert.equal(past.recall(), null);
-  past.remember(seen(state));
+  past.remember(progressOf(state));
   assert.deepEqual(new Past("a1", tab).recall(), { run: "live-1", inc: 2, slots: { 1: 40, 2: 7 } });
   assert.equal(new Past("b2", tab).recall(), null);
 });
 
 test("a page that saw nothing leaves what was known", () => {
   const past = new Past("a1", storage());
-  past.remember(seen(state));
-  past.remember(seen({ run: "", inc: 0, clusters: {} }));
+  past.remember(progressOf(state));
+  past.remember(progressOf({ run: "", inc: 0, clusters: {} }));
   assert.equal(past.recall().run, "live-1");
 });
 
@@ -30,6 +30,6 @@ test("a browser that blocks storage has pages without a past", () => {
   const past = new Past("a1", () => {
     throw new Error("denied");
   });
-  past.remember(seen(state));
+  past.remember(progressOf(state));
   assert.equal(past.recall(), null);
 });

@@ -35,19 +35,19 @@ test("steps pass over counts; rounds go from election to election and stop at th
   assert.equal(player.index, last);
   player.goto(0);
   let rounds = 0;
-  while (player.round(1)) rounds += 1;
+  while (player.goToLandmark(1)) rounds += 1;
   assert.equal(rounds, events.filter(({ k, n, b, leader }) =>
     (k === "paxos.ballot" && b[1] === n) || (k === "paxos.leader" && leader === n)).length);
-  assert.ok(rounds > 0 && player.round(-1) && !new Player(begin(header), []).step(1));
+  assert.ok(rounds > 0 && player.goToLandmark(-1) && !new Player(begin(header), []).step(1));
 });
 
 test("in a judged set, rounds go from lost mark to lost mark", () => {
   const at = (k, q) => ({ k, q, ts: header.t0 + q, n: 1, text: "Lost mark" });
   const player = new Player(begin({ ...header, src: "judged" }), [at("mark", 1), at("node.fail", 2), at("mark", 3)]);
   player.goto(0);
-  assert.ok(player.round(1) && player.round(1));
+  assert.ok(player.goToLandmark(1) && player.goToLandmark(1));
   assert.equal(player.event.q, 3);
-  assert.ok(player.round(-1));
+  assert.ok(player.goToLandmark(-1));
   assert.equal(player.event.q, 1);
 });
 
@@ -67,7 +67,7 @@ test("what is appended is there as if it had been from the start", () => {
   player.append(many.slice(10));
   assert.deepEqual(player.goto(many.length), foldAll(begin(header), many));
   assert.equal(player.end, many.at(-1).ts);
-  assert.ok(player.find(700) && player.event.q === 700 && !player.find(10 ** 9));
+  assert.ok(player.goToSequence(700) && player.event.q === 700 && !player.goToSequence(10 ** 9));
   assert.deepEqual(player.recent(3).map(({ q }) => q), [698, 699, 700]);
 });
 

@@ -16,12 +16,12 @@ function paint() {
   for (const callback of callbacks) callback();
 }
 
-const feed = (from, to) => store.frame({ events: events.slice(from, to), dropped: 0 });
+const feed = (from, to) => store.applyFrame({ events: events.slice(from, to), dropped: 0 });
 
 beforeEach(() => {
   due = [];
   store = new Store((callback) => due.push(callback));
-  store.key({ q: 0, run: header.run, state: begin(header) });
+  store.applyKeyframe({ q: 0, run: header.run, state: begin(header) });
 });
 
 test("listeners run once per picture, with the newest state", () => {
@@ -51,7 +51,7 @@ test("paused, the view stands still, what comes in is counted, and live is where
   store.pause();
   feed(5, 12);
   assert.equal(store.view.q, 5);
-  assert.equal(store.fresh, 7);
+  assert.equal(store.eventsSincePause, 7);
   store.resume();
   assert.equal(store.view.q, 12);
   assert.deepEqual(store.view, foldAll(begin(header), events.slice(0, 12)));
@@ -62,8 +62,8 @@ test("stepping goes event by event, back and on, through what was and what came 
   feed(4, 8);
   store.pause();
   feed(8, 10);
-  assert.equal(store.at.q, 8);
-  const at = () => [store.view.q, store.at.q];
+  assert.equal(store.currentEvent.q, 8);
+  const at = () => [store.view.q, store.currentEvent.q];
   assert.equal(await store.step(-1), true);
   assert.deepEqual(at(), [7, 7]);
   for (let index = 0; index < 3; index += 1) assert.equal(await store.step(-1), true);
@@ -78,13 +78,13 @@ test("stepping goes event by event, back and on, through what was and what came 
 test("stepping passes over aggregates, but folds them", async () => {
   const agg = { k: "agg", q: 2, ts: header.t0, window: 100, nodes: { 1: { queue: 9 } } };
   const mark = (q) => ({ k: "mark", q, ts: header.t0, text: "m" });
-  store.frame({ events: [mark(1), agg, mark(3)] });
+  store.applyFrame({ events: [mark(1), agg, mark(3)] });
   store.pause();
   await store.step(-1);
-  assert.equal(store.at.q, 1);
+  assert.equal(store.currentEvent.q, 1);
   assert.equal(store.view.nodes[1].queue, 0);
   await store.step(1);
-  assert.equal(store.at.q, 3);
+  assert.equal(store.currentEvent.q, 3);
   assert.equal(store.view.nodes[1].queue, 9);
 });
 
@@ -93,7 +93,7 @@ test("back to the first remembered event and no further", async () => {
   store.pause();
   assert.equal(await store.step(-1), true);
   assert.equal(await store.step(-1), false);
-  assert.equal(store.at.q, 1);
+  assert.equal(store.currentEvent.q, 1);
 });
 
 test("a step pauses by itself", async () => {
@@ -106,8 +106,8 @@ test("a step pauses by itself", async () => {
 test("what is remembered while paused is bounded; live still is exact", () => {
   store.pause();
   const marks = Array.from({ length: AHEAD_EVENTS_MAX + 50 }, (_, q) => ({ k: "mark", q, ts: header.t0, text: "m" }));
-  store.frame({ events: marks });
-  assert.equal(store.fresh, AHEAD_EVENTS_MAX + 50);
+  store.applyFrame({ events: marks });
+  assert.equal(store.eventsSincePause, AHEAD_EVENTS_MAX + 50);
   assert.equal(store.timeline.player.events.length, AHEAD_EVENTS_MAX);
   store.resume();
   assert.equal(store.view.q, AHEAD_EVENTS_MAX + 49);
@@ -116,7 +116,7 @@ test("what is remembered while paused is bounded; live still is exact", () => {
 test("after a keyframe in a pause, events that do not join on are not stepped into", async () => {
   feed(0, 2);
   store.pause();
-  store.key({ q: 20, run: header.run, state: foldAll(begin(header), events.slice(0, 20)) });
+  store.applyKeyframe({ q: 20, run: header.run, state: foldAll(begin(header), events.slice(0, 20)) });
   feed(20, 22);
   assert.equal(await store.step(1), false);
   assert.equal(store.view.q, 2);
@@ -125,8 +125,8 @@ test("after a keyframe in a pause, events that do not join on are not stepped in
 });
 
 test("events that never came are counted", () => {
-  store.frame({ events: [], dropped: 3 });
-  store.frame({ events: [], dropped: 4 });
+  store.applyFrame({ events: [], dropped: 3 });
+  store.applyFrame({ events: [], dropped: 4 });
   store.gap({ from: 11, to: 15 });
   assert.equal(store.missing, 12);
 });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { READ_MS, REST_US, onward, playableUntil, stepAt, stepsOf } from "../../static/js/recordedstory.js";
+import { READ_MS, REST_US, nextPlaybackAction, playableUntil, stepAt, stepsOf } from "../../static/js/recordedstory.js";
 
 const MARKS = [
   { ts: 1_000_000, text: "The leader is killed." }, { ts: 1_100_000, text: "→ n1 was killed" },
@@ -22,11 +22,11 @@ test("a mark that begins with an arrow is the result of the step before it", () 
 
 test("a view that plays passes over the wait for a click, and stops after a single step", () => {
   const steps = stepsOf(MARKS);
-  assert.equal(onward(steps, 0, -1), null);
-  assert.equal(onward(steps, 1_400_000 + REST_US - 1, -1), null);
-  assert.deepEqual(onward(steps, 1_400_000 + REST_US, -1), { next: 2 });
-  assert.deepEqual(onward(steps, 1_400_000 + REST_US, 1), { stop: 1_400_000 + REST_US });
-  assert.equal(onward(steps, 99_000_000, -1), null, "the last step has no end");
+  assert.equal(nextPlaybackAction(steps, 0, -1), null);
+  assert.equal(nextPlaybackAction(steps, 1_400_000 + REST_US - 1, -1), null);
+  assert.deepEqual(nextPlaybackAction(steps, 1_400_000 + REST_US, -1), { next: 2 });
+  assert.deepEqual(nextPlaybackAction(steps, 1_400_000 + REST_US, 1), { stop: 1_400_000 + REST_US });
+  assert.equal(nextPlaybackAction(steps, 99_000_000, -1), null, "the last step has no end");
 });
 
 test("a film waits before the next step until there was time to read this one", () => {
@@ -45,8 +45,8 @@ test("from the last step one step before leads to the first, also where steps fo
     const alone = Math.max(0, stepAt(steps, clock) - 1);
     clock = steps[alone].ts;
     // A picture comes every 16 ms, so the clock passes the end of a step before it is seen.
-    while (!onward(steps, clock, alone)) clock += 16_000;
-    clock = onward(steps, clock, alone).stop;
+    while (!nextPlaybackAction(steps, clock, alone)) clock += 16_000;
+    clock = nextPlaybackAction(steps, clock, alone).stop;
     seen.push(stepAt(steps, clock));
   }
   assert.deepEqual(seen, [0, 0]);

@@ -93,9 +93,9 @@ test("rounds go to marks that no stretch at hand holds", async () => {
   } };
   await timeline.seek(header.t0 + 26 * STEP_US);
   await timeline.seek(header.t0 + 50 * STEP_US);
-  assert.equal(await timeline.round(1, marks), true);
+  assert.equal(await timeline.goToLandmark(1, marks), true);
   assert.equal(timeline.event.q, 301);
-  await timeline.round(-1, marks);
+  await timeline.goToLandmark(-1, marks);
   assert.equal(timeline.event.q, 297);
 });
 
@@ -134,11 +134,11 @@ test("a live view is held, sought back beyond what it remembers, played, and fol
   const store = new Store((callback) => callback());
   const source = Object.assign(new Disk(), { grows: true });
   store.source = source;
-  store.key({ run: header.run, state: stateAt(run[299].ts) });
-  store.frame({ events: run.slice(300, 350) });
+  store.applyKeyframe({ run: header.run, state: stateAt(run[299].ts) });
+  store.applyFrame({ events: run.slice(300, 350) });
   store.pause();
-  store.frame({ events: run.slice(350) });
-  assert.deepEqual([store.view.q, store.fresh, store.paused], [350, 50, true]);
+  store.applyFrame({ events: run.slice(350) });
+  assert.deepEqual([store.view.q, store.eventsSincePause, store.paused], [350, 50, true]);
   await store.timeline.seek(header.t0 + 20 * STEP_US);
   assert.deepEqual(store.view, stateAt(run[19].ts));
   await store.timeline.seek(run[359].ts);

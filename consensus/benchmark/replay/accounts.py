@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from consensus.benchmark.replay.cells import Places, Words
+from consensus.benchmark.replay.cells import IntArray, Words
 from consensus.benchmark.replay.names import NO_ACCOUNT
 from consensus.benchmark.replay.rows import RowError
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
@@ -34,10 +34,10 @@ class Accounts:
     def __init__(self) -> None:
         self.count = 0
         self._allocate_table(INITIAL_SLOTS)
-        self._numeric_names: list[Places] | None = []
+        self._numeric_names: list[IntArray] | None = []
         """The account names, parsed as integers. It becomes None at the first name that is not an integer."""
 
-    def add(self, keys: Words, numbers: Places) -> Places:
+    def add(self, keys: Words, numbers: IntArray) -> IntArray:
         """Register the keys that are new, and return the account index for every key.
 
         Args:
@@ -65,14 +65,14 @@ class Accounts:
             indexes[unindexed] = self._indexes[unindexed_slots]
         return indexes
 
-    def numbers(self, accounts: int) -> Places | None:
+    def numbers(self, accounts: int) -> IntArray | None:
         """Return each account's name as an integer, or None unless all names are from 1 to ``accounts``."""
         if not self._numeric_names:
             return None
         numbers = np.concatenate(self._numeric_names)
         return numbers if numbers.min() >= 1 and numbers.max() <= accounts else None
 
-    def _find_slots(self, keys: Words) -> Places:
+    def _find_slots(self, keys: Words) -> IntArray:
         """Find the slot of each key by linear probing. A new key is stored in a free slot."""
         mask = len(self._keys) - 1
         slots = (keys & np.uint64(mask)).astype(np.int64)
@@ -92,7 +92,7 @@ class Accounts:
         # Every key starts as NO_ACCOUNT (0), which marks a free slot.
         table = np.zeros((slot_count, 2), np.uint64)
         self._keys: Words = table[:, 0]
-        self._indexes: Places = table.view(np.int64)[:, 1]
+        self._indexes: IntArray = table.view(np.int64)[:, 1]
         self._indexes[:] = NEW
 
     def _grow(self) -> None:
@@ -107,5 +107,5 @@ def too_many(transfers: int) -> RowError:
     return RowError(
         f"the trace has more than the {ACCOUNTS_MAX:,} accounts that a bank can have; "
         f"replay the first {transfers:,} transfers, with --transactions {transfers}",
-        stops=True,  # fatal: the row cannot just be skipped
+        is_fatal=True,  # fatal: the row cannot just be skipped
     )

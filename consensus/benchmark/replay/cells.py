@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from consensus.benchmark.replay.rows import DIVIDER, RowError
 
 T = TypeVar("T")
-Places = NDArray[np.int64]
+IntArray = NDArray[np.int64]
 """An array of integers, usually byte offsets or row indexes."""
 Flags = NDArray[np.bool_]
 Words = NDArray[np.uint64]
@@ -46,15 +46,15 @@ _COMBINE_STEPS: Final = ((10, 8, 0x00FF00FF00FF00FF), (100, 16, 0x0000FFFF0000FF
 class Cells(NamedTuple):
     """One column of a block: the start and end of each row's cell, without surrounding spaces and quotes."""
 
-    starts: Places
-    ends: Places
+    starts: IntArray
+    ends: IntArray
 
     def of(self, rows: Any) -> Cells:
         """The cells of some rows."""
         return Cells(self.starts[rows], self.ends[rows])
 
     @property
-    def lengths(self) -> Places:
+    def lengths(self) -> IntArray:
         return self.ends - self.starts
 
 
@@ -73,8 +73,8 @@ class Block:
 
     def __init__(self, text: str, separator: str, before: int = 0) -> None:
         self._lines_before = before
-        self._row_line_numbers: Places | None = None
-        self._char_offsets: dict[str, Places] = {}
+        self._row_line_numbers: IntArray | None = None
+        self._char_offsets: dict[str, IntArray] = {}
         self._is_ascii = text.isascii()
         raw = text.encode("utf-8", "surrogateescape")
         self._quoted = '"' in text
@@ -126,11 +126,11 @@ class Block:
         """Cells as text."""
         return map(self._text, cells.starts.tolist(), cells.ends.tolist())
 
-    def distinct(self, cells: Cells, read: Callable[[str], T]) -> tuple[list[T], Places]:
+    def distinct(self, cells: Cells, read: Callable[[str], T]) -> tuple[list[T], IntArray]:
         """Call ``read`` once for each distinct text; returns the values, and the index of each cell's value.
 
         Raises:
-            RowError: raised by ``read``; ``place`` is the offset of the first rejected cell.
+            RowError: raised by ``read``; ``byte_offset`` is the offset of the first rejected cell.
         """
         _, first, inverse = np.unique(self.keys(cells), return_index=True, return_inverse=True)
         # Keep file order: the first number with an unambiguous decimal mark sets the mark for the rest.
@@ -141,13 +141,13 @@ class Block:
             for text in self.texts(distinct_cells):
                 values.append(read(text))  # noqa: PERF401  the error handler needs len(values)
         except RowError as error:
-            error.place = int(distinct_cells.starts[len(values)])
+            error.byte_offset = int(distinct_cells.starts[len(values)])
             raise
         return values, np.argsort(order)[inverse]
 
     # --- numbers --------------------------------------------------------------------
 
-    def whole(self, cells: Cells) -> tuple[Places, Flags]:
+    def whole(self, cells: Cells) -> tuple[IntArray, Flags]:
         """Parse integers of up to 18 digits. Returns the values and whether each cell is valid."""
         lengths = cells.lengths
         valid = (lengths > 0) & (lengths <= DIGITS_MAX)
@@ -164,7 +164,7 @@ class Block:
             value += digits.astype(np.int64) * _POWERS_OF_TEN[digits_done]
         return value, valid
 
-    def numbers(self, cells: Cells, mark: str, most: int = DIGITS_MAX) -> tuple[Places, Places, Flags]:
+    def numbers(self, cells: Cells, mark: str, most: int = DIGITS_MAX) -> tuple[IntArray, IntArray, Flags]:
         """Parse plain numbers as digits and a power of ten, so that 12.50 becomes (1250, -2).
 
         The third array that is returned shows which cells are valid.
@@ -236,7 +236,7 @@ class Block:
         """The first eight bytes of each cell, encoded as by :func:`packed`."""
         return self._words[cells.starts] & _PREFIX_MASKS[np.clip(cells.lengths, 0, 8)]
 
-    def unusual(self, cells: Cells) -> Flags:
+    def may_need_normalising(self, cells: Cells) -> Flags:
         """Flag the names that may need normalising, such as 1.0, 1E+05, #N/A or non-ASCII text."""
         first_byte = self._data[cells.starts]
         flags: Flags = first_byte == ord("#")
@@ -251,7 +251,7 @@ class Block:
 
     # --- internals ------------------------------------------------------------------
 
-    def _find_next(self, char: str, starts: Places) -> Places:
+    def _find_next(self, char: str, starts: IntArray) -> IntArray:
         """The offset of the next ``char`` at or after each of ``starts``, or the end of the block."""
         offsets = self._char_offsets.get(char)
         if offsets is None:
@@ -283,7 +283,7 @@ class Block:
         self._boundaries = boundaries
         return True
 
-    def _trimmed(self, starts: Places, ends: Places) -> tuple[Places, Places]:
+    def _trimmed(self, starts: IntArray, ends: IntArray) -> tuple[IntArray, IntArray]:
         while (space := (self._data[starts] <= SPACE) & (starts < ends)).any():
             starts = starts + space
         while (space := (self._data[ends - 1] <= SPACE) & (starts < ends)).any():
@@ -312,7 +312,7 @@ def _scramble(word: Words) -> Words:
     return word ^ (word >> np.uint64(32))
 
 
-def _split_by_csv(text: str, separator: str) -> tuple[bytes, Places]:
+def _split_by_csv(text: str, separator: str) -> tuple[bytes, IntArray]:
     """Parse rows that have embedded quotes with :mod:`csv`.
 
     Returns the rows with :data:`DIVIDER` between their cells, and the line number at which each row starts.

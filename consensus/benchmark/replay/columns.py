@@ -31,7 +31,7 @@ NAMES: Final[dict[str, tuple[str, ...]]] = {
         "sum",
     ),
 }  # fmt: skip
-"""Common names of each column, most likely first, normalised by :func:`plain`."""
+"""Common names of each column, most likely first, normalised by :func:`normalise`."""
 NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
     "time": ("timestamp", "datetime", "date", "time"),
     "from": ("sender", "payer", "orig", "source", "from", "debtor"),
@@ -41,12 +41,12 @@ NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
 """Fallback for ``NAMES``: substrings that identify a column if exactly one column name contains them."""
 
 
-def plain(name: str) -> str:
+def normalise(name: str) -> str:
     """A name without case, spaces and punctuation: ``Txn Amount_Orig`` is ``txnamountorig``."""
     return "".join(filter(str.isalnum, unicodedata.normalize("NFKC", name).casefold()))
 
 
-def parsed(text: str) -> dict[str, str]:
+def parse_mapping(text: str) -> dict[str, str]:
     """Parse a mapping like ``from=nameOrig,to=nameDest,amount=amount,time=step``, or a part of it.
 
     Raises:
@@ -80,7 +80,7 @@ def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
     ``names`` is the header. ``given`` has the column names that the user specified; the other columns are
     recognised by their common names.
     """
-    normalised = [plain(name) for name in names]
+    normalised = [normalise(name) for name in names]
     columns: dict[str, int] = {}
     for field, name in given.items():
         index = _column_named(names, normalised, name)
@@ -106,13 +106,13 @@ def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
 
 def kind(names: Sequence[str]) -> int | None:
     """The index of the column with the type of transaction."""
-    normalised = [plain(name) for name in names]
+    normalised = [normalise(name) for name in names]
     return normalised.index("type") if "type" in normalised else None
 
 
-def is_clock(name: str) -> bool:
+def names_time_of_day(name: str) -> bool:
     """Whether a column's name suggests times of day rather than durations."""
-    return any(part in plain(name) for part in ("time", "hour", "clock"))
+    return any(part in normalise(name) for part in ("time", "hour", "clock"))
 
 
 def _equals(name: str, word: str) -> bool:
@@ -127,6 +127,6 @@ def _column_named(names: Sequence[str], normalised: Sequence[str], name: str) ->
     """Find a column by its name, its normalised name, or its 1-based number."""
     if name in names:
         return names.index(name)
-    if plain(name) in normalised:
-        return normalised.index(plain(name))
+    if normalise(name) in normalised:
+        return normalised.index(normalise(name))
     return int(name) - 1 if name.isdecimal() and 1 <= int(name) <= len(names) else None

@@ -15,11 +15,11 @@ from numpy.typing import NDArray
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.replay import skipped_rows
 from consensus.benchmark.replay.accounts import Accounts, too_many
-from consensus.benchmark.replay.cells import Block, Flags, Places, packed
+from consensus.benchmark.replay.cells import Block, Flags, IntArray, packed
 from consensus.benchmark.replay.names import NO_ACCOUNT, Names
 from consensus.benchmark.replay.numbers import NOISE_DIGITS, Numbers
 from consensus.benchmark.replay.rows import RowError, shown
-from consensus.benchmark.replay.skipped_rows import LeftOut
+from consensus.benchmark.replay.skipped_rows import SkippedRows
 from consensus.benchmark.replay.sorted_runs import RECORD
 from consensus.benchmark.replay.table import Table, is_remark
 from consensus.benchmark.replay.times import Times, is_date
@@ -48,7 +48,7 @@ class OwnForm:
         """Parse the first ``most`` transfers of a block, as :data:`.sorted_runs.RECORD`.
 
         Raises:
-            RowError: a row is invalid; ``place`` is the offset of its time cell.
+            RowError: a row is invalid; ``byte_offset`` is the offset of its time cell.
         """
         cells = {field: block.column(index) for field, index in self._columns.items()}
         records = np.zeros(block.rows, RECORD)
@@ -86,8 +86,8 @@ class OwnForm:
         try:
             return self._parse_transfer(row)
         except (RowError, ValueError) as error:
-            fatal = RowError(str(error), stops=True)
-            fatal.place = place
+            fatal = RowError(str(error), is_fatal=True)
+            fatal.byte_offset = place
             raise fatal from error
 
     def _parse_transfer(self, row: Sequence[str]) -> tuple[float, int, int, int, int]:
@@ -135,7 +135,7 @@ class TraceForm:
         self._time_parser = times
         self._name_parser = Names()
         self.accounts = Accounts()
-        self.left_out = LeftOut()
+        self.left_out = SkippedRows()
         self.reversed = 0
         self._transfers_so_far = 0
 
@@ -148,20 +148,20 @@ class TraceForm:
         payer, payee = (block.column(self._table.columns[field]) for field in ("from", "to"))
         digits, powers, is_number = self._amounts(block)
         at_s = self._seconds(block)
-        # Each row gets a code: the reason for skipping it, or FITS if it is valid.
+        # Each row gets a code: the reason for skipping it, or VALID if it is valid.
         reasons = np.select(
             [~is_number, digits < 0, digits == 0, ~np.isfinite(at_s)],
             [skipped_rows.NO_AMOUNT, skipped_rows.NEGATIVE, skipped_rows.ZERO, skipped_rows.NO_TIME],
-            skipped_rows.FITS,
+            skipped_rows.VALID,
         )
-        rows = np.flatnonzero(reasons == skipped_rows.FITS)
+        rows = np.flatnonzero(reasons == skipped_rows.VALID)
         payers, payees = (self._name_parser.read(block, cells.of(rows)) for cells in (payer, payee))
         reasons[rows] = np.select(
             [payers.keys == NO_ACCOUNT, payees.keys == NO_ACCOUNT, payers.keys == payees.keys],
-            [skipped_rows.NO_PAYER, skipped_rows.NO_PAYEE, skipped_rows.SELF],
-            skipped_rows.FITS,
+            [skipped_rows.NO_PAYER, skipped_rows.NO_PAYEE, skipped_rows.SELF_TRANSFER],
+            skipped_rows.VALID,
         )
-        usable = np.flatnonzero(reasons[rows] == skipped_rows.FITS)[:most]
+        usable = np.flatnonzero(reasons[rows] == skipped_rows.VALID)[:most]
         if len(usable) == most:
             reasons = reasons[: rows[usable[-1]] + 1]
         self._count_skipped(block, reasons)
@@ -180,7 +180,7 @@ class TraceForm:
         self._reverse_deposits(block, rows, records)
         return records
 
-    def _amounts(self, block: Block) -> tuple[Places, Places, Flags]:
+    def _amounts(self, block: Block) -> tuple[IntArray, IntArray, Flags]:
         """Parse the amounts as (digits, powers of ten, validity). Without that column, every amount is 1."""
         if "amount" in self._table.columns:
             return amounts(block, block.column(self._table.columns["amount"]), self._number_parser)
@@ -192,7 +192,7 @@ class TraceForm:
             at_s = at_s + times_of_day(block, block.column(self._table.clock))
         return at_s
 
-    def _reverse_deposits(self, block: Block, rows: Places, records: NDArray[Any]) -> None:
+    def _reverse_deposits(self, block: Block, rows: IntArray, records: NDArray[Any]) -> None:
         """Swap payer and payee where cash was paid in."""
         if self._table.kind is None:  # no column has the type of transaction
             return
@@ -203,16 +203,16 @@ class TraceForm:
         )
         self.reversed += int(np.count_nonzero(paid_in))
 
-    def _count_skipped(self, block: Block, reasons: Places) -> None:
+    def _count_skipped(self, block: Block, reasons: IntArray) -> None:
         """Count the rows that are not transfers, and record why the first one was skipped."""
         maybe_blank = (reasons == skipped_rows.NO_AMOUNT) | (reasons == skipped_rows.NO_TIME)
         for row in np.flatnonzero(maybe_blank).tolist():
             if self._is_blank_or_comment(block.row(row)):
-                reasons[row] = skipped_rows.NOTHING
+                reasons[row] = skipped_rows.BLANK_OR_COMMENT
         self.left_out.add(reasons)
         if not self.left_out.first and self.left_out.rows:
-            # The codes above NOTHING are those of the rows that count as skipped.
-            row = int(np.argmax(reasons > skipped_rows.NOTHING))
+            # The codes above BLANK_OR_COMMENT are those of the rows that count as skipped.
+            row = int(np.argmax(reasons > skipped_rows.BLANK_OR_COMMENT))
             place = int(block.column(0).starts[row])
             self.left_out.first = (
                 f"line {block.line(place)}: {self._skip_reason(int(reasons[row]), block.row(row))}"
@@ -233,7 +233,7 @@ class TraceForm:
             skipped_rows.NO_TIME: f"the time {when} is {self._time_parser.expected}",
             skipped_rows.NO_PAYER: f"{payer} is not a valid payer",
             skipped_rows.NO_PAYEE: f"{payee} is not a valid payee",
-            skipped_rows.SELF: f"{payer} pays itself",
+            skipped_rows.SELF_TRANSFER: f"{payer} pays itself",
         }[reason]
 
 
@@ -245,7 +245,7 @@ def is_blank_or_comment(row: Sequence[str], last: int) -> bool:
     return not any(map(str.strip, row)) or (len(row) <= last and is_remark(row))
 
 
-def is_own(table: Table, row: Sequence[str]) -> bool:
+def is_own_format(table: Table, row: Sequence[str]) -> bool:
     """Whether a file with this first row is in the project's own format."""
     if any(table.names[index].lower() != field for field, index in table.columns.items()):
         return False

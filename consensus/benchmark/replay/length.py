@@ -4,30 +4,30 @@ from __future__ import annotations
 
 from typing import Final
 
-PATIENCE_S: Final = 1_800.0
-""":func:`proposal` suggests a speed at which the replay takes less than this time."""
+REPLAY_TARGET_S: Final = 1_800.0
+""":func:`speed_suggestion` suggests a speed at which the replay takes less than this time."""
 UNITS: Final = (("days", 86_400.0), ("h", 3_600.0), ("min", 60.0), ("s", 1.0))
 
 
 def length(seconds: float, speed: float) -> str:
     """Describe the length of a trace and of its replay at ``speed``; for a long one, propose a speed."""
-    description = f"{lasting(seconds)} of trace"
+    description = f"{format_duration(seconds)} of trace"
     if speed != 1:
-        return f"{description}; --speed {speed:.15g} makes that {lasting(seconds / speed)}"
+        return f"{description}; --speed {speed:.15g} makes that {format_duration(seconds / speed)}"
     if seconds < 60:
         return description
-    return f"{description}; {proposal(seconds)}"
+    return f"{description}; {speed_suggestion(seconds)}"
 
 
-def proposal(seconds: float) -> str:
+def speed_suggestion(seconds: float) -> str:
     """Propose a speed, a power of ten, for a long trace."""
     speed = 10
-    while seconds / speed >= PATIENCE_S:
+    while seconds / speed >= REPLAY_TARGET_S:
         speed *= 10
-    return f"--speed {speed} makes that {lasting(seconds / speed)}"
+    return f"--speed {speed} makes that {format_duration(seconds / speed)}"
 
 
-def lasting(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration in the largest unit that gives a value of at least 1."""
     for unit, unit_s in UNITS:
         # Rounded first, so that 59.9 min is shown as 1 h.

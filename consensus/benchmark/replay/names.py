@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.benchmark.replay.cells import Block, Cells, Places, Words, packed
+from consensus.benchmark.replay.cells import Block, Cells, IntArray, Words, packed
 from consensus.benchmark.replay.rows import DIVIDER, RowError, shown
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
@@ -42,7 +42,7 @@ class ParsedNames(NamedTuple):
     """
 
     keys: Words
-    numbers: Places
+    numbers: IntArray
 
 
 class Names:
@@ -66,7 +66,7 @@ class Names:
         lower_case = block.heads(cells.of(short)) | _LOWER_CASE_BITS
         keys[short[np.isin(lower_case, _MISSING_PACKED)]] = NO_ACCOUNT
         numbers = self._numbers(block, cells)
-        unusual = np.flatnonzero(block.unusual(cells) & (keys != NO_ACCOUNT))
+        unusual = np.flatnonzero(block.may_need_normalising(cells) & (keys != NO_ACCOUNT))
         if len(unusual):
             parsed, inverse = block.distinct(cells.of(unusual), self._key_and_number)
             keys[unusual] = np.array([key for key, _ in parsed], np.uint64)[inverse]
@@ -75,7 +75,7 @@ class Names:
         self._all_numeric = self._all_numeric and bool(((numbers >= 0) | (keys == NO_ACCOUNT)).all())
         return ParsedNames(keys, numbers)
 
-    def _numbers(self, block: Block, cells: Cells) -> Places:
+    def _numbers(self, block: Block, cells: Cells) -> IntArray:
         if not self._all_numeric:
             return np.full(len(cells.starts), -1)
         numbers, is_integer = block.whole(cells)
@@ -120,7 +120,7 @@ def canonical(cell: str) -> str:
             raise RowError(
                 f"a spreadsheet has cut the last digits off the account {shown(cell)}; "
                 "save the file again with this column as text",
-                stops=True,
+                is_fatal=True,
             )
         if len(rest.rstrip("0")) <= power:
             return (first + rest).ljust(power + 1, "0")[: power + 1]

@@ -122,7 +122,7 @@ class Numbers:
             raise RowError(
                 f"{shown(cell)} may be {before}{after} or {before} and a fraction; "
                 f"say which with --decimal {COMMA} or --decimal {POINT}",
-                stops=True,
+                is_fatal=True,
             )
         return last_mark if last_mark == self.mark else ""
 

@@ -14,14 +14,14 @@ class RowError(ValueError):
     """A row is not a transfer; the message names the value.
 
     Attributes:
-        stops: if true, the whole file is rejected. If false, the row is skipped and counted.
-        place: the byte offset of the cell in its block of rows (see :mod:`cells`).
+        is_fatal: if true, the whole file is rejected. If false, the row is skipped and counted.
+        byte_offset: the byte offset of the cell in its block of rows (see :mod:`cells`).
     """
 
-    def __init__(self, text: str, *, stops: bool = False) -> None:
+    def __init__(self, text: str, *, is_fatal: bool = False) -> None:
         super().__init__(text)
-        self.stops = stops
-        self.place = 0
+        self.is_fatal = is_fatal
+        self.byte_offset = 0
 
 
 def shown(cell: str) -> str:

@@ -7,11 +7,11 @@ from typing import Final
 
 import numpy as np
 
-from consensus.benchmark.replay.cells import Places
+from consensus.benchmark.replay.cells import IntArray
 
-FITS: Final = 0
+VALID: Final = 0
 """Reason code for a valid transfer, which is not skipped."""
-NOTHING: Final = 1
+BLANK_OR_COMMENT: Final = 1
 """Reason code for a blank row or a comment; these are not counted."""
 NO_AMOUNT: Final = 2
 NEGATIVE: Final = 3
@@ -19,7 +19,7 @@ ZERO: Final = 4
 NO_TIME: Final = 5
 NO_PAYER: Final = 6
 NO_PAYEE: Final = 7
-SELF: Final = 8
+SELF_TRANSFER: Final = 8
 REASONS: Final = {
     NO_AMOUNT: "no amount",
     NEGATIVE: "a negative amount",
@@ -27,11 +27,11 @@ REASONS: Final = {
     NO_TIME: "no time",
     NO_PAYER: "no payer",
     NO_PAYEE: "no payee",
-    SELF: "the same payer and payee",
+    SELF_TRANSFER: "the same payer and payee",
 }
 
 
-class LeftOut:
+class SkippedRows:
     """Counts skipped rows by reason.
 
     Attributes:
@@ -42,7 +42,7 @@ class LeftOut:
         self.first = ""
         self._counts: Counter[int] = Counter()
 
-    def add(self, reasons: Places) -> None:
+    def add(self, reasons: IntArray) -> None:
         """Count skipped rows. ``reasons`` has one reason code per row."""
         for reason, count in enumerate(np.bincount(reasons).tolist()):
             if reason in REASONS and count:

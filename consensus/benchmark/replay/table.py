@@ -134,7 +134,9 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     if not is_day(cell):
         return table
     candidates = [
-        index for index, name in enumerate(table.names) if columns.is_clock(name) and index < len(cells)
+        index
+        for index, name in enumerate(table.names)
+        if columns.names_time_of_day(name) and index < len(cells)
     ]
     return table._replace(clock=next((index for index in candidates if is_clock(cells[index])), None))
 

@@ -8,7 +8,7 @@ from typing import Final, TextIO
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
 from consensus.spreadsheets import NoTextError
-from consensus.text_files import BROKEN, opened
+from consensus.text_files import DECOMPRESSION_ERRORS, opened
 
 BLOCK_BYTES: Final = 1 << 20
 
@@ -23,7 +23,7 @@ def open_text(path: str) -> TextIO:
         return opened(path)
     except NoTextError as error:
         raise LoadError(f"replay: {path} {error}") from error
-    except BROKEN as error:
+    except DECOMPRESSION_ERRORS as error:
         raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
 

@@ -79,11 +79,11 @@ class Times:
         return math.nan if number is None else float(number) * self.unit_s
 
 
-def recognised(column: str, others: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:
+def detect_format(column: str, others: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:
     """Detect the format of a column of times.
 
     Args:
-        column, others: the name of this column and of all columns, normalised by ``columns.plain``.
+        column, others: the name of this column and of all columns, normalised by ``columns.normalise``.
         cells: its first cells.
         numbers: parses the file's numbers.
     """
@@ -228,7 +228,7 @@ def _numeric_date(text: str, order: str) -> datetime | None:
             raise RowError(
                 f"the date {shown(text)} may begin with its day or its month; "
                 f"say which with --time-format {DAY_FIRST} or --time-format {MONTH_FIRST}",
-                stops=True,
+                is_fatal=True,
             )
         if order == MONTH_FIRST:
             month, day = day, month

@@ -24,17 +24,17 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import columns, times
 from consensus.benchmark.replay.accounts import Accounts
 from consensus.benchmark.replay.cells import Block
-from consensus.benchmark.replay.forms import OwnForm, TraceForm, is_own
+from consensus.benchmark.replay.forms import OwnForm, TraceForm, is_own_format
 from consensus.benchmark.replay.numbers import MARKS, Numbers
 from consensus.benchmark.replay.objects import ObjectRows, is_json_lines
 from consensus.benchmark.replay.rows import RowError
-from consensus.benchmark.replay.skipped_rows import LeftOut
+from consensus.benchmark.replay.skipped_rows import SkippedRows
 from consensus.benchmark.replay.table import CELL_CHARS_MAX, Table, Text, find_table, sample, with_time_of_day
 from consensus.benchmark.replay.text import check_line_count, open_text, too_many
 from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Writer
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import printable
-from consensus.text_files import BROKEN
+from consensus.text_files import DECOMPRESSION_ERRORS
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3
@@ -131,7 +131,7 @@ def prepare(
     reading = reading or Reading()
     if not reading.rows:
         check_line_count(path)
-    given = columns.parsed(reading.columns)
+    given = columns.parse_mapping(reading.columns)
     with open_text(path) as file:
         try:
             lines = sample(file)
@@ -150,7 +150,7 @@ def prepare(
                     cause = f": {left_out.first}" if left_out.rows else f"; {limit}"
                     raise LoadError(f"replay: {path} has 0 transfers{cause}")
                 return _finish(path, Path(folder), plan, writer, accounts)
-        except (*BROKEN, csv.Error) as error:
+        except (*DECOMPRESSION_ERRORS, csv.Error) as error:
             raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
 
@@ -175,8 +175,8 @@ class _Plan(NamedTuple):
         return (unit_s,) if unit_s > 1 else STEPS_S
 
     @property
-    def left_out(self) -> LeftOut:
-        return self.form.left_out if isinstance(self.form, TraceForm) else LeftOut()
+    def left_out(self) -> SkippedRows:
+        return self.form.left_out if isinstance(self.form, TraceForm) else SkippedRows()
 
 
 def _plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
@@ -194,10 +194,10 @@ def _plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
     if not numbers.mark and table.separator == ",":
         numbers.mark = "."
     all_auto_detected = reading == Reading(rows=reading.rows)
-    if all_auto_detected and is_own(table, rows[0] if rows else ()):
+    if all_auto_detected and is_own_format(table, rows[0] if rows else ()):
         return _Plan(table, OwnForm(table, numbers), "seconds")
-    names = [columns.plain(name) for name in table.names]
-    time_format = reading.times or times.recognised(
+    names = [columns.normalise(name) for name in table.names]
+    time_format = reading.times or times.detect_format(
         names[table.columns["time"]], names, column("time"), numbers
     )
     return _Plan(table, TraceForm(table, numbers, times.Times(time_format, numbers)), time_format)
@@ -231,7 +231,7 @@ def _write_transfers(
         try:
             writer.add(plan.form.read(block, (limit or sys.maxsize) - writer.count))
         except RowError as error:
-            where = f", line {block.line(error.place)}" if error.place else ""
+            where = f", line {block.line(error.byte_offset)}" if error.byte_offset else ""
             raise LoadError(f"replay: {path}{where}: {error}") from error
         if writer.count == limit:
             break

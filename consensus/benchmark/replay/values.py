@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.benchmark.replay.cells import Block, Cells, Flags, Places
+from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray
 from consensus.benchmark.replay.numbers import NOISE_DIGITS, Numbers
 from consensus.benchmark.replay.rows import RowError
 from consensus.benchmark.replay.times import Times, clock
@@ -21,7 +21,7 @@ NOT_A_NUMBER: Final = 1 << 20
 DAY_CHARS: Final = len("2017-01-31")
 
 
-def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[Places, Places, Flags]:
+def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, IntArray, Flags]:
     """Parse a column as digits and powers of ten; also returns whether each cell is a number.
 
     Raises:
@@ -32,7 +32,7 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[Places, Place
         try:
             return numbers.split(cell)
         except RowError as error:
-            if error.stops:
+            if error.is_fatal:
                 raise
             return 0, NOT_A_NUMBER
 

@@ -17,7 +17,7 @@ from rich.markup import escape
 from rich.table import Table
 
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
-from consensus.cli.testset_tables import STYLES, show_performance, show_set, show_views
+from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.course.testset.csvtext import FaultError
 from consensus.course.testset.parser import LEVELS, TestSet, parse
@@ -362,7 +362,7 @@ def _node(text: str) -> int:
 
 
 def _transfer_text(result: Transfer) -> str:
-    style = STYLES.get(result.outcome, "bold")
+    style = OUTCOME_STYLES.get(result.outcome, "bold")
     parts = [f"[{style}]{result.outcome}[/{style}]"]
     if result.reason:
         parts.append(result.reason)

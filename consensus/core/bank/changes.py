@@ -16,36 +16,36 @@ K = TypeVar("K", bound=Hashable)
 class Changes(Generic[K]):
     """Changed keys of one table since the last :meth:`take`.
 
-    ``born`` holds the added keys, and ``changed`` the updated or deleted keys that existed before. No key is
+    ``added`` holds the added keys, and ``changed`` the updated or deleted keys that existed before. No key is
     in both.
     """
 
-    __slots__ = ("born", "changed")
+    __slots__ = ("added", "changed")
 
     def __init__(self) -> None:
-        self.born: set[K] = set()
+        self.added: set[K] = set()
         self.changed: set[K] = set()
 
     def put(self, key: K) -> None:
         """Record that a row was added."""
         if key not in self.changed:
-            self.born.add(key)
+            self.added.add(key)
 
     def update(self, key: K) -> None:
         """Record that a row was changed."""
-        if key not in self.born:
+        if key not in self.added:
             self.changed.add(key)
 
     def drop(self, key: K) -> None:
         """Record that a row was deleted."""
-        if key in self.born:
-            self.born.remove(key)
+        if key in self.added:
+            self.added.remove(key)
         else:
             self.changed.add(key)
 
     def take(self) -> set[K]:
         """Return all changed keys, unordered, and start over."""
-        keys = self.born | self.changed
-        self.born.clear()
+        keys = self.added | self.changed
+        self.added.clear()
         self.changed.clear()
         return keys

@@ -141,7 +141,7 @@ class Machine:
                     index += 1
                     continue
                 if len(item.legs) == 4 and not item.conditions:  # two legs: a simple transfer
-                    outcome = self._pay(item.legs, slot, index, ballot)
+                    outcome = self._run_simple_transfer(item.legs, slot, index, ballot)
                 if outcome is None:
                     run_result = self._run(item, slot, index, ballot)
                     if isinstance(run_result, Refusal):
@@ -210,7 +210,9 @@ class Machine:
             new_values += (account.version, account.balance)
         return Outcome(Status.COMMITTED, slot, index, ballot, tuple(new_values), (), payer)
 
-    def _pay(self, legs: tuple[int, ...], slot: Slot, index: int, ballot: Ballot) -> Outcome | None:
+    def _run_simple_transfer(
+        self, legs: tuple[int, ...], slot: Slot, index: int, ballot: Ballot
+    ) -> Outcome | None:
         """Fast path of :meth:`_run` for a simple transfer; three times as fast.
 
         Returns None if the transfer cannot commit on this path; :meth:`_run` then finds the reason.
@@ -351,7 +353,7 @@ class Machine:
             self.state.touched_sessions.add(session_id)
         return Applied(session_id, [], [], [], True)
 
-    def _is_elsewhere(self, account: AccountId) -> bool:
+    def _is_owned_elsewhere(self, account: AccountId) -> bool:
         """Whether the account exists and this cluster does not own it."""
         return account not in self.state.accounts and 1 <= account <= self.state.accounts_total
 
@@ -382,7 +384,7 @@ class Machine:
                     # The payer's outcomes are being copied to its new owner, so a new one would be lost.
                     refused.append((number, Refusal.MIGRATING))
                     continue
-                if self._is_elsewhere(payer):
+                if self._is_owned_elsewhere(payer):
                     # The transaction may commit at the payer's owner.
                     refused.append((number, Refusal.WRONG_OWNER))
                     continue

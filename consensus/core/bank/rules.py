@@ -15,7 +15,7 @@ from consensus.protocol.messages.entries import Condition, Item
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, LEGS_MAX, LEGS_MIN, AccountId, ClusterId
 from consensus.protocol.types import payer_of as first_debited
 
-__all__ = ["coordinator_of", "first_debited", "fits", "judge", "moves_nothing", "well_formed"]
+__all__ = ["coordinator_of", "first_debited", "fits", "has_no_effect", "judge", "well_formed"]
 
 ITEM_INTEGERS_MAX: Final = 5 * LEGS_MAX
 """Integers in the longest well-formed transaction: a leg has two, a condition three."""
@@ -96,6 +96,6 @@ def judge(
     return Status.COMMITTED
 
 
-def moves_nothing(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
+def has_no_effect(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
     """Whether a transaction neither changes a balance nor checks anything."""
     return not conditions and not any(legs[1::2])

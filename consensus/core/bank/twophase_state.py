@@ -144,8 +144,8 @@ class TwoPhaseState:
         """Delete a decided transaction with its locks and undo records."""
         del self.prepared[tx]
         accounts = prepared.legs[::2]
-        # ``born`` has the rows added since the last take_changes(). No hash or checkpoint includes them yet.
-        if tx not in self.prepared_changes.born:
+        # ``added`` has the rows added since the last take_changes(). No hash or checkpoint includes them yet.
+        if tx not in self.prepared_changes.added:
             self._undo_changes.update(accounts)
         self.prepared_changes.drop(tx)
         for account in accounts:

@@ -48,7 +48,7 @@ FLIP_WITHIN_US: Final = 300_000
 
 
 Chunk = tuple[list[MovedAccount], list[MovedSession]]
-CHUNKS: Final = 1 << 12
+CHUNKS_PER_BATCH_MAX: Final = 1 << 12
 NODE_IDS: Final = 1 << 16
 """Upper bounds on chunks per batch and on node ids. They make chunk numbers unique across leaders' terms."""
 
@@ -163,7 +163,7 @@ class Source:
         now = self._ctx.now_us
         outgoing = OutgoingBatch(batch.destination, batch.phase, now + FLIP_WITHIN_US)
         if batch.phase == Phase.MIGRATING:
-            outgoing.chunks = self._contents(number, self._sessions_sent.get(batch.destination, 0))
+            outgoing.chunks = self._split_into_chunks(number, self._sessions_sent.get(batch.destination, 0))
             outgoing.sessions_copied_slot = self._state().slot
         self._outgoing[number] = outgoing
         self._send(number, outgoing)
@@ -217,7 +217,7 @@ class Source:
                     outgoing.chunk += 1
                     self._send(number, outgoing)
 
-    def _contents(self, number: int, since: Slot) -> list[Chunk]:
+    def _split_into_chunks(self, number: int, since: Slot) -> list[Chunk]:
         """Split the batch into chunks of sessions; the last (usually the only) one also has the accounts."""
         state = self._state()
         chunk_bytes = self._ctx.limits.batch_bytes // 4
@@ -280,7 +280,7 @@ class Source:
         """As a new leader, add moved accounts to the shard map, and resume open batches."""
         moves = self._state().moves
         # Replies to an earlier leader's chunks must not match the chunks of this one.
-        self._chunk_number_base = (ballot.round * NODE_IDS + ballot.node) * CHUNKS
+        self._chunk_number_base = (ballot.round * NODE_IDS + ballot.node) * CHUNKS_PER_BATCH_MAX
         for account, forward in moves.forwards.items():
             self._shards.update(account, forward.cluster, forward.epoch)
         for number in moves.batches:

@@ -25,7 +25,7 @@ class Catchup:
         self.source: NodeId = 0
         self.retry_us = 0
         """When to send the fetch to the next member; 0 while no fetch is outstanding."""
-        self.too_old = False
+        self.needs_state_transfer = False
         """Whether the source has truncated the missing slots, so that this node needs a state transfer."""
 
     def need(self, target: Slot, source: NodeId) -> None:
@@ -45,7 +45,7 @@ class Catchup:
     def _ask(self) -> None:
         log = self.acceptor.log
         self.retry_us = 0
-        if log.watermark >= self.target or self.too_old or not self.ctx.others:
+        if log.watermark >= self.target or self.needs_state_transfer or not self.ctx.others:
             return
         first = log.watermark + 1
         gap_end = log.missing_from(first, min(self.target, first + FETCH_SLOTS_MAX - 1))
@@ -75,7 +75,7 @@ class Catchup:
         if not message.entries:
             if message.checkpoint > log.watermark and message.watermark > log.watermark:
                 # The sender has truncated its log up to ``checkpoint``, which includes the next slot needed.
-                self.too_old = True
+                self.needs_state_transfer = True
                 self.source = sender
                 self.retry_us = 0
             return False
@@ -97,4 +97,4 @@ class Catchup:
         """Stop the catch-up. Called when this node becomes leader."""
         self.target = 0
         self.retry_us = 0
-        self.too_old = False
+        self.needs_state_transfer = False

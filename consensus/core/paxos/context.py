@@ -63,7 +63,7 @@ class Context:
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.now_us = 0
-        self.waited_us = 0
+        self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""
         self.out = Outputs()
         self.position: Position = 0

@@ -93,7 +93,7 @@ class Election:
     def on_leader_message(self, leader: NodeId) -> None:
         """Restart the election timer after a valid message of the leader."""
         ctx = self.ctx
-        arrived_us = max(ctx.now_us - ctx.waited_us, self.leader_seen_us)
+        arrived_us = max(ctx.now_us - ctx.buffered_us, self.leader_seen_us)
         late_us = arrived_us - self.leader_seen_us - ctx.heartbeat_us
         if late_us > 0 and leader == self._last_leader:
             ctx.patience.note(ctx.now_us, late_us)  # late heartbeats extend future timeouts

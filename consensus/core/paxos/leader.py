@@ -17,7 +17,7 @@ from consensus.core.paxos.context import Context
 from consensus.protocol.messages.paxos import Accept, Accepted, Commit, Heartbeat, HeartbeatAck, NewViewNotice
 from consensus.protocol.types import Ballot, NodeId, Position, Slot
 
-ASK_EVERY: Final = 3
+HEARTBEATS_PER_ACK_REQUEST: Final = 3
 """Only one in this many heartbeats requests acknowledgements, which makes an idle cluster much cheaper.
 
 If no majority has responded for this many heartbeat intervals, every heartbeat requests them.
@@ -70,20 +70,20 @@ class Leader:
         self.confirmed_us: int | None = None
         """When that round was sent; ``confirmed_slot`` is the watermark at that time."""
         self.confirmed_slot: Slot = 0
-        self.heartbeat_us = ctx.now_us
+        self.next_heartbeat_us = ctx.now_us
         """When the next heartbeat is due. ``ctx.heartbeat_us``, by contrast, is the heartbeat interval."""
         self._upkeep_us = ctx.now_us
         """Deadline for the next check of the majority and the disk, and for resending lost Accepts."""
         self._step_down_deferred = False
-        self.commit_us = 0
+        self.commit_due_us = 0
         """When to send the watermark to followers; 0 if they have it."""
         self.view_slot: Slot = 0
         """The slot of the NEW-VIEW entry that opens this term. Requests are served once it is applied."""
-        self._own: deque[tuple[Position, Slot, int]] = deque()
+        self._unsynced: deque[tuple[Position, Slot, int]] = deque()
         """This node's unsynced acceptances, each as (journal position, slot, time of the proposal)."""
         self._unconfirmed_rounds: deque[tuple[int, int, Slot]] = deque(maxlen=UNCONFIRMED_ROUNDS_MAX)
         """Unconfirmed rounds, each as (number, time when it was sent, watermark at that time)."""
-        self._ask_every_us = (1 if ctx.lease_us else ASK_EVERY) * ctx.heartbeat_us
+        self._ask_every_us = (1 if ctx.lease_us else HEARTBEATS_PER_ACK_REQUEST) * ctx.heartbeat_us
         self._ask_us = ctx.now_us
         """When the next heartbeat that asks for acknowledgements is due."""
         self._announced_watermark: Slot = acceptor.log.watermark
@@ -108,14 +108,16 @@ class Leader:
         self.in_flight[slot] = proposal
         watermark = self.acceptor.log.watermark
         self._announced_watermark = watermark
-        self.commit_us = 0
+        self.commit_due_us = 0
         position = self.acceptor.accept(self.ballot, slot, value, traced)
-        self._own.append((position, slot, ctx.now_us))
+        self._unsynced.append((position, slot, ctx.now_us))
         if ctx.others:
             ctx.send(ctx.others, Accept(self.ballot, slot, watermark, value, traced))
             # Followers treat an Accept as a heartbeat that needs no acknowledgement. So postpone the next
             # heartbeat, but not beyond the one that must ask for acknowledgements.
-            self.heartbeat_us = min(ctx.now_us + ctx.heartbeat_us, max(self._ask_us, self.heartbeat_us))
+            self.next_heartbeat_us = min(
+                ctx.now_us + ctx.heartbeat_us, max(self._ask_us, self.next_heartbeat_us)
+            )
         ctx.counters["proposals_made"] += 1
         return slot
 
@@ -127,7 +129,7 @@ class Leader:
 
     def on_persisted(self) -> bool:
         """Count this node's synced acceptances. Returns whether the watermark advanced."""
-        unsynced = self._own
+        unsynced = self._unsynced
         synced = self.ctx.synced
         while unsynced and unsynced[0][0] <= synced:
             _, slot, _ = unsynced.popleft()
@@ -158,8 +160,8 @@ class Leader:
         if not self.acceptor.log.advance():
             return False
         self.acceptor.on_watermark_moved()
-        if not self.commit_us:
-            self.commit_us = self.ctx.now_us + int(self.ctx.topology.timings.commit_delay_ms * 1000)
+        if not self.commit_due_us:
+            self.commit_due_us = self.ctx.now_us + int(self.ctx.topology.timings.commit_delay_ms * 1000)
         return True
 
     # --- heartbeats ----------------------------------------------------------------
@@ -171,12 +173,12 @@ class Leader:
         watermark = self.acceptor.log.watermark
         is_idle = not ask and watermark == self._announced_watermark
         self._announced_watermark = watermark
-        self.commit_us = 0
+        self.commit_due_us = 0
         # Align to the next multiple of the interval, so that all leaders on a machine send at the same time.
         # Leaders and followers then run with warm CPU caches, and the CPU sleeps in between.
-        self.heartbeat_us = (ctx.now_us // ctx.heartbeat_us + 1) * ctx.heartbeat_us
+        self.next_heartbeat_us = (ctx.now_us // ctx.heartbeat_us + 1) * ctx.heartbeat_us
         if ask:
-            interval_start_us = self.heartbeat_us - ctx.heartbeat_us
+            interval_start_us = self.next_heartbeat_us - ctx.heartbeat_us
             self._ask_us = interval_start_us + self._ask_every_us
             self._unconfirmed_rounds.append((self.round, ctx.now_us, watermark))
         if ctx.others:
@@ -213,8 +215,8 @@ class Leader:
         if peer is None or message.ballot != self.ballot or message.round > self.round:
             return False
         previous_us = min(peer.seen_us, self.ctx.now_us)  # may be in the future: see wait_for_others
-        seen_us = max(self.ctx.now_us - self.ctx.waited_us, previous_us)
-        late_us = seen_us - previous_us - (ASK_EVERY + 1) * self.ctx.heartbeat_us
+        seen_us = max(self.ctx.now_us - self.ctx.buffered_us, previous_us)
+        late_us = seen_us - previous_us - (HEARTBEATS_PER_ACK_REQUEST + 1) * self.ctx.heartbeat_us
         if late_us > 0:
             self.ctx.patience.note(self.ctx.now_us, late_us)  # late acknowledgements extend future timeouts
         peer.seen_us = seen_us
@@ -260,19 +262,19 @@ class Leader:
         ctx = self.ctx
         now = ctx.now_us
         # Upkeep has its own deadline: reads and proposals postpone the next heartbeat.
-        upkeep_due = now >= self._upkeep_us or now >= self.heartbeat_us
+        upkeep_due = now >= self._upkeep_us or now >= self.next_heartbeat_us
         if upkeep_due:
-            self._upkeep_us = now + ASK_EVERY * ctx.heartbeat_us
+            self._upkeep_us = now + HEARTBEATS_PER_ACK_REQUEST * ctx.heartbeat_us
             self._step_down_deferred = is_late and not self._step_down_deferred
             if not self._step_down_deferred and (reason := self._reason_to_step_down()):
                 ctx.event("timer.fire", name=reason)
                 return False
-        if now >= self.heartbeat_us:
+        if now >= self.next_heartbeat_us:
             ask_due = now >= self._ask_us
-            ask = ask_due or not self._majority_seen_within(ASK_EVERY * ctx.heartbeat_us)
+            ask = ask_due or not self._majority_seen_within(HEARTBEATS_PER_ACK_REQUEST * ctx.heartbeat_us)
             self.beat(ask, urgent=bool(ctx.lease_us))
-        elif self.commit_us and now >= self.commit_us:
-            self.commit_us = 0
+        elif self.commit_due_us and now >= self.commit_due_us:
+            self.commit_due_us = 0
             watermark = self.acceptor.log.watermark
             if ctx.others and watermark > self._announced_watermark:
                 self._announced_watermark = watermark
@@ -287,9 +289,9 @@ class Leader:
         timeout_us = self.ctx.election_max_us + self.ctx.patience.extra_us(now)
         if not self._majority_seen_within(timeout_us):
             return "majority_lost"
-        if not self._own:
+        if not self._unsynced:
             return ""
-        _, _, oldest_unsynced_us = self._own[0]
+        _, _, oldest_unsynced_us = self._unsynced[0]
         return "disk_stalled" if now - oldest_unsynced_us > timeout_us else ""
 
     def _majority_seen_within(self, span_us: int) -> bool:
@@ -315,7 +317,7 @@ class Leader:
         """Restart all timeouts after this process was paused or elections were suspended."""
         for peer in self.peers.values():
             peer.seen_us = self.ctx.now_us
-        self.heartbeat_us = self._upkeep_us = self.ctx.now_us
+        self.next_heartbeat_us = self._upkeep_us = self.ctx.now_us
 
     def wait_for_others(self, span_us: int) -> None:
         """Give the other members a grace period of ``span_us`` before they can count as silent."""
@@ -323,5 +325,5 @@ class Leader:
             peer.seen_us = self.ctx.now_us + span_us
 
     def wake_us(self) -> int:
-        soonest = min(self.heartbeat_us, self._upkeep_us)
-        return min(soonest, self.commit_us) if self.commit_us else soonest
+        soonest = min(self.next_heartbeat_us, self._upkeep_us)
+        return min(soonest, self.commit_due_us) if self.commit_due_us else soonest

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import Final
 
-FACTOR: Final = 2
+DELAY_FACTOR: Final = 2
 """The extra time is this multiple of the longest recent delay."""
-SPAN_US: Final = 30_000_000
+WINDOW_US: Final = 30_000_000
 """Length of a measurement window. A delay affects the current window and the next one."""
 EXTENSION_TIMEOUTS_MAX: Final = 3
 """Cap on the extra time, as a multiple of the maximum election timeout. A longer delay is an outage, and is
@@ -44,12 +44,12 @@ class Patience:
     def extra_us(self, now_us: int) -> int:
         """The time to add to a timeout at ``now_us``."""
         if now_us >= self._window_end_us:
-            in_next_window = now_us < self._window_end_us + SPAN_US
+            in_next_window = now_us < self._window_end_us + WINDOW_US
             self._previous_max_us = self._current_max_us if in_next_window else 0
             self._current_max_us = 0
-            self._window_end_us = (self._window_end_us if in_next_window else now_us) + SPAN_US
+            self._window_end_us = (self._window_end_us if in_next_window else now_us) + WINDOW_US
             self._update()
         return self._extra_us
 
     def _update(self) -> None:
-        self._extra_us = min(FACTOR * max(self._current_max_us, self._previous_max_us), self._cap_us)
+        self._extra_us = min(DELAY_FACTOR * max(self._current_max_us, self._previous_max_us), self._cap_us)

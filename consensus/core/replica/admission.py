@@ -16,7 +16,7 @@ from itertools import zip_longest
 from typing import Final
 
 from consensus.core.bank.machine import NO_NUMBER, Applied
-from consensus.core.bank.rules import coordinator_of, first_debited, fits, moves_nothing, well_formed
+from consensus.core.bank.rules import coordinator_of, first_debited, fits, has_no_effect, well_formed
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.context import Context
 from consensus.core.step_io import ReplyTo
@@ -73,7 +73,7 @@ def _is_local(owned: Mapping[AccountId, object], item: Item) -> bool:
     legs = item.legs
     if len(legs) == 4 and legs[1] and not item.conditions:  # two legs: a simple transfer
         return legs[0] in owned and legs[2] in owned
-    return fits(item) and not moves_nothing(legs, item.conditions) and owned.keys() >= set(legs[::2])
+    return fits(item) and not has_no_effect(legs, item.conditions) and owned.keys() >= set(legs[::2])
 
 
 class Admission:
@@ -170,7 +170,7 @@ class Admission:
 
         A single-cluster transaction that needs no wait is added to ``runnable``, which the caller queues.
         """
-        is_noop = moves_nothing(item.legs, item.conditions)
+        is_noop = has_no_effect(item.legs, item.conditions)
         if is_noop or not well_formed(item.legs, item.conditions):
             # The applied entry gives the outcome ``invalid``, as for a transaction without legs.
             runnable.append(item if fits(item) and not is_noop else Item(item.number, ()))

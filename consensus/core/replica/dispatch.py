@@ -248,7 +248,7 @@ class Dispatch:
         replica = self._replica
         if replica.catchup.on_chosen(sender, message):
             self._after_progress()
-        if replica.catchup.too_old and replica.leader is None and not replica.transfer.active:
+        if replica.catchup.needs_state_transfer and replica.leader is None and not replica.transfer.active:
             replica.transfer.begin(sender)
 
     def on_state_request(self, sender: NodeId, message: StateRequest) -> None:
@@ -259,7 +259,7 @@ class Dispatch:
         state = replica.transfer.on_chunk(sender, message)
         if state is None:
             return
-        replica.catchup.too_old = False
+        replica.catchup.needs_state_transfer = False
         if state.slot > replica.acceptor.log.watermark:
             replica.applier.install(state)
             self._after_progress()

@@ -33,7 +33,7 @@ from consensus.protocol.messages.entries import Batch, CrossPrepare, NewView, Vi
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import Ballot, NodeId
 
-EARLY_MAX: Final = 2_000
+EARLY_REQUESTS_MAX: Final = 2_000
 """Maximum request frames that a new leader buffers until its view is established."""
 TRACED_SLOTS_MAX: Final = 32
 """Maximum number of re-proposed slots that a new leader lists in the trace, lowest first."""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from consensus.core.replica.dispatch import foreign_handlers, handlers
-from consensus.core.replica.leadership import EARLY_MAX, FAR_US, Leadership
+from consensus.core.replica.leadership import EARLY_REQUESTS_MAX, FAR_US, Leadership
 from consensus.core.step_io import (
     CheckpointDone,
     Cut,
@@ -227,7 +227,7 @@ class Replica(Leadership):
     def _receive(self, input: Receive) -> None:
         if self.frozen:
             return
-        self.ctx.waited_us = max(0, self.ctx.now_us - input.arrived_us) if input.arrived_us else 0
+        self.ctx.buffered_us = max(0, self.ctx.now_us - input.arrived_us) if input.arrived_us else 0
         handler_by_type = self._foreign_handlers
         if input.sender in self.ctx.others:
             if not self.lives.admits(input.sender, input.life):
@@ -259,7 +259,7 @@ class Replica(Leadership):
         if self.frozen:
             return
         self._clients.add(input.connection)
-        if self.leader is not None and not self.leads and len(self._early_requests) < EARLY_MAX:
+        if self.leader is not None and not self.leads and len(self._early_requests) < EARLY_REQUESTS_MAX:
             self._early_requests.append(input)
             return
         self._serve(input)

@@ -17,7 +17,7 @@ BLOCK_ROWS = 500
 LENGTH_BYTES = 4
 """Size of the length prefix of a block."""
 CHUNK_STREAM_BYTES = 48 << 10
-SENDS_MAX = 2
+OUTGOING_TRANSFERS_MAX = 2
 """Maximum transfers that a node sends at a time."""
 SEND_IDLE_US = 5_000_000
 TRIES_MAX = 10
@@ -185,7 +185,7 @@ class Transfer:
             if state.slot == 0:
                 self.ctx.send((sender,), StateChunk(0, 0, False, b""))
                 return
-            if len(self._outgoing) >= SENDS_MAX:
+            if len(self._outgoing) >= OUTGOING_TRANSFERS_MAX:
                 return
             sending = self._outgoing[sender] = Sending(state.capture(everything=True), now)
         if sending is None or (message.slot and message.slot != sending.capture.slot):

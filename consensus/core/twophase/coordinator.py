@@ -170,14 +170,16 @@ class Coordinator:
             return
         for vote in votes.values():
             if vote.status:  # a no vote
-                self._propose(tx, DecideRow(tx.session, tx.number, vote.status, _legs(open_tx, commit=False)))
+                self._propose(
+                    tx, DecideRow(tx.session, tx.number, vote.status, _leg_values(open_tx, commit=False))
+                )
                 return
         if len(votes) == len(open_tx.rows):
             parts: list[int] = []  # where each participant logged its prepare
             votes_by_cluster = sorted(votes.items()) if len(votes) > 1 else votes.items()
             for cluster, vote in votes_by_cluster:
                 parts += (cluster, vote.slot, vote.index, *vote.ballot)
-            legs = _legs(open_tx, commit=True)
+            legs = _leg_values(open_tx, commit=True)
             self._propose(tx, DecideRow(tx.session, tx.number, Status.COMMITTED, legs, tuple(parts)))
 
     def _propose(self, tx: TxId, row: DecideRow) -> None:
@@ -263,7 +265,9 @@ class Coordinator:
                 due_us = min(due_us, open_tx.deadline_us)
         for tx in timed_out:
             status = Status.PARTICIPANT_UNAVAILABLE
-            self._propose(tx, DecideRow(tx.session, tx.number, status, _legs(self._open[tx], commit=False)))
+            self._propose(
+                tx, DecideRow(tx.session, tx.number, status, _leg_values(self._open[tx], commit=False))
+            )
         for unacked in self._unacked.values():
             if now - unacked.sent_us >= resend_us:
                 unacked.sent_us = now
@@ -316,7 +320,7 @@ def _values_before_prepare(legs: tuple[int, ...], after: tuple[int, ...]) -> lis
     return [(version - (delta != 0), balance - delta) for delta, (version, balance) in pairs]
 
 
-def _legs(open_tx: OpenTx, commit: bool) -> tuple[int, ...]:
+def _leg_values(open_tx: OpenTx, commit: bool) -> tuple[int, ...]:
     """Version and balance of every leg, in order: after a commit, or before the prepare for an abort.
 
     A leg that no vote has reported gets :data:`UNKNOWN_LEG`.

@@ -68,7 +68,7 @@ class Participant:
         """Attempt slots of prepares that are queued or in flight."""
         self._deciding: set[TxId] = set()
         """Transactions whose decision entry is queued or in flight."""
-        self._doubts: dict[TxId, int] = {}
+        self._query_at_us: dict[TxId, int] = {}
         """When to ask for the decision of each prepared transaction."""
         self._due_us = 0
         """No decision query is due before this time."""
@@ -101,9 +101,9 @@ class Participant:
             ):
                 continue
             else:
-                self._new(message.coordinator, tx, row)
+                self._on_new_attempt(message.coordinator, tx, row)
 
-    def _new(self, coordinator: ClusterId, tx: TxId, row: PrepareRow) -> None:
+    def _on_new_attempt(self, coordinator: ClusterId, tx: TxId, row: PrepareRow) -> None:
         """Handle the first prepare of an attempt: admit it, let it wait for its locks, or vote no."""
         self._ctx.counters["twopc_participant"] += 1
         accounts = row.legs[::2]
@@ -166,7 +166,7 @@ class Participant:
             self._proposed.pop(tx, None)
             if not vote.status:  # a yes vote
                 acquired += 1
-                self._doubts[tx] = ask_us
+                self._query_at_us[tx] = ask_us
         self._ctx.counters["locks_acquired"] += acquired
         for vote in self._ctx.traced_rows(result.votes):
             self._trace_vote(vote)
@@ -176,7 +176,7 @@ class Participant:
             tx = TxId(row.session, row.number)
             self._proposed.pop(tx, None)
             self._waiting.unclaim(row.legs[::2], tx)
-            self._new(result.coordinator, tx, row)
+            self._on_new_attempt(result.coordinator, tx, row)
 
     def _trace_vote(self, vote: VoteRow) -> None:
         tx = TxId(vote.session, vote.number)
@@ -232,7 +232,7 @@ class Participant:
             self._deciding.discard(tx)
             self._proposed.pop(tx, None)
             if tx not in prepared:
-                self._doubts.pop(tx, None)
+                self._query_at_us.pop(tx, None)
         if result.stale:  # an empty update would still copy the set
             self._deciding.difference_update(result.stale)
         self._acks.setdefault(result.coordinator, []).extend(result.acks)
@@ -243,7 +243,7 @@ class Participant:
         """As a new leader, treat every prepared transaction of another coordinator as in doubt."""
         for tx, prepared in self._state().cross.prepared.items():
             if not prepared.coordinates:
-                self._doubts[tx] = self._ctx.now_us + self._ctx.resend_us
+                self._query_at_us[tx] = self._ctx.now_us + self._ctx.resend_us
 
     def on_timer(self) -> None:
         """Ask for decisions that are overdue."""
@@ -253,14 +253,14 @@ class Participant:
         prepared = self._state().cross.prepared
         # Any transaction that is prepared or adopted later will be due after this time.
         due_us = now + min(self._ctx.resend_us, self._decision_timeout_us)
-        for tx, ask_us in self._doubts.items():
+        for tx, ask_us in self._query_at_us.items():
             if now < ask_us:
                 due_us = min(due_us, ask_us)
                 continue
             prepared_tx = prepared.get(tx)
             if prepared_tx is None:
                 continue
-            self._doubts[tx] = now + self._ctx.resend_us
+            self._query_at_us[tx] = now + self._ctx.resend_us
             self._queries.setdefault(prepared_tx.coordinator, []).append(
                 TxRow(tx.session, tx.number, prepared_tx.attempt_slot)
             )
@@ -268,7 +268,7 @@ class Participant:
 
     @property
     def busy(self) -> bool:
-        return bool(self._doubts)
+        return bool(self._query_at_us)
 
     def flush(self) -> None:
         """Send the votes, acknowledgements and decision queries of this step."""
@@ -294,7 +294,7 @@ class Participant:
     def clear(self) -> None:
         self._proposed.clear()
         self._deciding.clear()
-        self._doubts.clear()
+        self._query_at_us.clear()
         self._due_us = 0
         self._votes.clear()
         self._acks.clear()

@@ -53,7 +53,7 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
     """Judge the answer to a transfer, and update ``expected`` with what it reveals about the state."""
     outcome = outcome_of(reply)
     accounts = (transfer.sender, transfer.receiver)
-    if not expected.moves(transfer):
+    if not expected.moves_money(transfer):
         # A bank may refuse a transfer to the same account or of amount 0, or commit it without an effect.
         is_noop = transfer.sender == transfer.receiver or transfer.amount == 0
         accounts_exist = all(expected.members(account) for account in accounts)
@@ -83,8 +83,8 @@ def _judge_uncommitted(expected: Expectations, transfer: Transfer, reply: Reply)
     possible = f"committed: {sender_balance}, and every cluster it needs has a majority"
     if isinstance(reply.value, Transferred) and reply.value.result == ABORTED:
         if reply.value.reason == FUNDS:
-            return None if expected.states.too_little(transfer) else Wrong(possible)
-        return None if expected.states.may_lack(transfer) else Wrong(possible, again=True)
+            return None if expected.states.aborted_for_funds(transfer) else Wrong(possible)
+        return None if expected.states.may_lack_funds(transfer) else Wrong(possible, again=True)
     if reply.error in ("", LATE, UNAVAILABLE):
         return Wrong("committed or aborted: every cluster it needs has a majority", again=True)
     return Wrong(possible)
@@ -110,7 +110,7 @@ def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | N
     printed = reply.value.nodes if isinstance(reply.value, Printed) else {}
     if all(_is_allowed(expected, node, account, printed.get(node)) for node in members):
         return None
-    allowed = (f"n{node} : {values_text(expected.held(node, account))}" for node in members)
+    allowed = (f"n{node} : {values_text(expected.possible_balances(node, account))}" for node in members)
     return Wrong(", ".join(allowed), again=True)
 
 
@@ -126,13 +126,13 @@ def judge_database(expected: Expectations, accounts: Iterable[int], reply: Reply
         for node in expected.members(account):
             value = reply.value.nodes.get(node, {}).get(account, expected.topology.initial_balance)
             if not _is_allowed(expected, node, account, value):
-                allowed = values_text(expected.held(node, account))
+                allowed = values_text(expected.possible_balances(node, account))
                 return Wrong(f"{allowed} for account {account} on n{node}", again=True, came=str(value))
     return None
 
 
 def _is_allowed(expected: Expectations, node: int, account: int, value: int | None) -> bool:
-    allowed = expected.held(node, account)
+    allowed = expected.possible_balances(node, account)
     return value is not None and (allowed is None or value in allowed)
 
 

@@ -64,7 +64,7 @@ class Expectations:
 
     # --- transfers --------------------------------------------------------
 
-    def moves(self, transfer: Transfer) -> bool:
+    def moves_money(self, transfer: Transfer) -> bool:
         """Whether the transfer can move money at all."""
         sender, receiver, amount = transfer
         return bool(self.members(sender) and self.members(receiver)) and sender != receiver and amount > 0
@@ -113,7 +113,7 @@ class Expectations:
 
     # --- what nodes hold --------------------------------------------------
 
-    def held(self, node: int, account: int) -> set[int] | None:
+    def possible_balances(self, node: int, account: int) -> set[int] | None:
         """The balances that a node may print for an account of its cluster; None if there are too many."""
         if node in self.live and node not in self._behind and self.can_decide((account,)):
             return self.states.balances(account)

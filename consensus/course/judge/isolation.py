@@ -39,7 +39,7 @@ def isolated(command: Sequence[str], own: Path, others: Path | None = None) -> l
     return [*args, "--ro-bind", str(own), str(own), "--chdir", str(working_dir), "--", *command]
 
 
-def why_not() -> str:
+def why_unavailable() -> str:
     """The reason why programs cannot be sandboxed on this system; empty if they can."""
     if shutil.which("bwrap") is None:
         return "bwrap was not found; install the package bubblewrap"

@@ -167,7 +167,7 @@ async def _judge_set(name: str, program: Program, test_set: TestSet, plan: Plan)
             await SetRun(program, test_set, topology, marks).run()
     except (ProgramError, ControlRequestError) as error:
         marks.ended = str(error)
-        marks.errors = program.errors()
+        marks.errors = program.stderr_tail()
     marks.seconds = round(time.monotonic() - started, 1)
     marks.count()
     if plan.save is not None and recording is not None and marks.marks < marks.of:

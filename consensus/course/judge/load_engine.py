@@ -45,7 +45,7 @@ async def program_engine(
             try:
                 yield await _engine(program, name, topology, remarks)
             except ProgramError:
-                stderr_tail = program.errors()
+                stderr_tail = program.stderr_tail()
                 raise
     except ProgramError as error:
         lines = [f"{name}: {error}", *(f"  standard error: {line}" for line in stderr_tail)]

@@ -67,12 +67,12 @@ class PossibleStates:
         """Record that a read of the account returned ``balance``."""
         return self._narrow(account, lambda actual: actual == balance)
 
-    def may_lack(self, transfer: Transfer) -> bool:
+    def may_lack_funds(self, transfer: Transfer) -> bool:
         """Whether the sender may have less than the amount."""
         balances = self.balances(transfer.sender)
         return balances is None or min(balances) < transfer.amount
 
-    def too_little(self, transfer: Transfer) -> bool:
+    def aborted_for_funds(self, transfer: Transfer) -> bool:
         """Record that the transfer aborted because the sender has less than its amount."""
         return self._narrow(transfer.sender, lambda balance: balance < transfer.amount)
 

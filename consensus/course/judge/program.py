@@ -36,7 +36,7 @@ LINE_MAX: Final = 8 << 20
 STRAY_LINES_MAX: Final = 1_000
 STRAY_BYTES_MAX: Final = 16 << 20
 """The program is stopped if its stray output (anything but answers) exceeds either limit."""
-ERRORS_KEPT: Final = 64 << 10
+STDERR_TAIL_BYTES: Final = 64 << 10
 """Bytes kept from the tail of standard error."""
 EXCERPT_BYTES: Final = 80
 _GRACE_S: Final = 0.1
@@ -211,9 +211,9 @@ class Program:
         assert self._process.stderr is not None
         while data := await self._process.stderr.read(1 << 16):
             self._stderr_tail += data
-            del self._stderr_tail[:-ERRORS_KEPT]
+            del self._stderr_tail[:-STDERR_TAIL_BYTES]
 
-    def errors(self, lines: int = 8) -> list[str]:
+    def stderr_tail(self, lines: int = 8) -> list[str]:
         """The last lines of standard error."""
         return self._stderr_tail.decode(errors="replace").splitlines()[-lines:]
 

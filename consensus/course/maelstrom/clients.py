@@ -107,12 +107,12 @@ class Load:
         operation = Operation(client.name, node, request, self._clock_ns())
         reply = await client.ask(node, request, self._workload.timeout_s)
         if reply is None:
-            self._remarks.add(f"no answer within {self._workload.timeout_s:g} s", operation.words())
+            self._remarks.add(f"no answer within {self._workload.timeout_s:g} s", operation.describe())
         else:
             operation.answer(reply, self._clock_ns())
             if reply.get("type") == "error":
                 self._remarks.add(f"error {reply.get('code')}", short(reply))
-        self._workload.take(operation)
+        self._workload.record(operation)
         if not is_repeated:
             counts = self.counts.setdefault(operation.kind, {"ok": 0, "fail": 0, "info": 0})
             counts[operation.outcome] += 1

@@ -54,7 +54,7 @@ class Operation(msgspec.Struct, eq=False):
         elif reply.get("code") in DEFINITE_ERROR_CODES:
             self.outcome, self.end_ns = "fail", now_ns
 
-    def words(self) -> str:
+    def describe(self) -> str:
         """Describe the operation in one line, for the evidence of an anomaly."""
         end = "no outcome" if self.end_ns == FOREVER_NS else f"{self.end_ns / 1e9:.3f} s"
         request = short(self.request)
@@ -77,7 +77,7 @@ class Evidence(Protocol):
     def last_ns(self) -> int:
         """The time of the operation's latest event."""
 
-    def words(self) -> str:
+    def describe(self) -> str:
         """Describe the operation in one line."""
 
 
@@ -96,7 +96,7 @@ class Findings:
     def add(self, kind: str, text: str, *evidence: Evidence) -> None:
         self.counts[kind] += 1
         if self.counts[kind] <= DESCRIBED_PER_KIND:
-            self.anomalies.append(Anomaly(kind, text, tuple(item.words() for item in evidence)))
+            self.anomalies.append(Anomaly(kind, text, tuple(item.describe() for item in evidence)))
             self.times_ns.append(max((item.last_ns for item in evidence), default=0))
 
     def take(self, others: Findings) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from consensus.course.maelstrom.network import Network
 
 
-def draw_groups(nodes: Sequence[str], rng: random.Random) -> list[list[str]]:
+def random_partition(nodes: Sequence[str], rng: random.Random) -> list[list[str]]:
     """Pick a random partition, as groups of nodes that can reach each other.
 
     It isolates one node, isolates a minority, or forms a ring of overlapping majorities.
@@ -35,7 +35,7 @@ async def keep_partitioning(
     try:
         while True:
             await asyncio.sleep(interval_s * rng.uniform(0.5, 1.5))
-            network.partition(draw_groups(nodes, rng))
+            network.partition(random_partition(nodes, rng))
             await asyncio.sleep(interval_s * rng.uniform(0.5, 1.5))
             network.partition([nodes])
     finally:

@@ -200,7 +200,7 @@ class Run:
 
     async def _settle(self) -> None:
         """Read from every node until all return correct values or the recovery time expires."""
-        final_request = self.workload.last
+        final_request = self.workload.final_request
         if final_request is None:
             return
         delay_s = self.plan.conditions.latency_ms / 1e3
@@ -214,7 +214,7 @@ class Run:
                     for node in self.nodes
                 )
             )
-            findings = self.workload.settle(reads)
+            findings = self.workload.check_final_reads(reads)
             if not findings.anomalies or time.monotonic() >= end_s:
                 break
             await asyncio.sleep(FINAL_READ_INTERVAL_S)

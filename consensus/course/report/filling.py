@@ -28,7 +28,7 @@ from consensus.course.testset.oracle import Oracle
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.runner import SetRunner, nodes_text
 from consensus.protocol.topology import Topology
-from consensus.redistribution.reshard import remembered
+from consensus.redistribution.reshard import logged_transactions
 from consensus.supervisor.launcher import LocalBank
 from consensus.trace.balances import names as node_names
 
@@ -112,8 +112,8 @@ async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Fil
             filled.benches.append(await measure(load))
         filled.inputs += ({"bench": bench_arguments(bench["parameters"])} for bench in filled.benches)
         if Part.RESHARD in case.parts:
-            logged_transactions = await remembered(admin)
-            filled.reshard, wrong = await print_reshard(admin, logged_transactions)
+            transactions = await logged_transactions(admin)
+            filled.reshard, wrong = await print_reshard(admin, transactions)
             filled.wrong += wrong
 
 

@@ -53,13 +53,13 @@ class Columns(NamedTuple):
     """The columns of the test sets in a table.
 
     Attributes:
-        places: indexes of the set number, command and live node columns.
-        named: the table's width, ignoring unnamed columns at the end.
+        indexes: indexes of the set number, command and live node columns.
+        width: the table's width, ignoring unnamed columns at the end.
         first: index of the first row below the header.
     """
 
-    places: tuple[int, int, int]
-    named: int
+    indexes: tuple[int, int, int]
+    width: int
     first: int
 
 

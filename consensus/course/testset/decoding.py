@@ -7,7 +7,7 @@ import unicodedata
 from typing import Final
 
 from consensus.course.testset.errors import Cell, FaultError, part
-from consensus.spreadsheets import PACKED, NoTextError, check_text, encoding_of
+from consensus.spreadsheets import COMPRESSED_MAGICS, NoTextError, check_text, encoding_of
 
 BYTES_MAX: Final = 16 << 20
 """The largest file that is accepted."""
@@ -41,7 +41,7 @@ def decode(data: bytes) -> str:
         check_text(data)
     except NoTextError as error:
         raise FaultError(1, 1, f"the file {error}") from error
-    if data.startswith(PACKED):
+    if data.startswith(COMPRESSED_MAGICS):
         raise FaultError(1, 1, "the file is compressed; unpack it")
     encoding = encoding_of(data)
     if encoding == "utf-8-sig":

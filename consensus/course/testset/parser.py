@@ -135,7 +135,7 @@ class _Reader:
 
     def refuse_too_many(self, rows: UsualRows) -> None:
         """Reject a file with too many commands early, by counting its fast-path rows without parsing them."""
-        place = rows.place_of(COMMANDS_MAX - self._command_count + 1)
+        place = rows.line_and_column_of(COMMANDS_MAX - self._command_count + 1)
         if place is not None:
             raise FaultError(*place, TOO_MANY_MESSAGE)
 
@@ -152,13 +152,13 @@ class _Reader:
 
     def _cells(self, row: Row) -> tuple[Cell, Cell, Cell]:
         """The row's cells for the set number, the commands and the live nodes. A short row is padded."""
-        table_width = self._columns.named
+        table_width = self._columns.width
         for cell in row[table_width:]:
             text = tidy(cell).text
             if text and not is_list(text):
                 cause = f"more than {table_width} columns; put commas into quotes or brackets"
                 raise fault(tidy(cell), f"{cause}, and give comment columns a heading")
-        indexes = self._columns.places
+        indexes = self._columns.indexes
         if len(row) <= max(indexes):
             end = row[-1]
             row = row + [Cell("", end.line, end.column + len(end.text))] * table_width

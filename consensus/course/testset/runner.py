@@ -184,7 +184,7 @@ class _Run:
         # Lift the suspension only for the intended new leaders, so that they win the elections.
         await self._admin.hold([node for node in leaders.values() if node not in default_leaders], span_s=0)
         try:
-            await self._admin.wait_led(leaders, LEADER_TIMEOUT_S)
+            await self._admin.wait_led_by(leaders, LEADER_TIMEOUT_S)
         except TimeoutError:
             nodes = nodes_text(sorted(leaders.values()))
             self._notes.append(f"{nodes} did not all lead {LEADER_TIMEOUT_S:g} s after the start")

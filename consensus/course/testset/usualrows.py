@@ -49,7 +49,7 @@ class UsualRows:
             table.at, table.line = offset, line
             yield command
 
-    def place_of(self, count: int) -> tuple[int, int] | None:
+    def line_and_column_of(self, count: int) -> tuple[int, int] | None:
         """Line and column of the ``count``-th command from here; None if a row before it has another form.
 
         It does not create the commands, which would take most of the time.
@@ -73,8 +73,8 @@ def _pattern(columns: Columns, separator: str) -> re.Pattern[str]:
     """Matches a whole row. Cells after the command may be missing; extra cells must be empty."""
     delimiter = re.escape(separator)
     plain_cell = rf'[^{delimiter}"\n(\[]*'
-    cells = [plain_cell] * columns.named
-    number_index, command_index, live_index = columns.places
+    cells = [plain_cell] * columns.width
+    number_index, command_index, live_index = columns.indexes
     cells[number_index] = rf'(?P<number>"?{plain_cell}"?)'
     cells[command_index] = rf'(?P<quote>")?(?P<command>{USUAL})(?(quote)")'
     cells[live_index] = rf'(?P<live>"[^"\n]*"|\[[^\[\]\n"]*\]|{plain_cell})'

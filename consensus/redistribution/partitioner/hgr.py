@@ -48,7 +48,7 @@ class HmetisError(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Text:
+class ParsedHypergraph:
     """A hypergraph exactly as its file describes it, including duplicate nets and nets of one vertex.
 
     It has n vertices, m nets and p pins. A *pin* is one occurrence of a vertex in a net.
@@ -76,7 +76,7 @@ class _Rows(NamedTuple):
     line: Ints
 
 
-def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> Text:
+def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHypergraph:
     """Parse ``data``, the content of a file; errors call it ``name``.
 
     The file may be compressed with gzip. UTF-16, a byte-order mark and CRLF line ends are accepted.
@@ -98,7 +98,7 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> Text:
         _fail(name, rows.line[-1], f"the file ends before the weight of vertex {row_count - nets}")
     if row_count > expected_rows:
         _fail(name, rows.line[expected_rows], "more lines than the first line announces")
-    return Text(vertices, net_start, pins, net_weight, vertex_weight)
+    return ParsedHypergraph(vertices, net_start, pins, net_weight, vertex_weight)
 
 
 def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:

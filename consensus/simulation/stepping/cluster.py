@@ -93,7 +93,7 @@ class SteppedCluster(ManualCluster):
         self._open_session()
         self.run(ms=25)
         self._clocks = dict.fromkeys(self.nodes, self.now_us)
-        self.flying.clear()
+        self.in_flight.clear()
         self.watch = self._note
         if filmed:
             self.film = Film(self.topology, self.nodes)
@@ -156,9 +156,9 @@ class SteppedCluster(ManualCluster):
         self.acting = (node, False)
         if leader is None:
             raise MoveError(f"n{node} does not lead")
-        if not leader.commit_us:
+        if not leader.commit_due_us:
             raise MoveError(f"n{node} has nothing new to announce")
-        self._wake_until(node, lambda: leader.commit_us == 0)
+        self._wake_until(node, lambda: leader.commit_due_us == 0)
 
     def restart(self, node: NodeId) -> None:
         """Crash ``node`` and restart it from its disk."""
@@ -259,7 +259,7 @@ class SteppedCluster(ManualCluster):
         leader = self.replica(node).leader
         if leader is None:
             return [f"stand {node}", f"restart {node}"]
-        announce = [f"announce {node}"] if leader.commit_us else []
+        announce = [f"announce {node}"] if leader.commit_due_us else []
         return [*announce, f"retry {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:

@@ -71,7 +71,7 @@ class CommitSearch:
         """The shortest path to a violation."""
         self._on_progress = on_progress
         self._budget = budget
-        self._locals: list[Local] = []
+        self._node_states: list[Local] = []
         self._local_ids: dict[object, int] = {}
         self._step_cache: dict[tuple[int, str, int, bool], Step] = {}
         """Cached transitions, keyed by (node state, event, message, crash)."""
@@ -93,7 +93,7 @@ class CommitSearch:
                     found.transitions += after != state
                     if after in predecessors:
                         continue
-                    check_payment(*(self._locals[local_id].payment for local_id in after[:2]))
+                    check_payment(*(self._node_states[local_id].payment for local_id in after[:2]))
                 except (BrokenError, AssertionError) as error:
                     found.violation = str(error) or "an assertion of the core"
                     self.way = [*_path_to(predecessors, state), event]
@@ -106,7 +106,7 @@ class CommitSearch:
         return self._summary()
 
     def _summary(self) -> Found:
-        self.found.node_states = len(self._locals)
+        self.found.node_states = len(self._node_states)
         self.found.messages = len(self._messages)
         return self.found
 
@@ -114,7 +114,7 @@ class CommitSearch:
         """All events that are possible in a state, each with the index of its message (-1 if it has none)."""
         sent = state[2]
         for local_id in state[:2]:
-            node, _, used, _ = self._locals[local_id]
+            node, _, used, _ = self._node_states[local_id]
             may_restart = used.restarts < self._budget.restarts
             crashes = (False, True) if may_restart else (False,)
             for message_id, (source, target, message) in enumerate(self._messages):
@@ -133,7 +133,7 @@ class CommitSearch:
         key = (local_id, event.name, message_id, event.crash)
         step = self._step_cache.get(key)
         if step is None:
-            _, history, used, _ = self._locals[local_id]
+            _, history, used, _ = self._node_states[local_id]
             is_restart = event.crash or event.name == "restart"
             used = Budget(used.waits + (event.name == "wait"), used.restarts + is_restart)
             step = self._step_cache[key] = self._intern(event.node, (*history, event), used)
@@ -149,9 +149,9 @@ class CommitSearch:
         for event in history:
             cluster.leaving = []
             cluster.make(event)
-        local_id = self._local_ids.setdefault((node, used, cluster.key()), len(self._locals))
-        if local_id == len(self._locals):
-            self._locals.append(Local(node, history, used, cluster.payment_state(node)))
+        local_id = self._local_ids.setdefault((node, used, cluster.key()), len(self._node_states))
+        if local_id == len(self._node_states):
+            self._node_states.append(Local(node, history, used, cluster.payment_state(node)))
         sent = 0
         for flight in cluster.leaving:
             message_key = (flight.source, flight.target, encode(flight.message))

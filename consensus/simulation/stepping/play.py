@@ -81,14 +81,14 @@ def play(
 
 def begin(rule: str, filmed: bool = False, commit: bool = False, searched: int = 0) -> SteppedCluster:
     """The cluster before the first move. The arguments are those of :func:`play`."""
-    if commit or (rule and RULES[rule].commit):
+    if commit or (rule and RULES[rule].is_two_phase_commit):
         return TwoClusters(checked=not rule and not searched, filmed=filmed)
     return SearchedCluster(searched, filmed) if searched else SteppedCluster(checked=not rule, filmed=filmed)
 
 
-def play_kept(moves: list[str], rule: str) -> View:
+def play_with_rule_on(moves: list[str], rule: str) -> View:
     """Play ``moves`` with every rule on, and stop at the first move on which ``rule`` makes a difference."""
-    commit = RULES[rule].commit
+    commit = RULES[rule].is_two_phase_commit
     rule_off, rule_on = play(moves, rule), play(moves, commit=commit)
     turn_pairs = zip(rule_off.turns, rule_on.turns, strict=False)
     for move_count, (without_rule, with_rule) in enumerate(turn_pairs, start=1):

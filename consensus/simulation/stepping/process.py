@@ -21,7 +21,7 @@ import msgspec
 from consensus.simulation.config import Config
 from consensus.simulation.run import config_of
 from consensus.simulation.stepping.failed_run import FailedRun, play_run
-from consensus.simulation.stepping.play import play, play_kept
+from consensus.simulation.stepping.play import play, play_with_rule_on
 from consensus.simulation.stepping.view import View
 from consensus.simulation.tracing import Tracer
 
@@ -63,7 +63,7 @@ def _play(request: Request) -> View:
     if request.run is not None:
         return _play_with_trace(request.run, request.moves)
     if request.kept:
-        return play_kept(request.moves, request.rule)
+        return play_with_rule_on(request.moves, request.rule)
     return play(request.moves, request.rule, request.filmed, request.commit, request.searched)
 
 

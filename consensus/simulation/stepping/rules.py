@@ -33,17 +33,18 @@ class Rule(NamedTuple):
     """A safety rule, with its texts for the page.
 
     ``sentence`` states the rule, ``source`` cites it, and ``without`` describes the behaviour when it is off.
-    ``switch_off`` removes the rule. ``par`` is the fewest moves in which a visitor can then reach ``goal``.
+    ``switch_off`` removes the rule. ``fewest_moves`` is the fewest moves in which a visitor can then
+    reach ``goal``.
     """
 
     title: str
     sentence: str
     source: str
     without: str
-    par: int
+    fewest_moves: int
     switch_off: Callable[[Patch], None]
     goal: str = "Make two nodes treat different values as chosen in the same slot."
-    commit: bool = False
+    is_two_phase_commit: bool = False
     """Whether this is a two-phase commit rule, which is demonstrated on two clusters."""
 
 
@@ -83,7 +84,7 @@ RULES: Final[dict[str, Rule]] = {
         "A value is chosen once a majority of the nodes has accepted it in one ballot, not earlier.",
         f"{PAXOS_PAPER}, 2.2",
         "A node treats each value that it accepts as chosen.",
-        par=3,
+        fewest_moves=3,
         switch_off=accepted_is_chosen,
     ),
     "promise": Rule(
@@ -91,7 +92,7 @@ RULES: Final[dict[str, Rule]] = {
         "After a node has promised a ballot, it accepts no proposal with a lower ballot.",
         f"{PAXOS_PAPER}, 2.2, P1a",
         "A node accepts proposals from any leader, regardless of its promise.",
-        par=6,
+        fewest_moves=6,
         switch_off=accepts_below_the_promise,
     ),
     "earlier-values": Rule(
@@ -99,7 +100,7 @@ RULES: Final[dict[str, Rule]] = {
         "Before it proposes anything new, a new leader re-proposes the values that its majority reports.",
         f"{PAXOS_PAPER}, 2.2, P2c",
         "A new leader begins with an empty log.",
-        par=6,
+        fewest_moves=6,
         switch_off=values_of_the_quorum_ignored,
     ),
     "promise-on-disk": Rule(
@@ -107,7 +108,7 @@ RULES: Final[dict[str, Rule]] = {
         "A node writes a promise to its disk before it sends it.",
         f"{PAXOS_PAPER}, 2.5",
         "A node sends a promise before it is on the disk, and may forget it.",
-        par=6,
+        fewest_moves=6,
         switch_off=promise_only_in_memory,
     ),
     "accepted-on-disk": Rule(
@@ -115,7 +116,7 @@ RULES: Final[dict[str, Rule]] = {
         "A node writes an accepted value to its disk before it confirms it.",
         f"{PAXOS_PAPER}, 2.5",
         "A node confirms a value before it is on the disk, and may forget it.",
-        par=6,
+        fewest_moves=6,
         switch_off=accepted_only_in_memory,
     ),
     "same-ballot": Rule(
@@ -123,7 +124,7 @@ RULES: Final[dict[str, Rule]] = {
         "When a slot is announced as chosen, a node checks that it holds the chosen value, not an older one.",
         f"{PAXOS_PAPER}, 2.3",
         "When a slot is announced as chosen, a node treats whatever value it accepted there as chosen.",
-        par=7,
+        fewest_moves=7,
         switch_off=commit_by_slot_alone,
     ),
     "highest-ballot": Rule(
@@ -131,7 +132,7 @@ RULES: Final[dict[str, Rule]] = {
         "If a slot has several accepted values, a new leader re-proposes the one with the highest ballot.",
         f"{PAXOS_PAPER}, 2.2, P2c",
         "If a slot has several accepted values, a new leader re-proposes the one with the lowest ballot.",
-        par=9,
+        fewest_moves=9,
         switch_off=lowest_ballot_wins,
     ),
     "once": Rule(
@@ -139,7 +140,7 @@ RULES: Final[dict[str, Rule]] = {
         "The bank remembers the outcome of each payment, and answers a repeated request with it.",
         "Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm, 8",
         "The bank forgets outcomes: a client that asks again pays again.",
-        par=5,
+        fewest_moves=5,
         switch_off=retries_run_again,
         goal="Make an account pay twice.",
     ),
@@ -148,29 +149,29 @@ RULES: Final[dict[str, Rule]] = {
         "A cluster that votes yes has locked the account in its log, and can commit later.",
         COMMIT_PAPER,
         "A cluster votes yes without a log entry.",
-        par=2,
+        fewest_moves=2,
         switch_off=yes_without_an_entry,
         goal=HALF_COMMIT_GOAL,
-        commit=True,
+        is_two_phase_commit=True,
     ),
     "decision-is-awaited": Rule(
         "A yes vote waits for the decision",
         "A cluster that has voted yes keeps the lock until it learns the decision, however long that takes.",
         COMMIT_PAPER,
         "A cluster that has waited a long time aborts without the decision.",
-        par=3,
+        fewest_moves=3,
         switch_off=participant_ends_it_by_the_clock,
         goal=HALF_COMMIT_GOAL,
-        commit=True,
+        is_two_phase_commit=True,
     ),
     "decision-on-disk": Rule(
         "A decision is written first",
         "The coordinator writes its decision to its log before it tells another cluster.",
         COMMIT_PAPER,
         "The coordinator sends its decision before it is in the log.",
-        par=4,
+        fewest_moves=4,
         switch_off=decision_leaves_before_it_is_chosen,
         goal=HALF_COMMIT_GOAL,
-        commit=True,
+        is_two_phase_commit=True,
     ),
 }

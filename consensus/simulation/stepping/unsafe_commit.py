@@ -44,7 +44,7 @@ def yes_without_an_entry(patch: Patch) -> None:
         )
         self._votes.setdefault(coordinator, []).append(vote)
 
-    patch.setattr(Participant, "_new", trusting)
+    patch.setattr(Participant, "_on_new_attempt", trusting)
 
 
 def participant_ends_it_by_the_clock(patch: Patch) -> None:
@@ -52,7 +52,7 @@ def participant_ends_it_by_the_clock(patch: Patch) -> None:
     on_timer = Participant.on_timer
 
     def impatient(self: Participant) -> None:
-        for tx, query_due_us in self._doubts.items():
+        for tx, query_due_us in self._query_at_us.items():
             prepared = self._state().cross.prepared.get(tx)
             if prepared is not None and query_due_us <= self._ctx.now_us and tx not in self._deciding:
                 row = DecisionRow(tx.session, tx.number, prepared.attempt_slot, commit=False)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from consensus.verification.checker.history import TRANSFER, UNVERSIONED, History, Operation
-from consensus.verification.checker.search import explained
+from consensus.verification.checker.search import order_exists
 
 OPERATIONS_MAX: Final = 40
 """Maximum length of a history, since the search takes exponential time.
@@ -24,7 +24,7 @@ def linearizable(history: History) -> bool:
     if len(operations) > OPERATIONS_MAX:
         raise ValueError(f"{len(operations)} operations; at most {OPERATIONS_MAX} can be searched")
     initial = {account: (seen.version, seen.balance) for account, seen in history.genesis.items()}
-    order_exists = explained(
+    result = order_exists(
         operations,
         needed=lambda operation: operation.answer is not None,
         begin=initial,
@@ -33,7 +33,7 @@ def linearizable(history: History) -> bool:
         # order, and all states can share one memoization key.
         memory=lambda state: None,
     )
-    return order_exists is True
+    return result is True
 
 
 def _apply(operation: Operation, state: dict[int, tuple[int, int]]) -> dict[int, tuple[int, int]] | None:

@@ -25,7 +25,7 @@ Item = TypeVar("Item", bound=Timed)
 State = TypeVar("State")
 
 
-def explained(
+def order_exists(
     operations: Sequence[Item],
     needed: Callable[[Item], bool],
     begin: State,

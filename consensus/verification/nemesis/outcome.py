@@ -38,7 +38,7 @@ class Outage(msgspec.Struct, frozen=True):
     end_s: float
 
 
-class Paid(msgspec.Struct):
+class RestCounters(msgspec.Struct):
     """Counters of the REST clients.
 
     ``repeated`` counts resent requests, ``followed`` the unknown outcomes that were polled, and ``answers``
@@ -64,7 +64,7 @@ class Outcome(msgspec.Struct):
     gaps: dict[ClusterId, list[Gap]]
     conserved: bool
     outages: list[Outage] = []
-    rest: Paid = msgspec.field(default_factory=Paid)
+    rest: RestCounters = msgspec.field(default_factory=RestCounters)
 
     @property
     def injected(self) -> dict[str, int]:

@@ -26,10 +26,10 @@ from consensus.verification.nemesis.rest_client import Answer, RestClient
 
 SINGLE_PATH: Final = "/api/transactions/"
 BATCH_PATH: Final = "/api/transactions/batch/"
-BATCH: Final = 5
+BATCH_SIZE: Final = 5
 """Payments in a batch."""
 PAYERS: Final = 8
-SHARED: Final = 20
+SHARED_ACCOUNTS: Final = 20
 """This many accounts at the start of each cluster's range are left to the clients that do not use REST."""
 AMOUNT_MAX: Final = 150
 PAUSE_S: Final = 0.05
@@ -70,7 +70,9 @@ def payers(topology: Topology, rest: RestClient, recorder: Recorder, random: Ran
     across two.
     """
     # One iterator per cluster, shared by the clients, so that no account is handed out twice.
-    free_accounts = [iter(range(c.first_account + SHARED, c.last_account + 1)) for c in topology.clusters]
+    free_accounts = [
+        iter(range(c.first_account + SHARED_ACCOUNTS, c.last_account + 1)) for c in topology.clusters
+    ]
     clients = []
     for number in range(PAYERS):
         crosses_clusters = number >= PAYERS // 2
@@ -130,7 +132,7 @@ class Payer:
     # --- requests ----------------------------------------------------------------------
 
     def _new_request(self) -> Request:
-        count = BATCH if self.is_batch else 1
+        count = BATCH_SIZE if self.is_batch else 1
         legs = []
         for _ in range(count):
             sender, receiver = self._random.sample(self._accounts, 2)

@@ -16,15 +16,15 @@ from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.history import Event
 from consensus.verification.nemesis.faults import SITE_KINDS
-from consensus.verification.nemesis.outcome import Outage, Outcome, Paid, Period
-from consensus.verification.nemesis.payers import PAYERS, SHARED, Payer, payers
+from consensus.verification.nemesis.outcome import Outage, Outcome, Period, RestCounters
+from consensus.verification.nemesis.payers import PAYERS, SHARED_ACCOUNTS, Payer, payers
 from consensus.verification.nemesis.probe import Probe
 from consensus.verification.nemesis.recorder import Recorder
 from consensus.verification.nemesis.rest_client import RestClient
 from consensus.verification.nemesis.schedule import CALM_S, LEADER_SHARE, SPAN_S, Schedule
 from consensus.verification.nemesis.site import SiteProcess
 
-__all__ = ["CALM_S", "LEADER_SHARE", "SPAN_S", "Outage", "Outcome", "Paid", "Period", "break_bank"]
+__all__ = ["CALM_S", "LEADER_SHARE", "SPAN_S", "Outage", "Outcome", "Period", "RestCounters", "break_bank"]
 
 READ_SHARE: Final = 0.3
 """Share of the load's operations that are reads."""
@@ -129,7 +129,7 @@ class _Run:
                 await self._read(recorder, account)
             conserved = await self._audit(recorder, admin)
         gaps = {probe.cluster: probe.gaps for probe in probes}
-        paid = _rest_counters(rest_payers, rest) if rest_payers else Paid()
+        paid = _rest_counters(rest_payers, rest) if rest_payers else RestCounters()
         return Outcome(recorder.events, schedule.faults, gaps, conserved, schedule.outages, paid)
 
     def _shared_accounts(self) -> list[AccountId]:
@@ -137,7 +137,7 @@ class _Run:
         accounts: list[AccountId] = []
         for cluster in self._bank.topology.clusters:
             first = cluster.first_account + 2  # the probe has the first two accounts
-            last = cluster.last_account if self._site is None else cluster.first_account + SHARED - 1
+            last = cluster.last_account if self._site is None else cluster.first_account + SHARED_ACCOUNTS - 1
             accounts += range(first, last + 1)
         return accounts
 
@@ -189,8 +189,8 @@ class _Run:
         self._on_fault({**fault, "operations": operations})
 
 
-def _rest_counters(rest_payers: list[Payer], rest: RestClient) -> Paid:
-    return Paid(
+def _rest_counters(rest_payers: list[Payer], rest: RestClient) -> RestCounters:
+    return RestCounters(
         payments=sum(payer.payments for payer in rest_payers),
         repeated=sum(payer.repeated for payer in rest_payers),
         followed=sum(payer.followed for payer in rest_payers),

@@ -170,7 +170,7 @@ class Schedule:
             self._on_fault(kind, injected.what, 0, "begin")
             await self._sleep(spans.next() if kind == DATABASE else self._random.uniform(*SITE_SPAN_S))
             await injected.undo()
-            await site.answering()
+            await site.wait_until_healthy()
             self._record_end(injected, EVERYWHERE, False, begin_s)
 
     # --- the network -------------------------------------------------------------------

@@ -68,10 +68,10 @@ class SiteProcess:
             StartError: it exited or does not answer; the message includes the tail of its log.
         """
         self._child.spawn()
-        await self.answering()
+        await self.wait_until_healthy()
         self.token = self._folder.secret("token")
 
-    async def answering(self) -> None:
+    async def wait_until_healthy(self) -> None:
         """Wait until the site answers.
 
         Raises:
@@ -103,7 +103,9 @@ class SiteProcess:
     # --- faults ------------------------------------------------------------------------
 
     async def inject(self, kind: str, random: Random) -> Injected:
-        """Inject a fault; ``kind`` is ``site`` or ``database``. After undoing it, call :meth:`answering`.
+        """Inject a fault; ``kind`` is ``site`` or ``database``.
+
+        After undoing it, call :meth:`wait_until_healthy`.
 
         Raises:
             OSError, sqlite3.Error: the fault cannot be injected.
@@ -173,7 +175,7 @@ class SiteProcess:
         resource.prlimit(pid, resource.RLIMIT_FSIZE, (0, hard))
 
         async def undo() -> None:
-            with contextlib.suppress(ProcessLookupError):  # it exited, which ``answering`` reports
+            with contextlib.suppress(ProcessLookupError):  # it exited, which ``wait_until_healthy`` reports
                 resource.prlimit(pid, resource.RLIMIT_FSIZE, (soft, hard))
 
         return undo

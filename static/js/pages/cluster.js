@@ -22,7 +22,7 @@ const NODES_MS = 100;
 /** How many recent events are used to estimate what share of the transactions is traced. */
 const SAMPLE_EVENTS = 3_000;
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves,
+/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls,
  *   onTheme: Function, onLevel: Function}} shell */
 export function start({ store, narrate, moves, onTheme, onLevel }) {
   // The page has no dialog if links cannot be changed: in a recording, or for a read-only user.

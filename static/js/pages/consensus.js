@@ -39,7 +39,7 @@ class UrlSelection {
   }
 }
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves, onTheme: Function,
+/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls, onTheme: Function,
  *   onLevel: Function}} shell */
 export function start({ store, narrate, moves, onTheme, onLevel }) {
   const page = new ConsensusPage(find("[data-consensus]"), { store, narrate, moves });

@@ -5,7 +5,7 @@ import { ballot, count, moment } from "../format.js";
 import { MARK_WORDS } from "../marks.js";
 import { startDrawers } from "../parts/drawer.js";
 import { feedRows } from "../parts/feed.js";
-import { plain as fallbackText } from "../parts/frame.js";
+import { fallbackText } from "../parts/frame.js";
 import { Particles } from "../parts/particles.js";
 import { RecordedList } from "../parts/recordedlist.js";
 import { RecordedMap } from "../parts/recordedmap.js";
@@ -55,7 +55,7 @@ function showTally(marks) {
   find("[data-tally]").replaceChildren(...entries);
 }
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves, onLevel: Function, onTheme: Function}} shell */
+/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls, onLevel: Function, onTheme: Function}} shell */
 export function start(shell) {
   const { store, narrate, moves, onLevel, onTheme } = shell;
   const shown = { state: null, marksVersion: -1 };
@@ -92,7 +92,7 @@ export function start(shell) {
     if (shown.state === view) return;
     stage.update(view);
     shown.state = view;
-    text(find("[data-at]"), describePosition(store.at, view, narrate));
+    text(find("[data-at]"), describePosition(store.currentEvent, view, narrate));
     showNodes(view);
     map?.update(view);
     messages?.update(view);

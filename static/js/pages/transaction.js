@@ -8,7 +8,7 @@ const ATTEMPTS_MAX = 40;
 const NOT_RECORDED =
   "Its steps were not recorded. That happens in a batch, above 50 single calls per second, or if no node could report them.";
 
-/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves}} shell */
+/** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls}} shell */
 export function start(shell) {
   const root = find("[data-steps]");
   if (!root) return;

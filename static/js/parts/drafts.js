@@ -26,7 +26,7 @@ const valueOf = (field) => {
 };
 
 /** The changed fields: `[action, index in the form, name, value]`. */
-export function typed(forms) {
+export function changedFields(forms) {
   return forms.flatMap((form) => [...form.elements].flatMap((field, index) => {
     if (!field.name || UNSAVED_TYPES.has(field.type) || !isChanged(field)) return [];
     return [[form.getAttribute("action"), index, field.name, valueOf(field)]];
@@ -64,7 +64,7 @@ const pageForms = () => findAll("main form");
 
 /** Save the page's form input. If `refused` is true, the next visit to the page restores it. */
 export function keepTyped(refused) {
-  const rows = typed(pageForms());
+  const rows = changedFields(pageForms());
   withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: currentUrl(), rows, refused })));
 }
 

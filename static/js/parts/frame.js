@@ -80,11 +80,11 @@ export function showHeld(store, narrate) {
   attribute(find("[data-live=pause-icon]"), "href", iconAddress(store.held ? "play" : "paused"));
   if (!timeline) return;
   text(find("[data-live=what]"), heldLabel(store));
-  text(find("[data-live=new]"), `+${count(store.fresh)} new`);
+  text(find("[data-live=new]"), `+${count(store.eventsSincePause)} new`);
   show(find("#held [data-do=live]"), live);
-  const { at: currentEvent, view } = store;
+  const { currentEvent, view } = store;
   const position = currentEvent
-    ? `at event ${count(currentEvent.q)}: ${narrate(currentEvent) ?? plain(currentEvent)}`
+    ? `at event ${count(currentEvent.q)}: ${narrate(currentEvent) ?? fallbackText(currentEvent)}`
     : `at event ${count(view.q)}`;
   text(find("[data-live=where]"), timeline.error || (timeline.loading ? "Loading…" : position));
 }
@@ -96,7 +96,7 @@ function heldLabel({ timeline, live, paused, view }) {
 }
 
 /** A short fallback text for an event that has no sentence in sentences.json. */
-export function plain(event) {
+export function fallbackText(event) {
   const parts = [event.k];
   if (event.n) parts.push(`n${event.n}`);
   if (event.s) parts.push(`slot ${count(event.s)}`);

@@ -18,7 +18,7 @@ export function cividis(fraction) {
 }
 
 /** Scale an access count logarithmically: 0 for no accesses, 1 for `maxHeat`. */
-export function share(heat, maxHeat) {
+export function logScale(heat, maxHeat) {
   return heat > 0 && maxHeat > 0 ? Math.log1p(heat) / Math.log1p(maxHeat) : 0;
 }
 

@@ -7,7 +7,7 @@
 
 import { attribute, find, show, svg, text } from "../dom.js";
 import { millis } from "../format.js";
-import { momentOf, pace, playOf, sceneAt } from "../microscope.js";
+import { realTimeAt, pace, playbackPositionAt, sceneAt } from "../microscope.js";
 import { MARKS, MESSAGES, PHASES } from "../waterfall.js";
 import { GLYPHS } from "./waterfall.js";
 
@@ -58,10 +58,10 @@ export class Microscope {
 
   /** Show an updated chart, keeping the current moment. */
   update(chart) {
-    const at = this.chart ? momentOf(this.pacing, this.progress) : -Infinity;
+    const at = this.chart ? realTimeAt(this.pacing, this.progress) : -Infinity;
     this.chart = chart;
     this.pacing = pace(chart);
-    this.progress = playOf(this.pacing, at);
+    this.progress = playbackPositionAt(this.pacing, at);
     this.#build();
     this.#drawScene();
     show(this.root, chart.rows.length > 1);
@@ -77,7 +77,7 @@ export class Microscope {
   /** Pause and jump to the time `at`. Called when the visitor moves the time bar or the waterfall's cursor. */
   showTime(at) {
     this.pause();
-    this.progress = playOf(this.pacing, at);
+    this.progress = playbackPositionAt(this.pacing, at);
     this.#drawScene();
   }
 
@@ -121,14 +121,14 @@ export class Microscope {
     this.secondsOnStep += elapsedSeconds;
     if (this.secondsOnStep < STEP_SECONDS) return;
     this.secondsOnStep = 0;
-    const nextStep = this.chart.rows.find(({ at }) => playOf(this.pacing, at) > this.progress + 1e-9);
-    this.#seek(nextStep ? playOf(this.pacing, nextStep.at) : 0);
+    const nextStep = this.chart.rows.find(({ at }) => playbackPositionAt(this.pacing, at) > this.progress + 1e-9);
+    this.#seek(nextStep ? playbackPositionAt(this.pacing, nextStep.at) : 0);
   }
 
   #seek(progress) {
     this.progress = progress;
     const row = this.#drawScene();
-    this.onMove(momentOf(this.pacing, progress), row);
+    this.onMove(realTimeAt(this.pacing, progress), row);
   }
 
   // --- the picture ------------------------------------------------------------------------------------
@@ -173,7 +173,7 @@ export class Microscope {
 
   /** Draw the current scene. Returns the index of the last step reached. */
   #drawScene() {
-    const at = momentOf(this.pacing, this.progress);
+    const at = realTimeAt(this.pacing, this.progress);
     const scene = sceneAt(this.chart, this.pacing, at);
     scene.lanes.forEach((state, index) => {
       const { group, glyph, lane } = this.nodes[index];

@@ -13,7 +13,7 @@ const STATUS_LABELS = { moving: "on its way", moved: "arrived", back: "went back
  * @param {object} view the displayed state
  * @returns {{id: number, leaving: object[], arriving: object[]}[]}
  */
-export function ends(view) {
+export function movesByCluster(view) {
   const recent = (view.moves ?? []).filter((move) => move.is === "moving" || view.ts - move.ts < LISTED_FOR_US);
   const rows = recent.toReversed().flatMap((move) => move.accounts.map((account) => ({ ...move, account })));
   return Object.values(view.clusters).map(({ id }) => ({
@@ -46,7 +46,7 @@ export class MoveList {
   }
 
   update(view) {
-    const clusters = ends(view);
+    const clusters = movesByCluster(view);
     const hasMoves = clusters.some(({ leaving }) => leaving.length);
     show(find("[data-moves=none]"), !hasMoves);
     const key = JSON.stringify(clusters.map(({ leaving, arriving }) => [leaving, arriving].map((rows) =>

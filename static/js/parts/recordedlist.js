@@ -1,6 +1,6 @@
 /** Lists the transactions of a recording, with filters, and shows the steps of the one that the URL selects. */
 
-import { addressWith, asked as queryParameter, keep as setQueryParameters } from "../address.js";
+import { addressWith, queryParameter, writeToUrl } from "../address.js";
 import { attribute, find, findAll, icon, make, show, text } from "../dom.js";
 import { count, millis, moment } from "../format.js";
 import { read } from "../rest.js";
@@ -62,7 +62,7 @@ export class RecordedList {
     const applyFilters = () => {
       const { outcome, account, ambient } = this.form.elements;
       if (!account.reportValidity()) return;
-      setQueryParameters({ outcome: outcome.value, account: account.value, ambient: ambient?.checked === false ? "0" : "" });
+      writeToUrl({ outcome: outcome.value, account: account.value, ambient: ambient?.checked === false ? "0" : "" });
       this.#reload();
     };
     this.form.addEventListener("change", applyFilters);
@@ -98,7 +98,7 @@ export class RecordedList {
   /** Show the steps of a transaction. An id of "" hides them. */
   async choose(tx) {
     this.selectedTx = tx;
-    setQueryParameters({ tx });
+    writeToUrl({ tx });
     this.#highlightSelected();
     this.steps.clear();
     show(this.panel, tx !== "");

@@ -5,7 +5,7 @@
 
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
-import { channels, cividis, shape as gridShape, share as logScale, tinted } from "./heat.js";
+import { channels, cividis, shape as gridShape, logScale, tinted } from "./heat.js";
 
 const HUES = 6;
 const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;

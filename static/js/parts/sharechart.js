@@ -33,7 +33,7 @@ export function columns(redistribution) {
 }
 
 /** What the chart shows, in words. */
-export function words(redistribution) {
+export function describeChart(redistribution) {
   const last = redistribution.series.findLast(([, share]) => share !== null && share !== undefined);
   if (!last) return "Nothing measured yet.";
   const [, share, , tps] = last;
@@ -60,7 +60,7 @@ export class ShareChart {
     this.data = columns(redistribution);
     if (this.plot) this.plot.setData(this.data);
     else this.draw();
-    const description = words(redistribution);
+    const description = describeChart(redistribution);
     text(find("[data-share-text]"), description);
     attribute(this.root, "aria-label", `Share across clusters and throughput. ${description}`);
   }

@@ -9,7 +9,7 @@ import { ballot, count, rate } from "../format.js";
 import {
   ballotAges, cellInWords, contents, contentsInWords, GLYPHS, leftOut, paceStrip, slotGrid, slotRate, wantsStrip,
 } from "../slotgrid.js";
-import { channels, cividis, share, tinted } from "./heat.js";
+import { channels, cividis, logScale, tinted } from "./heat.js";
 
 /** Sizes in CSS pixels: the node labels, a cell's width and height, the header and the footer. */
 const LABEL_PX = 74;
@@ -228,7 +228,7 @@ export class SlotGrid {
     this.#drawNodeLabels(pen, nodes);
     const width = (this.canvas.clientWidth - LABEL_PX) / Math.max(1, times.length);
     rows.forEach((row, index) => row.forEach((perSecond, at) => {
-      pen.fillStyle = perSecond === null ? this.colours["--sunken"] : `rgb(${cividis(share(perSecond, maxRate))})`;
+      pen.fillStyle = perSecond === null ? this.colours["--sunken"] : `rgb(${cividis(logScale(perSecond, maxRate))})`;
       pen.fillRect(LABEL_PX + at * width, HEAD_PX + index * ROW_PX + 3, Math.ceil(width), ROW_PX - 6);
     }));
     const seconds = Math.round(times.length / 4); // `times` has an entry per quarter of a second

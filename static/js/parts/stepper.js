@@ -16,7 +16,7 @@ const REFINE = 3;
 const STEP_OF = { snapshot: COARSEN, level: COARSEN, moves: PLACE, quality: REFINE };
 
 /** Describe what the partitioner is doing now. */
-export function said(hg) {
+export function describeProgress(hg) {
   const subject = hg.trial ? "Trial on a part of the traffic" : "Plan for all of the traffic";
   switch (hg.is) {
     case "level": return `${subject}: grouping accounts that trade often, ${count(hg.vertices ?? 0)} groups so far.`;
@@ -50,6 +50,6 @@ export class Stepper {
     });
     const statusLine = find("[data-partitioner]");
     show(statusLine, true);
-    text(statusLine, said(hg));
+    text(statusLine, describeProgress(hg));
   }
 }

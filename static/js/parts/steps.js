@@ -11,7 +11,7 @@ import { Waterfall } from "./waterfall.js";
 export class Steps {
   /**
    * @param {HTMLElement} root the element that templates/partials/steps.html renders
-   * @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").Moves}} shell
+   * @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls}} shell
    */
   constructor(root, { store, narrate, moves }) {
     this.root = root;

@@ -5,7 +5,7 @@
 
 import { find, findAll, show, text } from "../dom.js";
 import { age } from "../format.js";
-import { onward, playableUntil, stepAt, stepsOf } from "../recordedstory.js";
+import { nextPlaybackAction, playableUntil, stepAt, stepsOf } from "../recordedstory.js";
 
 /** The maximum number of `mark` events to fetch. They hold the captions and results of the steps. */
 const MARKS_MAX = 500;
@@ -119,7 +119,7 @@ class RecordedStory {
   /** Stop playback at the end of a step that is played alone. Otherwise, skip the wait until the next step. */
   #stopOrSkip(timeline) {
     if (!timeline.playing) this.soloStep = -1;
-    const action = timeline.playing ? onward(this.steps, timeline.clock, this.soloStep) : null;
+    const action = timeline.playing ? nextPlaybackAction(this.steps, timeline.clock, this.soloStep) : null;
     if (action?.stop) {
       this.moves.seek(action.stop);
     } else if (action) {
@@ -145,7 +145,7 @@ class RecordedStory {
   }
 }
 
-/** @param {{store: import("../store.js").Store, moves: import("../moves.js").Moves}} shell */
+/** @param {{store: import("../store.js").Store, moves: import("../moves.js").PlaybackControls}} shell */
 export function startStory(shell) {
   const livePanel = find("[data-story]");
   const recordedPanel = find("[data-story-recorded]");

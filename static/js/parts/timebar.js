@@ -22,7 +22,7 @@ const FREEZE_MARKS_MS = 2_000;
 export class TimeBar {
   /**
    * @param {import("../store.js").Store} store
-   * @param {{narrate: Function, moves: import("../moves.js").Moves}} parts
+   * @param {{narrate: Function, moves: import("../moves.js").PlaybackControls}} parts
    */
   constructor(root, store, { narrate, moves }) {
     this.store = store;

@@ -26,7 +26,7 @@ def test_a_copy_stays_equal(seed: int) -> None:
         else:
             del table[key]
             changes.drop(key)
-        assert not changes.born & changes.changed
+        assert not changes.added & changes.changed
         if draw.random() < 0.1:
             for taken in changes.take():
                 assert taken in table or taken in copy, "a row that came and went is nobody's business"

@@ -407,7 +407,10 @@ ACCOUNT = st.sampled_from((-1, 0, 1, 2, 3, 11, 31))
 def test_the_short_way_agrees_with_the_general_one(
     pair: tuple[int, int], amounts: tuple[int, int | None], sign: int, rich: int, locked: bool
 ) -> None:
-    """``_pay`` is skipped while a capture is open: two machines, one with a capture, must not differ."""
+    """``_run_simple_transfer`` is skipped while a capture is open.
+
+    Two machines, one with a capture, must not differ.
+    """
     first, second = amounts[0], amounts[0] if amounts[1] is None else amounts[1]
     entry = transact(1, (pair[0], -first * sign, pair[1], second * sign))
     machines = [machine_of(), machine_of()]

@@ -172,15 +172,15 @@ def test_a_source_whose_log_starts_above_us_means_that_its_state_is_needed() -> 
     catchup.need(90, 3)
     sent(catchup)
     assert not catchup.on_chosen(4, Chosen(90, 40, []))
-    assert catchup.too_old and catchup.source == 4 and not catchup.retry_us
+    assert catchup.needs_state_transfer and catchup.source == 4 and not catchup.retry_us
     catchup.need(95, 3)
     assert sent(catchup) == [], "values are no help any more"
     catchup.stop()
-    assert (catchup.target, catchup.retry_us, catchup.too_old) == (0, 0, False)
+    assert (catchup.target, catchup.retry_us, catchup.needs_state_transfer) == (0, 0, False)
 
 
 def test_an_empty_answer_of_a_member_that_is_no_further_means_nothing() -> None:
     catchup = node_2(chosen=8)
     catchup.need(9, 3)
     catchup.on_chosen(3, Chosen(6, 5, []))
-    assert not catchup.too_old and catchup.retry_us
+    assert not catchup.needs_state_transfer and catchup.retry_us

@@ -110,7 +110,7 @@ def test_heartbeats_that_waited_here_count_from_their_arrival() -> None:
     first_us = election.deadline_us
     ctx.now_us += 3 * ctx.heartbeat_us
     for late in (2, 1, 0):
-        ctx.waited_us = late * ctx.heartbeat_us
+        ctx.buffered_us = late * ctx.heartbeat_us
         election.on_leader_message(1)
         assert election.deadline_us == first_us + (3 - late) * ctx.heartbeat_us
 

@@ -9,7 +9,7 @@ import pytest
 
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.context import Context
-from consensus.core.paxos.leader import ASK_EVERY, Leader
+from consensus.core.paxos.leader import HEARTBEATS_PER_ACK_REQUEST, Leader
 from consensus.core.paxos.log import Log
 from consensus.core.step_io import Append, Outputs, Send
 from consensus.protocol.messages.paxos import Accept, Accepted, Commit, Heartbeat, HeartbeatAck, NewViewNotice
@@ -397,7 +397,7 @@ def test_a_lease_counts_from_the_sending_and_is_shorter_than_the_least_election_
     ctx.now_us += 20 * MS
     leader.on_heartbeat_ack(3, HeartbeatAck(B2, number, 0, 0))
     assert leader.lease_until_us == 1_000_000 + 60 * MS
-    ctx.now_us = leader.heartbeat_us
+    ctx.now_us = leader.next_heartbeat_us
     outputs(leader)
     leader.on_timer()
     assert all(send.message.ask for send in sends(leader, Heartbeat))  # type: ignore[attr-defined]
@@ -422,13 +422,13 @@ def test_the_only_member_confirms_its_own_rounds() -> None:
 def test_every_third_heartbeat_asks_for_answers() -> None:
     leader = node_1()
     asked: list[bool] = []
-    while len(asked) < 3 * ASK_EVERY:
+    while len(asked) < 3 * HEARTBEATS_PER_ACK_REQUEST:
         pass_time(leader, 25)
         for send in sends(leader, Heartbeat):
             asked.append(send.message.ask)
             for node in (2, 3) if send.message.ask else ():
                 leader.on_heartbeat_ack(node, HeartbeatAck(B2, send.message.round, 0, 0))
-    assert ASK_EVERY == 3
+    assert HEARTBEATS_PER_ACK_REQUEST == 3
     assert asked[:9] == [True, False, False] * 3
 
 

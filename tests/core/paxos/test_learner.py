@@ -11,7 +11,7 @@ from tests.simulation.bank import ManualClient
 
 
 def names(cluster: ManualCluster, kind: type) -> list[Flight]:
-    return [f for f in cluster.flying if type(f.message) is kind]
+    return [f for f in cluster.in_flight if type(f.message) is kind]
 
 
 def test_learner_takes_part_in_nothing_until_it_is_rebuilt() -> None:

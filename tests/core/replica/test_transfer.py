@@ -8,7 +8,7 @@ from consensus.core.bank.machine import Machine
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.context import Context
 from consensus.core.replica import transfer as transfer_module
-from consensus.core.replica.transfer import SEND_IDLE_US, SENDS_MAX, Transfer
+from consensus.core.replica.transfer import OUTGOING_TRANSFERS_MAX, SEND_IDLE_US, Transfer
 from consensus.core.step_io import Outputs
 from consensus.protocol.messages.entries import Batch, Item, OpenSession, Transact
 from consensus.protocol.messages.paxos import StateChunk, StateRequest
@@ -226,13 +226,13 @@ def test_a_source_that_dies_in_the_middle_is_left_for_another() -> None:
 
 def test_a_node_serves_a_few_at_a_time_and_gives_up_on_the_idle() -> None:
     source, _, bank = begun()
-    for node in range(2, 2 + SENDS_MAX):
+    for node in range(2, 2 + OUTGOING_TRANSFERS_MAX):
         source.chunk(node, StateRequest(0, 0), bank.state)
     source.transfer.on_request(5, StateRequest(0, 0), bank.state)
-    assert source.sent() == [] and len(bank.state.captures) == SENDS_MAX
+    assert source.sent() == [] and len(bank.state.captures) == OUTGOING_TRANSFERS_MAX
     source.ctx.now_us += SEND_IDLE_US
     assert source.chunk(3, StateRequest(bank.state.slot, 1), bank.state).slot == bank.state.slot
     source.ctx.now_us += 1
     assert source.chunk(5, StateRequest(0, 0), bank.state).slot == bank.state.slot
-    assert len(bank.state.captures) == SENDS_MAX, "node 2 was idle for too long, node 3 was not"
+    assert len(bank.state.captures) == OUTGOING_TRANSFERS_MAX, "node 2 was idle for too long, node 3 was not"
     assert source.chunk(2, StateRequest(bank.state.slot, 1), bank.state).slot == 0

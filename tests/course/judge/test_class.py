@@ -14,7 +14,7 @@ from consensus.cli import judge_command
 from consensus.cli.command import table_console
 from consensus.cli.judge_tables import show_all
 from consensus.course.judge import limits
-from consensus.course.judge.isolation import why_not
+from consensus.course.judge.isolation import why_unavailable
 from consensus.course.judge.judging import Judged
 from consensus.course.judge.marks import SetMarks
 from tests.course.judge.test_judging import PROGRAMS, judge
@@ -61,7 +61,7 @@ def test_the_table_has_a_column_for_each_set(capsys: pytest.CaptureFixture[str])
     assert remark == "bob: no program"
 
 
-@pytest.mark.skipif(bool(why_not()), reason="bubblewrap does not run here")
+@pytest.mark.skipif(bool(why_unavailable()), reason="bubblewrap does not run here")
 def test_an_isolated_program_sees_no_other(judge, folder: Path) -> None:
     spy = folder / "eve"
     spy.write_text(
@@ -90,7 +90,7 @@ def test_memory_counts_over_all_processes(judge, tmp_path: Path, monkeypatch: py
 
 
 def test_a_system_without_a_sandbox_says_so(judge, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(judge_command, "why_not", lambda: "bwrap was not found")
+    monkeypatch.setattr(judge_command, "why_unavailable", lambda: "bwrap was not found")
     status, _, errors = judge(PROGRAMS / "bank.py", sets="1", isolate=True)
     assert (status, errors) == (2, "judge: --isolate: bwrap was not found\n")
     status, _, errors = judge(folder, sets="1")

@@ -115,7 +115,7 @@ def test_a_transfer_without_an_outcome_may_run_at_any_time() -> None:
     assert states.read(2, 17)  # it has run since
     assert not states.read(1, 10)
     assert not states.committed(Transfer(1, 3, 4))
-    assert states.too_little(Transfer(1, 3, 4))
+    assert states.aborted_for_funds(Transfer(1, 3, 4))
 
 
 def test_states_of_connected_accounts_stay_together() -> None:

@@ -89,7 +89,7 @@ async def test_errors_are_kept_in_part(judged: Judged) -> None:
     async with judged.running(script) as one:
         assert (await ask(one)).error == LATE
         assert one.errors(1) == ["the end"]
-        assert len(one.errors(2)[0]) <= program.ERRORS_KEPT
+        assert len(one.errors(2)[0]) <= program.STDERR_TAIL_BYTES
 
 
 async def test_wrong_answers(judged: Judged) -> None:

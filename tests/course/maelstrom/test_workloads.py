@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from consensus.course.maelstrom.operations import Findings, Operation
-from consensus.course.maelstrom.partitions import draw_groups
+from consensus.course.maelstrom.partitions import random_partition
 from consensus.course.maelstrom.services import LinearizableStore, SequentialStore, services
 from consensus.course.maelstrom.topologies import TOPOLOGIES
 from consensus.course.maelstrom.workloads.counters import Counter
 from consensus.course.maelstrom.workloads.list_order import MODELS, judge
-from consensus.course.maelstrom.workloads.registers import linearizable, shortened
+from consensus.course.maelstrom.workloads.registers import linearizable, minimal_counterexample
 from consensus.course.maelstrom.workloads.sets import GrowOnlySet
 
 
@@ -72,8 +72,8 @@ def test_linearizability_of_a_register(name: str) -> None:
 def test_a_counterexample_is_short() -> None:
     wrong = [write(20, 21, 1), write(22, 23, 2), read(24, 25, 1)]
     others = [one for at in range(0, 20, 4) for one in (write(at, at + 1, 3), read(at + 2, at + 3, 3))]
-    found = shortened([*others, *wrong, write(30, 31, 4), read(32, 33, 4)])
-    assert [one.words() for one in found[-3:]] == [one.words() for one in wrong]
+    found = minimal_counterexample([*others, *wrong, write(30, 31, 4), read(32, 33, 4)])
+    assert [one.describe() for one in found[-3:]] == [one.describe() for one in wrong]
     assert sum(one.kind == "read" for one in found) == 1
 
 
@@ -188,11 +188,11 @@ def test_random_serial_transactions_have_no_anomaly() -> None:
 def test_a_counter_may_contain_what_has_no_outcome() -> None:
     counter = Counter(random.Random(1), 1)
     for delta, end in ((5, 1), (3, None), (-4, None)):
-        counter.take(did(0, end, {"type": "add", "delta": delta}))
+        counter.record(did(0, end, {"type": "add", "delta": delta}))
     right = [
         value
         for value in range(-9, 15)
-        if not counter.settle([did(2, 3, counter.last, {"value": value})]).anomalies
+        if not counter.check_final_reads([did(2, 3, counter.final_request, {"value": value})]).anomalies
     ]
     assert right == [1, 4, 5, 8]
 
@@ -201,14 +201,16 @@ def test_a_set_loses_nothing_that_was_acknowledged_or_read() -> None:
     numbers = GrowOnlySet(random.Random(1), 1)
     asked = [numbers.request() for _ in range(30)]
     adds = [request for request in asked if request["type"] == "add"]
-    numbers.take(did(0, 1, adds[0]))
-    numbers.take(did(0, None, adds[1]))
-    numbers.take(did(0, None, adds[2]))
-    numbers.take(did(2, 3, numbers.last, {"value": [0, 1]}))
+    numbers.record(did(0, 1, adds[0]))
+    numbers.record(did(0, None, adds[1]))
+    numbers.record(did(0, None, adds[2]))
+    numbers.record(did(2, 3, numbers.final_request, {"value": [0, 1]}))
     assert numbers.findings.anomalies == []
-    assert not numbers.settle([did(4, 5, numbers.last, {"value": [1, 0]})]).anomalies
-    assert list(numbers.settle([did(4, 5, numbers.last, {"value": [0, 2]})]).counts) == ["lost_value"]
-    numbers.take(did(6, 7, numbers.last, {"value": [0, 0, 1, "x"]}))
+    assert not numbers.check_final_reads([did(4, 5, numbers.final_request, {"value": [1, 0]})]).anomalies
+    assert list(numbers.check_final_reads([did(4, 5, numbers.final_request, {"value": [0, 2]})]).counts) == [
+        "lost_value"
+    ]
+    numbers.record(did(6, 7, numbers.final_request, {"value": [0, 0, 1, "x"]}))
     assert set(numbers.findings.counts) == {"invented_value", "duplicate_value"}
 
 
@@ -269,7 +271,7 @@ def test_topologies_connect_all_nodes(count: int) -> None:
 def test_a_partition_separates_nodes(count: int) -> None:
     nodes = [f"n{place}" for place in range(count)]
     for seed in range(20):
-        groups = draw_groups(nodes, random.Random(seed))
+        groups = random_partition(nodes, random.Random(seed))
         reached = {node: {other for group in groups if node in group for other in group} for node in nodes}
         assert set().union(*groups) == set(nodes)
         assert any(len(others) < count for others in reached.values())

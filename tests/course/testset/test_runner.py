@@ -72,7 +72,7 @@ class FakeFleet:
     async def hold(self, nodes: Any, span_s: float) -> None:
         self.free.append((list(nodes), span_s, len(self.calls)))
 
-    async def wait_led(self, leaders: dict[int, int], timeout_s: float) -> None:
+    async def wait_led_by(self, leaders: dict[int, int], timeout_s: float) -> None:
         self.led = leaders
 
 

@@ -75,7 +75,7 @@ def test_too_many_usual_rows_are_refused_before_they_are_read(
     rows = [f'{1 + i // 100},"(1, 2, 3)","{LIVE}"' for i in range(401)]
     data = "Set Number,Transactions,Live Nodes\n" + "\n".join(rows) + end
     with monkeypatch.context() as slow:
-        slow.setattr(UsualRows, "place_of", lambda *_: None)
+        slow.setattr(UsualRows, "line_and_column_of", lambda *_: None)
         one_by_one = outcome(data)
     monkeypatch.setattr(UsualRows, "take", lambda *_: pytest.fail("a row was read"))
     assert outcome(data) == one_by_one

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from consensus.protocol.topology_file import generate
-from consensus.verification.nemesis.payers import BATCH, SHARED, Payer, payers
+from consensus.verification.nemesis.payers import BATCH_SIZE, SHARED_ACCOUNTS, Payer, payers
 from consensus.verification.nemesis.recorder import Recorder
 from consensus.verification.nemesis.rest_client import Answer
 
@@ -114,7 +114,7 @@ async def test_each_payment_of_a_batch_has_its_own_outcome() -> None:
     _, events = await run(rest, has_keys=False, is_batch=True)
     assert (
         len({i["legs"][0][1] for i in rest.asked[0][1]} | {i["legs"][1][1] for i in rest.asked[0][1]})
-        == 2 * BATCH
+        == 2 * BATCH_SIZE
     )
     ends = [event for event in events if event[0] != "invoke"]
     assert ends == [("ok", "0"), ("fail", "1"), ("fail", "2"), ("info", "3"), ("fail", "3"), ("ok", "4")]
@@ -131,7 +131,7 @@ def test_no_two_clients_share_an_account() -> None:
     pairs = [payer._accounts for payer in found] + [next(payer._pairs) for payer in found]
     used = [account for pair in pairs for account in pair]
     assert len(used) == len(set(used)) == 32
-    assert all((account - 1) % 120 >= SHARED for account in used)
+    assert all((account - 1) % 120 >= SHARED_ACCOUNTS for account in used)
     assert {(payer.has_keys, payer.is_batch) for payer in found} == {
         (k, b) for k in (True, False) for b in (True, False)
     }

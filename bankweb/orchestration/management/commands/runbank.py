@@ -72,7 +72,7 @@ class Command(BaseCommand):
 
     async def _run(self, options: dict[str, Any]) -> None:
         """Start the bank, print its URL, wait for a signal, and stop the bank."""
-        supervisor, site_url = self._make(options)
+        supervisor, site_url = self._prepare(options)
         stop_requested = asyncio.Event()
         loop = asyncio.get_running_loop()
         for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -98,7 +98,7 @@ class Command(BaseCommand):
             (folder.path / BROWSER_PAGE).unlink(missing_ok=True)
             await supervisor.stop()
 
-    def _make(self, options: dict[str, Any]) -> tuple[Supervisor, str]:
+    def _prepare(self, options: dict[str, Any]) -> tuple[Supervisor, str]:
         """The supervisor, not started, and the URL of its site."""
         host, port = options["host"], options["port"]
         folder = DataFolder(options["data_dir"])

@@ -20,13 +20,14 @@ class Workload(ABC):
     Attributes:
         replies: the fields that the answer to each request must have.
         timeout_s: the request timeout, after which the outcome is unknown.
-        last: an optional final request, sent to every node until :meth:`settle` finds no anomaly.
+        final_request: an optional final request, sent to every node until :meth:`check_final_reads` finds
+            no anomaly.
         findings: the anomalies found so far.
     """
 
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]]
     timeout_s: ClassVar[float] = 5.0
-    last: ClassVar[Body | None] = None
+    final_request: ClassVar[Body | None] = None
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         self.rng = rng
@@ -37,7 +38,7 @@ class Workload(ABC):
     def request(self) -> Body:
         """The next request, without ``msg_id``."""
 
-    def take(self, operation: Operation) -> None:
+    def record(self, operation: Operation) -> None:
         """Judge an operation, or remember it for :meth:`check`; called once per operation."""
         if operation.outcome == "ok" and self._check_reply_format(operation):
             self.answered(operation)
@@ -51,8 +52,8 @@ class Workload(ABC):
     def unanswered(self, operation: Operation) -> None:  # noqa: B027  (many workloads do not need this)
         """Handle an error, a malformed answer or a timeout."""
 
-    def settle(self, reads: Sequence[Operation]) -> Findings:
-        """Find anomalies in the answers of all nodes to :attr:`last`."""
+    def check_final_reads(self, reads: Sequence[Operation]) -> Findings:
+        """Find anomalies in the answers of all nodes to :attr:`final_request`."""
         return Findings()
 
     def check(self) -> None:  # noqa: B027  (many workloads judge each answer as it comes)

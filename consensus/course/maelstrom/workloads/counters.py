@@ -21,7 +21,7 @@ class Counter(Workload):
     """A counter that grows and shrinks."""
 
     replies: ClassVar = {"add": Done, "read": Count}
-    last: ClassVar = {"type": "read"}  # the final request to every node
+    final_request: ClassVar = {"type": "read"}  # the final request to every node
     deltas = range(-5, 6)
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
@@ -51,7 +51,7 @@ class Counter(Workload):
         if operation.kind == "add" and operation.outcome == "info":
             self._unknown_deltas.append(operation.request["delta"])
 
-    def settle(self, reads: Sequence[Operation]) -> Findings:
+    def check_final_reads(self, reads: Sequence[Operation]) -> Findings:
         findings = Findings()
         # Any subset of the unknown deltas may have been added. `subset_sums` is a bit set of their possible
         # sums, in which bit `zero_bit + s` stands for the sum s. The offset makes room for negative sums.

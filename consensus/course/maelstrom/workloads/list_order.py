@@ -51,8 +51,8 @@ class Link(NamedTuple):
     def last_ns(self) -> int:
         return self.operation.last_ns
 
-    def words(self) -> str:
-        return f"{self.operation.words()}; it precedes the next: {REASONS.get(self.why, self.why)}"
+    def describe(self) -> str:
+        return f"{self.operation.describe()}; it precedes the next: {REASONS.get(self.why, self.why)}"
 
 
 class Read(NamedTuple):

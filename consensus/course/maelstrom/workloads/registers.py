@@ -12,7 +12,7 @@ import msgspec
 from consensus.course.maelstrom.operations import KEY_MISSING, Body, Operation
 from consensus.course.maelstrom.workloads.base import Workload
 from consensus.course.maelstrom.workloads.sets import Done
-from consensus.verification.checker.search import explained
+from consensus.verification.checker.search import order_exists
 
 VALUES: Final = 5
 """Clients write the integers from 0 up to, but not including, this number."""
@@ -98,7 +98,7 @@ class Registers(Workload):
             is_linearizable = linearizable(operations)
             self._undecided_keys += is_linearizable is None
             if is_linearizable is False:
-                prefix = shortened(operations)
+                prefix = minimal_counterexample(operations)
                 text = f"no order of the operations on key {key} explains all answers and respects real time"
                 self.findings.add("not_linearizable", text, *prefix[-EVIDENCE_MAX:])
 
@@ -113,7 +113,7 @@ def linearizable(operations: Sequence[Operation]) -> bool | None:
     """Whether operations on one register are linearizable; None if the search takes too long."""
     # The state is the value in a 1-tuple, because `_apply` returns a bare None for a contradiction.
     unwritten = (None,)
-    return explained(operations, _has_outcome, unwritten, _apply, lambda state: state, STATES_MAX)
+    return order_exists(operations, _has_outcome, unwritten, _apply, lambda state: state, STATES_MAX)
 
 
 def _has_outcome(operation: Operation) -> bool:
@@ -130,7 +130,7 @@ def _apply(operation: Operation, state: tuple[Any]) -> tuple[Any] | None:
     return (request["to"],) if state == (request["from"],) else None
 
 
-def shortened(operations: Sequence[Operation]) -> list[Operation]:
+def minimal_counterexample(operations: Sequence[Operation]) -> list[Operation]:
     """The shortest prefix of the history that no order explains, without the reads that do not matter."""
     prefix = list(operations)
     for end_ns in sorted(operation.end_ns for operation in operations if _has_outcome(operation)):

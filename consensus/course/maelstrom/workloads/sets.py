@@ -31,7 +31,7 @@ class GrowOnlySet(Workload):
     """A set that only grows. Values are consecutive integers, starting at 0."""
 
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]] = {"add": Done, "read": SetRead}
-    last: ClassVar = {"type": "read"}  # the final request to every node
+    final_request: ClassVar = {"type": "read"}  # the final request to every node
     add_type, add_field, read_field = "add", "element", "value"
     """The type of the add request, its value field, and the read reply's field that lists all values."""
 
@@ -82,7 +82,7 @@ class GrowOnlySet(Workload):
             if type(value) is int and 0 <= value < self._next_value
         }
 
-    def settle(self, reads: Sequence[Operation]) -> Findings:
+    def check_final_reads(self, reads: Sequence[Operation]) -> Findings:
         findings = Findings()
         for read in reads:
             if read.outcome != "ok":
