@@ -91,7 +91,8 @@ class Stream:
         self.retries = retries
         self.level = level
         self.bound_ms = bound_ms
-        self.jitter_rng = random.Random(seed)
+        self.pauses = random.Random(seed)
+        """Generates the random part of the pauses between retries."""
         self.pace: Pace | None = None
         """Set for an open loop, before :meth:`begin`."""
         self.clients = [new_client(self) for _ in range(clients)]
@@ -245,7 +246,7 @@ class Client:
             self._age_us = age_now_us() - int(result.latency_ms * 1e3)
         pause_s = min(RETRY_PAUSE_S * (1 << min(self._attempts - 1, 8)), RETRY_PAUSE_MAX_S)
         # Jitter prevents the same transfers from colliding again.
-        asyncio.get_running_loop().call_later(pause_s * stream.jitter_rng.uniform(0.5, 1.5), self._retry)
+        asyncio.get_running_loop().call_later(pause_s * stream.pauses.uniform(0.5, 1.5), self._retry)
 
     def _retry(self) -> None:
         stream = self._stream

@@ -107,7 +107,7 @@ class Checker(ReplyChecker):
         self._chosen_in_ballot: dict[Slot, Ballot] = {}
         self.chosen_to: Slot = 0
         """Every slot up to this one is chosen."""
-        self.highest_chosen: Slot = 0
+        self.chosen_top: Slot = 0
         self._changed_accounts: dict[Slot, set[AccountId]] = {}
         self._values_by_ballot: dict[Slot, dict[Ballot, bytes]] = {}
         self._acceptors: dict[Slot, dict[Ballot, set[NodeId]]] = {}
@@ -169,7 +169,7 @@ class Checker(ReplyChecker):
             return
         self.chosen[slot] = value
         self._chosen_in_ballot[slot] = ballot
-        self.highest_chosen = max(self.highest_chosen, slot)
+        self.chosen_top = max(self.chosen_top, slot)
         while (next_value := self.chosen.get(self.chosen_to + 1)) is not None:
             self.chosen_to += 1
             try:
@@ -319,7 +319,7 @@ class Checker(ReplyChecker):
         if self._leaders.setdefault(ballot, process) != process:
             raise Violation("one leader per ballot", f"{ballot} twice")
         log = replica.acceptor.log
-        for slot in range(log.watermark + 1, self.highest_chosen + 1):
+        for slot in range(log.watermark + 1, self.chosen_top + 1):
             value = self.chosen.get(slot)
             if value is None:
                 continue

@@ -92,8 +92,8 @@ def _unrest_in(world: World, cluster: Cluster) -> str:
     for member, replica in replicas.items():
         if replica.acceptor.learner:
             return f"n{member} is a learner: {replica.learner.reason}"
-        if replica.machine.state.slot != checker.highest_chosen:
-            return f"n{member} has applied {replica.machine.state.slot} of {checker.highest_chosen}"
+        if replica.machine.state.slot != checker.chosen_top:
+            return f"n{member} has applied {replica.machine.state.slot} of {checker.chosen_top}"
         cross = replica.machine.state.cross
         if cross.prepared or cross.unfinished:
             return f"n{member} has {len(cross.prepared)} prepared, {len(cross.unfinished)} unfinished"

@@ -74,7 +74,7 @@ class Local:
         replica = run.replica
         self.node = run.node
         self.inputs = tuple(run.inputs)
-        self.records = run.records_at_start
+        self.records = run.found
         self.fresh = run.fresh
         self.budget = budget
         self.promised = replica.acceptor.promised
@@ -87,10 +87,10 @@ class Local:
         """The nodes whose promises for that ballot have arrived."""
         leader = replica.leader
         self.ballot = leader.ballot if leader is not None else None
-        self.pending_acceptors: dict[Slot, frozenset[NodeId]] = {}
+        self.counting: dict[Slot, frozenset[NodeId]] = {}
         """Slots in flight that are not chosen yet, with the nodes that have accepted them."""
         if leader is not None:
-            self.pending_acceptors = {
+            self.counting = {
                 slot: frozenset(proposal.accepted_by) for slot, proposal in leader.in_flight.items()
             }
         self.may_commit = replica.leader is not None and replica.leader.commit_due_us > 0
@@ -98,7 +98,7 @@ class Local:
         self.may_campaign = replica.leader is None
         self.chosen = {slot: entry.value for slot, entry in _entries(replica).items() if entry.chosen}
         for slot in self.chosen:
-            self.pending_acceptors.pop(slot, None)
+            self.counting.pop(slot, None)
         on_disk = _disk_key(run.records, replica.topology, run.node) if disk else None
         self.key = (run.node, budget, _key(replica), on_disk)
 
@@ -113,7 +113,7 @@ class Local:
 class Run:
     """Steps one replica and collects its messages and votes.
 
-    Records are synced immediately. ``records_at_start`` is the journal when the process started, and
+    Records are synced immediately. ``found`` is the journal when the process started, and
     ``records`` is the current journal. ``fresh`` is whether this is the node's first start.
     """
 
@@ -123,7 +123,7 @@ class Run:
         self.node = node
         self.fresh = fresh
         self.now_us = START_US
-        self.records_at_start = records
+        self.found = records
         self.records = records
         self.inputs: list[tuple[int, Input]] = []
         self.sends: list[Send] = []

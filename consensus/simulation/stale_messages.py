@@ -45,7 +45,7 @@ def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
         case Promise():
             return message.ballot != target.preparing or source in target.promises
         case Accepted():
-            acceptors = target.pending_acceptors.get(message.slot)
+            acceptors = target.counting.get(message.slot)
             return message.ballot != target.ballot or acceptors is None or source in acceptors
         case Chosen():
             all_known = all(entry.slot in target.chosen for entry in message.entries)

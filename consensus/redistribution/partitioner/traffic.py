@@ -135,14 +135,14 @@ class Traffic:
 
     accounts: int
     missed: int = 0
-    _cursors_by_node: dict[NodeId, _Cursors] = field(default_factory=dict)
+    _sources: dict[NodeId, _Cursors] = field(default_factory=dict)
     _sets: _RecentEntries = field(default_factory=_RecentEntries)
     """All transactions, from both ``pairs`` and ``sets``."""
     _reads: _RecentEntries = field(default_factory=_RecentEntries)
 
     def cursors(self, node: NodeId) -> dict[str, int]:
         """The arguments of the next ``access`` command to ``node``."""
-        cursors = self._cursors_by_node.get(node)
+        cursors = self._sources.get(node)
         if cursors is None:
             return {}
         return {"pairs": cursors.pairs, "sets": cursors.sets, "reads": cursors.reads}
@@ -152,10 +152,10 @@ class Traffic:
 
         If the node has restarted, the requested positions are stale and the answer is dropped.
         """
-        cursors = self._cursors_by_node.get(node)
+        cursors = self._sources.get(node)
         if cursors is None or cursors.started_ms != answer["started_ms"]:
             has_restarted = cursors is not None
-            cursors = self._cursors_by_node[node] = _Cursors(answer["started_ms"])
+            cursors = self._sources[node] = _Cursors(answer["started_ms"])
             if has_restarted:
                 return True
         pairs, sets, reads = answer["pairs"], answer["sets"], answer["reads"]
