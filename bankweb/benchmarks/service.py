@@ -35,7 +35,8 @@ PRIVATE: Final = "private"
 class Benchmarks(Processes[Benchmark]):
     """Queues, starts and watches the benchmarks of this site."""
 
-    noun = word = "benchmark"  # the name in messages, and the name in the action log
+    noun = "benchmark"  # in messages
+    word = "benchmark"  # in the action log
 
     def __init__(self) -> None:
         super().__init__(records)
@@ -65,7 +66,7 @@ class Benchmarks(Processes[Benchmark]):
         return Experiment(BENCHMARK, f"Benchmark {row.name}", reverse("benchmark", args=[row.pk]))
 
     def on_start(self, row: Benchmark) -> None:
-        self._previous_progress = {"seconds": 0.0, "ended": 0}
+        self._previous_progress = {"seconds": 0.0, "ended": 0}  # "ended" counts operations
         self._step_offset_s = 0.0
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "begin", "name": row.name})
 
@@ -73,7 +74,7 @@ class Benchmarks(Processes[Benchmark]):
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "end", "name": row.name})
 
     def extra_fields(self, row: Benchmark) -> dict[str, Any]:
-        return {"course": row.course}
+        return {"course": row.course}  # the measurements over time
 
     async def failure_of(self, row: Benchmark, result: dict[str, Any], status: int) -> str:
         return "" if status == 0 else "money was not conserved, or replicas differ"

@@ -12,7 +12,7 @@ from typing import Any
 from django.conf import settings
 
 from bankweb.orchestration import actions
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.bank import topology as live_topology
 from bankweb.rest.problems import Problem
 from consensus.cli.shell.backend import Backend
 from consensus.cli.shell.local import local_backend
@@ -37,7 +37,7 @@ class LiveBank:
         self._exit_stack = exit_stack
 
     async def run(self, test_set: TestSet, on_progress: Callable[[int], None]) -> SetReport:
-        return await SetRunner(topology(), settings.BANK_SECRET, on_progress=on_progress).run(test_set)
+        return await SetRunner(live_topology(), settings.BANK_SECRET, on_progress=on_progress).run(test_set)
 
     async def close(self) -> None:
         """Disconnect, and recover the nodes that the last set left failed."""

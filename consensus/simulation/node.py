@@ -33,7 +33,7 @@ FAR_US = 1 << 60
 
 
 class Idle(NamedTuple):
-    """A deferred *idle message*: one that only shows that its sender is alive.
+    """A message that only shows that its sender is alive. The receiver processes it later, to save work.
 
     ``number`` is its sequence number on the link, for the trace.
     """
@@ -102,9 +102,9 @@ class SimNode:
         self.life += 1
         recovered, _ = self.disk.recover(bootstrap)
         seed = key_of(self._seed, "life", self.id, self.life)
-        # The last argument makes the node's wall clock start at the true time; it then drifts. Nodes use the
-        # wall clock to compare the ages of transactions.
-        self.replica = Replica(self.id, self._topology, recovered, seed, -self.clock.offset_us)
+        # The wall clock is the node's clock plus this offset. It starts at the true time, and then drifts.
+        wall_offset_us = -self.clock.offset_us
+        self.replica = Replica(self.id, self._topology, recovered, seed, wall_offset_us)
         self.wake_us = self.wake_due_us = FAR_US
         self.checker.booted(self.id, self.replica)
 

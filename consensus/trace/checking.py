@@ -62,7 +62,7 @@ def _utf8_readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[
     except (EOFError, zlib.error, gzip.BadGzipFile):
         return stream.readline  # it raises the same error, which the caller handles
     encoding = encoding_of(start)
-    if encoding == "utf-8-sig":
+    if encoding == "utf-8-sig":  # UTF-8, with or without a byte order mark
         if start.startswith(codecs.BOM_UTF8):
             stream.read(len(codecs.BOM_UTF8))
         return stream.readline

@@ -83,7 +83,7 @@ class _Writer:
         }
         """The current term of each cluster: its leader, its ballot and its start time."""
         self._downtimes: dict[int, tuple[str, int]] = {
-            int(key): (node["up"], self._now)
+            int(key): (node["up"], self._now)  # "up" holds a state, such as "killed"
             for key, node in state["nodes"].items()
             if node["up"] not in ("up", "unknown")
         }
@@ -218,6 +218,7 @@ class _Writer:
 
     def _on_message(self, event: TraceEvent) -> Iterator[Row]:
         is_send = event["k"] == "msg.send"
+        # In both kinds of event, "n" is the sender and "to" is the receiver.
         node, other = (event["n"], event["to"]) if is_send else (event["to"], event["n"])
         name = f"{event['m']} {'to' if is_send else 'from'} {self._node_name(other)}"
         args = {key: event[key] for key in ("s", "b", "tx", "bytes") if key in event}

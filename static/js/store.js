@@ -13,10 +13,9 @@ import { Player } from "./player.js";
 import { empty, foldAll } from "./reducer.js";
 import { Timeline } from "./timeline.js";
 
-/**
- * How many events stay in memory for stepping back, and how many more are buffered after a pause for stepping forward.
- */
+/** How many past events stay in memory, so that the visitor can step back. */
 export const PAST_EVENTS_MAX = 3_000;
+/** How many new events are buffered during a pause, so that the visitor can step forward. */
 export const AHEAD_EVENTS_MAX = 5_000;
 /** How many frames stay in memory. About 20 arrive per second. */
 const PAST_FRAMES_MAX = 200;
@@ -91,6 +90,7 @@ export class Store {
     this.head = frame.state;
     this.pastFrames = [];
     this.pastEventCount = 0;
+    // Later events do not continue those that the timeline holds, so it takes no more; only its end time advances.
     this.timeline?.close();
     this.timeline?.extend([], this.head.ts, 0);
     this.#wake();

@@ -58,6 +58,7 @@ def _sequential(number: int, random: Random, topology: Topology) -> TestSet:
         for kind, node in _faults(random, cluster, up):
             letter = "F" if kind == "fail" else "R"
             commands.append(Command(f"{letter}(n{node})", kind, line=0, column=0, node=node))
+    # A generated set has no position in a file.
     return TestSet(number, tuple(topology.nodes), commands, line=0, live_column=0)
 
 

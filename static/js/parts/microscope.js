@@ -1,8 +1,9 @@
 /**
  * Plays one transaction in slow motion: the client, leaders and replicas, and the messages between them.
  *
- * ../microscope.js computes each scene from the chart that waterfall() returns; a lane of that chart is the client or
- * one node. `progress` is the playback position from 0 to 1, and `at` is real time in milliseconds.
+ * This module only draws. What is visible at each moment is computed by its namesake, static/js/microscope.js.
+ * A "lane" is the client or one node.
+ * `progress` is the playback position from 0 to 1, and `at` is real time in milliseconds.
  */
 
 import { attribute, find, show, svg, text } from "../dom.js";
@@ -31,7 +32,7 @@ const LABEL_FLIP = 0.65;
 export class Microscope {
   /**
    * @param {HTMLElement} root
-   * @param {(at: number, row: number) => void} onMove called with the time shown and the index of the last step reached
+   * @param {(at: number, step: number) => void} onMove called with the time shown and the index of the last step reached
    * @param {(playing: boolean) => void} onPlayingChange called when playback starts or stops
    */
   constructor(root, onMove, onPlayingChange) {
@@ -127,8 +128,8 @@ export class Microscope {
 
   #seek(progress) {
     this.progress = progress;
-    const row = this.#drawScene();
-    this.onMove(realTimeAt(this.pacing, progress), row);
+    const lastStep = this.#drawScene();
+    this.onMove(realTimeAt(this.pacing, progress), lastStep);
   }
 
   // --- the picture ------------------------------------------------------------------------------------
@@ -179,7 +180,7 @@ export class Microscope {
       const { group, glyph, lane } = this.nodes[index];
       attribute(group, "data-phase", state.phase || null);
       attribute(group, "data-locked", state.locked ? "" : null);
-      attribute(group, "data-no", state.no ? "" : null);
+      attribute(group, "data-no", state.no ? "" : null); // it voted no
       attribute(group, "data-mark", state.mark || null);
       if (lane.cluster) text(glyph, state.no ? "×" : (GLYPHS[state.mark] ?? ""));
     });
@@ -198,9 +199,9 @@ export class Microscope {
     while (this.messageLayer.childElementCount < flights.length) {
       this.messageLayer.append(svg("g", {}, svg("circle", { class: "ms-dot", r: 6 }), svg("text", { class: "ms-word", y: 4 })));
     }
-    flights.forEach(({ from, to, m, part, guessed }, index) => {
+    flights.forEach(({ from, to, m, part: travelled, guessed }, index) => {
       const dot = this.messageLayer.children[index];
-      const { x, y } = pointBetween(this.places[from], this.places[to], part);
+      const { x, y } = pointBetween(this.places[from], this.places[to], travelled);
       dot.setAttribute("transform", `translate(${x} ${y})`);
       // Put the label on the side of the dot that has room for it.
       const isLabelLeft = x > WIDTH * LABEL_FLIP;

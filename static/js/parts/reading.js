@@ -1,4 +1,4 @@
-/** A second after a form with `data-reads` is submitted, shows a notice that the site is still reading the file. */
+/** Shows a "still reading" notice if the site needs more than one second for a file. Its form has `data-reads`. */
 
 import { find, findAll, show } from "../dom.js";
 
