@@ -7,8 +7,8 @@ from typing import Any, Final
 CROSS_CLUSTER_COST: Final = 3.7
 """The cost of a cross-cluster transaction on a saturated bank, relative to one within a cluster.
 
-The value comes from a measurement: reducing the cross-cluster share from 66.8 % to 6.6 % gave 2.3 to 2.4
-times the throughput (docs/performance.md, "Redistribution under load").
+The value is fitted to one run of ``make bench-redistribution``, in which reducing the cross-cluster share
+from 66.8 % to 6.6 % gave 2.3 times the throughput. Other runs gave as little as 1.8 times.
 """
 
 
