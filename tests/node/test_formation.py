@@ -17,7 +17,7 @@ from tests.waiting import until
 @pytest.fixture
 async def bank(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bank]:
     """Three nodes whose topology has ``init: true``, not started."""
-    monkeypatch.setattr("consensus.client.formation.ANSWER_S", 3.0)
+    monkeypatch.setattr("consensus.client.formation.REPLY_TIMEOUT_S", 3.0)
     bank = Bank(msgspec.structs.replace(topology(), init=True), tmp_path)
     yield bank
     await bank.close()

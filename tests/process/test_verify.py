@@ -16,8 +16,8 @@ import pytest
 from consensus.cli.verify_command import judged
 from consensus.verification.checker.history import Event, Seen
 from consensus.verification.nemesis.faults import NODE_KINDS
+from consensus.verification.nemesis.outcome import Outage, Outcome, Period, RestCounters
 from consensus.verification.nemesis.probe import Gap
-from consensus.verification.nemesis.run import Outage, Outcome, Paid, Period
 from tests.process.served import ROOT
 
 
@@ -107,7 +107,7 @@ def test_silence_is_put_down_to_the_faults_of_its_cluster() -> None:
     document = judged(genesis, True, {}, {"kill": 1_501.0})
     assert (document["verdict"], document["available"]) == ("ok", False)
     assert judged(genesis, False, {}, {})["verdict"] == "violation"
-    unfinished = Paid(unfinished=["rest-0-1: 404"])
+    unfinished = RestCounters(unfinished=["rest-0-1: 404"])
     assert judged(genesis, True, {}, {}, unfinished)["verdict"] == "violation"
 
 

@@ -117,7 +117,7 @@ async def test_a_balance_has_no_answer_while_no_node_of_its_cluster_runs(
     async def held_by_no_node(accounts: list[int]) -> dict[int, dict[int, int]]:
         return {account: {} for account in accounts}
 
-    monkeypatch.setattr(actions, "held", held_by_no_node)
+    monkeypatch.setattr(actions, "balances_by_node", held_by_no_node)
     ask = spec.Question("What does account 7 hold?", balance=spec.Held(7))
     answer = await questions.answer([0], spec.Step("All nodes die.", ask=ask), await questions.ask(ask), 0)
     assert (answer.truth, answer.reason) == ("", "No node that holds account 7 is running.")

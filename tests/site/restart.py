@@ -23,7 +23,7 @@ async def kill_site() -> None:
     resolver.unknown_outcomes.cache_clear()
     if unstored.unstored.cache_info().currsize:
         before = unstored.unstored()
-        before._buffers.clear()  # What is being written ends as in a process that is no more.
+        before._held.clear()  # What is being written ends as in a process that is no more.
         before.retry()
         unstored.unstored.cache_clear()
     gateway._gateway = None

@@ -13,6 +13,7 @@ import pytest
 from consensus.benchmark.engines.missing import MissingError
 from consensus.benchmark.options import PRESETS
 from consensus.cli.bench_command import bench_options
+from consensus.cli.bench_replay import accounts_of
 from tests.benchmark.test_command import parsed
 from tests.site.fakes import Site, until
 
@@ -80,7 +81,9 @@ def test_the_grey_values_are_those_that_run(preset: str) -> None:
     assert shown["cross_shard"]["placeholder"] == f"{load.cross_pct:g}"
     assert shown["mix"]["first"].endswith(f": {load.mix}")
     for name in ("clusters", "nodes", "accounts", "balance", "amount", "seed"):
-        value = {"amount": load.amount_max, "seed": load.seed}.get(name, options[name])
+        value = {"accounts": accounts_of(options), "amount": load.amount_max, "seed": load.seed}.get(
+            name, options[name]
+        )
         assert shown[name]["placeholder"] == f"{value}", name
 
 

@@ -240,7 +240,9 @@ async def test_a_plan_without_a_gain_says_what_to_do_next(
         return {**made, "before": before, "predicted": after}, []
 
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", useless)
-    monkeypatch.setattr("bankweb.redistribution.planning.doubt", lambda *_: "as the page said before")
+    monkeypatch.setattr(
+        "bankweb.redistribution.planning.likely_refusal", lambda *_: "as the page said before"
+    )
     key = (await site.post("/api/redistributions/", {})).json["id"]
     await site.sign_in()
     page = (await site.get(f"/redistributions/{key}/", token=None)).text

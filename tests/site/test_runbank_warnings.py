@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from consensus.protocol import topology_file
-from consensus.supervisor import capacity
+from consensus.supervisor import capacity, ports
 from consensus.supervisor.capacity import Machine
 from consensus.supervisor.folder import DataFolder
 
@@ -19,7 +19,13 @@ def test_more_nodes_than_the_machine_can_carry(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(capacity, "this_machine", lambda: Machine(2, 8 << 30))
     out = io.StringIO()
     options = dict.fromkeys(("clusters", "nodes", "accounts", "balance", "config", "ambient"))
-    options |= {"host": "127.0.0.1", "port": 22398, "data_dir": tmp_path, "clusters": 50, "nodes": 5}
+    options |= {
+        "host": "127.0.0.1",
+        "port": ports.free_ports(1)[0],
+        "data_dir": tmp_path,
+        "clusters": 50,
+        "nodes": 5,
+    }
     supervisor, _ = Command(stdout=out)._prepare(options)
     lines = [line for line in out.getvalue().splitlines() if line.startswith("warning: 250 nodes")]
     assert len(lines) == 2
@@ -33,7 +39,7 @@ def test_a_disk_that_takes_no_file_does_not_end_a_bank_that_runs(tmp_path: Path)
     folder.url_path.mkdir()
     out = io.StringIO()
     Command(stdout=out)._announce(
-        topology_file.generate(), folder, "http://127.0.0.1:1/?token=t", open_it=False
+        topology_file.generate(), folder, "http://127.0.0.1:1/?token=t", open_browser=False
     )
     assert f"warning: {folder.url_path} cannot be written" in out.getvalue()
     assert "http://127.0.0.1:1/?token=t" in out.getvalue()

@@ -65,7 +65,7 @@ async def test_a_program_that_ends(judged: Judged) -> None:
             await ask(one)
         with pytest.raises(ProgramError):
             await ask(one)
-        assert one.errors() == ["no memory"]
+        assert one.stderr_tail() == ["no memory"]
 
 
 @pytest.mark.long
@@ -88,8 +88,8 @@ async def test_errors_are_kept_in_part(judged: Judged) -> None:
     )
     async with judged.running(script) as one:
         assert (await ask(one)).error == LATE
-        assert one.errors(1) == ["the end"]
-        assert len(one.errors(2)[0]) <= program.STDERR_TAIL_BYTES
+        assert one.stderr_tail(1) == ["the end"]
+        assert len(one.stderr_tail(2)[0]) <= program.STDERR_TAIL_BYTES
 
 
 async def test_wrong_answers(judged: Judged) -> None:
