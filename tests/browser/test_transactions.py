@@ -68,22 +68,22 @@ def test_a_transaction_is_copied_as_a_command_and_leads_to_its_slot(visit: Visit
 
 def test_an_account_says_what_changed_it_and_follows_the_bank(visit: Visit, axe: str) -> None:
     visitor = visit()
-    act(visitor, "/api/transactions/", sender=2961, receiver=2962, amount=3)
+    act(visitor, "/api/transactions/", sender=2861, receiver=2862, amount=3)
     page = visitor.live("/transactions/")
-    page.get_by_label("Look at account").fill("2961")
+    page.get_by_label("Look at account").fill("2861")
     page.get_by_role("button", name="Open", exact=True).click()
-    expect(page.get_by_role("heading", level=1)).to_have_text("Account 2961")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Account 2861")
     balances = page.locator("[data-replica] td:nth-of-type(2)")
     expect(balances).to_have_text(["7", "7", "7"])
-    expect(page.get_by_text("Account 2961 has not moved")).to_be_visible()
-    act(visitor, "/api/transactions/", sender=2961, receiver=2963, amount=2)
+    expect(page.get_by_text("Account 2861 has not moved")).to_be_visible()
+    act(visitor, "/api/transactions/", sender=2861, receiver=2863, amount=2)
     expect(balances).to_have_text(["5", "5", "5"])
     expect(page.locator("table.transactions tbody tr")).to_have_count(2)
     assert grave(page, axe) == []
     page.set_viewport_size({"width": 390, "height": 844})
     assert grave(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
-    page.get_by_role("link", name="2963", exact=True).click()
-    expect(page.get_by_role("heading", level=1)).to_have_text("Account 2963")
+    page.get_by_role("link", name="2863", exact=True).click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Account 2863")
     page.get_by_role("link", name="Why, step by step").first.click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("2 from account 2961 to 2963")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("2 from account 2861 to 2863")
