@@ -67,8 +67,8 @@ else
   py fast "not process and not browser and not deep" -n 4 --dist worksteal
   wait
   [ -f package.json ] && phase javascript npm test --silent
-  py process "process and not deep" -n 4 --dist worksteal "${process[@]}"
-  py browser "not controls" -n 3 --dist worksteal tests/browser
+  py process "process and not deep" -n 3 --dist worksteal "${process[@]}"
+  py browser "not controls" "${parallel[@]}" tests/browser
 fi
 
 .venv/bin/python scripts/test_summary.py "$results" "$((SECONDS - started))" "${broken[@]}"
