@@ -117,7 +117,10 @@ def test_an_election_tells_who_stood_why_and_what_led_to_what(visit: Visit, axe:
     expect(newest).to_contain_text(re.compile(r"leads cluster 3: n\d, n\d promised to follow it"))
     level = page.locator("[data-panel=views]").get_by_label("Explain")
     level.select_option("course")
-    expect(newest).to_contain_text(re.compile(r"In its own ballot \(\d+,\d\) it first proposes"))
+    # The sentence names the slots if the leader was killed before it announced the transfer as chosen.
+    expect(newest).to_contain_text(
+        re.compile(r"In its own ballot \(\d+,\d\) it (first proposes|proposes slot [\d, ]+) again")
+    )
     level.select_option("plain")
     expect(page.locator("[data-head=leader]")).to_have_text(re.compile(r"n\d leads, ballot"))
     page.get_by_text("The grid as a table").click()
