@@ -1,9 +1,12 @@
-"""Recordings of trace events on disk: automatic ones, and saved or uploaded ones.
+"""Lists, reads, exports, saves and deletes the recordings of trace events on disk.
 
-They are in the folder ``recordings`` of the bank's data folder. Each run of the site is recorded
-automatically (:mod:`bankweb.observatory.always_on`) into a subfolder with a ring of segment files, where new
-segments replace the oldest (:mod:`consensus.trace.recorder`). A saved or uploaded recording is one file,
-``<id>.ndjson.gz``.
+Recordings are stored in ``recordings/`` in the bank's data folder. There are two kinds:
+
+* An automatic recording covers one run of the site (:mod:`bankweb.observatory.always_on`). It is a subfolder
+  of segment files, in which new segments replace the oldest (:mod:`consensus.trace.recorder`).
+* A saved or uploaded recording is one file, ``<id>.ndjson.gz``.
+
+In an event, ``k`` is the kind, ``q`` is the sequence number, and ``tx`` is the transaction id.
 
 The functions here block on file I/O, so views call them in a thread.
 """
@@ -35,11 +38,12 @@ from consensus.trace.recorder import SEGMENT_SUFFIX
 _log = logging.getLogger(__name__)
 
 RUNS_MAX: Final = 4
-"""The number of earlier runs that are kept besides the current one. The ring limits the size of each."""
+"""The number of automatic recordings that are kept from earlier runs of the site. Each has a size limit."""
 SAVED_MAX: Final = 100
 SAVED_BYTES_MAX: Final = 1 << 30
+"""Limits on the number and the total size of the saved and uploaded recordings."""
 SPAN_CACHE_MAX: Final = 256
-"""Maximum number of entries in the cache of :func:`_span`."""
+"""Maximum number of entries in the cache of :func:`_cached_span`."""
 STEPS_MAX: Final = 500
 """Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
 UNRELATED_EVENTS_MAX: Final = 50_000
@@ -49,16 +53,22 @@ ROWS_CACHE_MAX: Final = 4
 TX_KIND: Final = b'"k":"tx.'
 """Substring of every stored line that holds a transaction event, in uploaded recordings too."""
 PIECE_BYTES: Final = 1 << 18
+"""Downloads and exports are produced in pieces of about this size."""
 COMPRESSION_LEVEL: Final = 4
 """The compression level of downloads that are compressed while they are sent."""
 UPLOAD_MEDIA_TYPES: Final = ("application/gzip", "application/x-ndjson")
 """Media types of an uploaded recording."""
-_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}", re.ASCII)
+_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}", re.ASCII)
 _encode: Final = msgspec.json.Encoder().encode
+
+_Stamp = tuple[str, str, int, int]
+"""The result of :meth:`Recording.stamp`: a value that changes whenever the recording is written to."""
+_Span = tuple[int, int, int, int]
+"""The start time, end time, first sequence number and last sequence number of a recording."""
 
 
 class FullError(Exception):
-    """No room for another saved recording; the text says what to do."""
+    """There is no room for another saved recording. The message says what to do."""
 
 
 def folder() -> Path:
@@ -66,22 +76,22 @@ def folder() -> Path:
 
 
 def trim_runs() -> None:
-    """Delete earlier runs of the site beyond ``RUNS_MAX``, the oldest first."""
-    runs = [path for path in folder().glob("live-*") if path.is_dir()]
-    excess = max(0, len(runs) - RUNS_MAX)
-    for path in sorted(runs, key=_last_write_time)[:excess]:
+    """Delete the oldest automatic recordings, so that at most ``RUNS_MAX`` earlier runs remain."""
+    run_folders = [path for path in folder().glob("live-*") if path.is_dir()]
+    excess = max(0, len(run_folders) - RUNS_MAX)
+    for path in sorted(run_folders, key=_last_write_time)[:excess]:
         shutil.rmtree(path)
 
 
 def find(name: str) -> Path | None:
     """The path of the recording ``name``, or None."""
-    if not _ID.fullmatch(name):
+    if not _ID_PATTERN.fullmatch(name):
         return None
-    saved = folder() / f"{name}{SEGMENT_SUFFIX}"
-    if saved.is_file():
-        return saved
-    run = folder() / name
-    return run if run.is_dir() and any(run.glob(f"*{SEGMENT_SUFFIX}")) else None
+    saved_file = folder() / f"{name}{SEGMENT_SUFFIX}"
+    if saved_file.is_file():
+        return saved_file
+    run_folder = folder() / name
+    return run_folder if run_folder.is_dir() and any(run_folder.glob(f"*{SEGMENT_SUFFIX}")) else None
 
 
 def paths() -> list[Path]:
@@ -94,13 +104,16 @@ def paths() -> list[Path]:
 
 
 def _last_write_time(path: Path) -> float:
-    """When the last event was written. A folder's mtime is not used, because renaming changes it too."""
+    """When the last event was written.
+
+    A folder's mtime is not used, because it also changes when a user renames the recording.
+    """
     newest = max(path.glob(f"*{SEGMENT_SUFFIX}"), default=path) if path.is_dir() else path
     return newest.stat().st_mtime
 
 
 def listed() -> list[dict[str, Any]]:
-    """All recordings, newest first."""
+    """The summaries of all readable recordings, newest first."""
     summaries = []
     for path in paths():
         try:
@@ -110,12 +123,11 @@ def listed() -> list[dict[str, Any]]:
     return summaries
 
 
-_span_cache: dict[Path, tuple[tuple[str, str, int, int], tuple[int, int, int, int]]] = {}
-"""Cached results of :func:`_span`. Each has the recording's stamp, which changes when it is written."""
+_span_cache: dict[Path, tuple[_Stamp, _Span]] = {}
 
 
-def _span(path: Path, recording: Recording) -> tuple[int, int, int, int]:
-    """The start time, end time, and first and last sequence number of a recording; cached."""
+def _cached_span(path: Path, recording: Recording) -> _Span:
+    """The span of a recording. It is cached until the recording is written to."""
     stamp = recording.stamp()
     cached_stamp, cached_span = _span_cache.get(path, (None, None))
     if cached_span is not None and cached_stamp == stamp:
@@ -134,36 +146,37 @@ def described(path: Path) -> dict[str, Any]:
         TraceError: it cannot be read.
     """
     recording = Recording(path)
-    start, end, first, last = _span(path, recording)
+    start, end, first_sequence, last_sequence = _cached_span(path, recording)
     files = list(path.glob(f"*{SEGMENT_SUFFIX}")) if path.is_dir() else [path]
     header = recording.header
     label = labels.read(path)
+    playback_start = start if label.contents is None else max(start, label.contents.opens)
     return {
         "id": path.name.removesuffix(SEGMENT_SUFFIX),
         "name": labels.name_of(label, header),
-        "opens": start if label.contents is None else max(start, label.contents.opens),
+        "opens": playback_start,
         "run": header["run"],
         "src": header["src"],
         "saved": not path.is_dir(),
         "seed": header["seed"],
         "start": start,
         "end": end,
-        "first": first,
-        "last": last,
+        "first": first_sequence,
+        "last": last_sequence,
         "truncated": header["truncated"],
         "bytes": sum(file.stat().st_size for file in files),
     }
 
 
-_rows_cache: dict[Path, tuple[tuple[str, str, int, int], transactions.Rows]] = {}
-"""Cached transaction lists. Each has the recording's stamp, which changes when it is written."""
+_rows_cache: dict[Path, tuple[_Stamp, transactions.Rows]] = {}
+"""The transaction lists of the recordings that were read most recently."""
 _rows_lock: Final = threading.Lock()
 
 
 def transaction_rows(path: Path) -> tuple[list[transactions.Row], int]:
     """The transactions of a recording, oldest first, and how many older ones were left out.
 
-    Later calls only read events that were added since.
+    The result is cached, so a later call reads only the events that were added in the meantime.
 
     Raises:
         TraceError: it cannot be read.
@@ -171,18 +184,20 @@ def transaction_rows(path: Path) -> tuple[list[transactions.Row], int]:
     recording = Recording(path)
     rows = _read_rows(path, recording)
     oldest_line = next(recording.lines(), None)
-    return rows.since(0 if oldest_line is None else oldest_line["q"]), rows.left_out
+    oldest_sequence = 0 if oldest_line is None else oldest_line["q"]
+    return rows.since(oldest_sequence), rows.left_out
 
 
 def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
     with _rows_lock:
         stamp = recording.stamp()
         cached_stamp, rows = _rows_cache.pop(path, (None, None))
-        # A run's folder only gains newer events, so its rows are extended. A changed file is read again.
+        # An automatic recording (a folder) changes by gaining newer events, so its cached rows are extended.
+        # A saved recording (a file) that has changed is read again from the start.
         if rows is None or (cached_stamp != stamp and not path.is_dir()):
             rows = transactions.Rows(transactions.clusters_of(recording.header))
         if cached_stamp != stamp:
-            events = recording.having(TX_KIND, rows.last)
+            events = recording.having(TX_KIND, after=rows.last)
             rows.take(event for event in events if event["k"] in transactions.KINDS)
         _rows_cache[path] = (stamp, rows)
         if len(_rows_cache) > ROWS_CACHE_MAX:
@@ -191,7 +206,7 @@ def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
 
 
 def has_transaction(path: Path, tx: str) -> bool:
-    """Whether a recording has an event of a transaction.
+    """Whether a recording has an event of the transaction ``tx``.
 
     Raises:
         TraceError: it cannot be read.
@@ -211,19 +226,24 @@ def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
         return None
     # Messages between nodes may be reported a little before the first event of the transaction itself.
     search_start = max(0, transaction.first_event - UNRELATED_EVENTS_MAX)
-    events = recording.having(tx.encode(), search_start, UNRELATED_EVENTS_MAX)
+    events = recording.having(tx.encode(), after=search_start, quiet=UNRELATED_EVENTS_MAX)
     steps = list(islice((event for event in events if event.get("tx") == tx), STEPS_MAX))
-    nodes = {cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]}
+    nodes_by_cluster = {
+        cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]
+    }
     row = transaction.to_json()
-    clusters = [{"id": cluster, "nodes": nodes[cluster]} for cluster in row["clusters"]]
+    clusters = [{"id": cluster, "nodes": nodes_by_cluster[cluster]} for cluster in row["clusters"]]
     return {**row, "clusters": clusters, "steps": steps}
 
 
 def packed(path: Path) -> Iterator[bytes]:
-    """Yield a recording as pieces of one gzip file, with one JSON line per header, event and keyframe.
+    """Yield a recording as pieces of one gzip file.
+
+    The file has one JSON line for the header, for each event, and for each keyframe (a snapshot of the
+    state from which playback can start).
 
     Raises:
-        TraceError: it cannot be read. This can only happen at the first piece.
+        TraceError: it cannot be read. This is raised only before the first piece is yielded.
     """
     if path.is_file():
         with path.open("rb") as file:
@@ -232,7 +252,7 @@ def packed(path: Path) -> Iterator[bytes]:
         return
     compressor = zlib.compressobj(COMPRESSION_LEVEL, zlib.DEFLATED, 16 + zlib.MAX_WBITS)  # 16 selects gzip
     uncompressed = bytearray()
-    for line in _lines(path):
+    for line in _json_lines(path):
         uncompressed += line
         if len(uncompressed) >= PIECE_BYTES:
             yield compressor.compress(uncompressed)
@@ -246,27 +266,28 @@ def exported(path: Path, form: str, first: int | None, last: int | None) -> Iter
     The times are UTC microseconds. None means the start or the end of the recording.
 
     Raises:
-        TraceError: it cannot be read, or the section has nothing to export; raised at the first piece.
+        TraceError: it cannot be read, or the section has nothing to export. This is raised only before the
+            first piece is yielded.
     """
     recording = Recording(path)
-    start, end, _, _ = _span(path, recording)
+    start, end, _, _ = _cached_span(path, recording)
     first = start if first is None else max(start, first)
     try:
         state = recording.state_at_time(first - 1)
     except TraceError:
-        # The section begins with the recording.
+        # The section begins where the recording does, so there is no earlier state.
         state = folding.begin(recording.header)
     events = recording.between(first, end if last is None else last)
-    text = bytearray()
+    piece = bytearray()
     for line in FORMS[form].export(recording.header, state, events):
-        text += line.encode()
-        if len(text) >= PIECE_BYTES:
-            yield bytes(text)
-            text.clear()
-    yield bytes(text)
+        piece += line.encode()
+        if len(piece) >= PIECE_BYTES:
+            yield bytes(piece)
+            piece.clear()
+    yield bytes(piece)
 
 
-def _lines(path: Path) -> Iterator[bytes]:
+def _json_lines(path: Path) -> Iterator[bytes]:
     recording = Recording(path)
     yield _encode(recording.header) + b"\n"
     yield from recording.raw()
@@ -282,7 +303,7 @@ def save(name: str) -> Path:
     path = find(name)
     if path is None:
         raise TraceError(f"there is no recording {name}")
-    return _store(Recording(path).header, _lines(path))
+    return _store(Recording(path).header, _json_lines(path))
 
 
 def upload(file: IO[bytes]) -> Path:
@@ -292,31 +313,31 @@ def upload(file: IO[bytes]) -> Path:
         FullError: there is no room for another saved recording.
         TraceError: the file does not follow trace schema v1; the message names the line and the field.
     """
-    values = checking.checked(file)
-    header = next(values)
-    return _store(header, (_encode(value) + b"\n" for value in chain((header,), values)))
+    decoded_lines = checking.checked(file)
+    header = next(decoded_lines)
+    return _store(header, (_encode(line) + b"\n" for line in chain((header,), decoded_lines)))
 
 
 def _store(header: dict[str, Any], lines: Iterable[bytes]) -> Path:
     """Write a saved recording to a temporary file, and rename it once it is complete."""
     folder().mkdir(parents=True, exist_ok=True)
-    saved = list(folder().glob(f"*{SEGMENT_SUFFIX}"))
-    free_bytes = SAVED_BYTES_MAX - sum(path.stat().st_size for path in saved)
-    if len(saved) >= SAVED_MAX or free_bytes <= 0:
-        raise _no_room_error(saved)
-    name = re.sub(r"[^A-Za-z0-9._-]", "-", header["run"]).strip("-._")[:60] or "run"
-    path = folder() / f"{name}-{secrets.token_hex(3)}{SEGMENT_SUFFIX}"
-    temporary = path.with_suffix(".part")
+    saved_files = list(folder().glob(f"*{SEGMENT_SUFFIX}"))
+    free_bytes = SAVED_BYTES_MAX - sum(path.stat().st_size for path in saved_files)
+    if len(saved_files) >= SAVED_MAX or free_bytes <= 0:
+        raise _no_room_error(saved_files)
+    id_prefix = re.sub(r"[^A-Za-z0-9._-]", "-", header["run"]).strip("-._")[:60] or "run"
+    path = folder() / f"{id_prefix}-{secrets.token_hex(3)}{SEGMENT_SUFFIX}"
+    temporary_path = path.with_suffix(".part")
     try:
-        with temporary.open("xb") as file:
+        with temporary_path.open("xb") as file:
             for _ in blocks.members(lines, file):  # writes one line per iteration
                 if file.tell() > free_bytes:
-                    raise _no_room_error(saved)
-        if temporary.stat().st_size > free_bytes:
-            raise _no_room_error(saved)
-        temporary.rename(path)
+                    raise _no_room_error(saved_files)
+        if temporary_path.stat().st_size > free_bytes:
+            raise _no_room_error(saved_files)
+        temporary_path.rename(path)
     finally:
-        temporary.unlink(missing_ok=True)
+        temporary_path.unlink(missing_ok=True)
     return path
 
 
@@ -325,15 +346,15 @@ def trim_saved(prefix: str, keep: int) -> None:
 
     Including the new one, there will be at most ``keep``.
     """
-    saved = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
-    excess = max(0, len(saved) + 1 - keep)
-    for path in sorted(saved, key=lambda path: path.stat().st_mtime)[:excess]:
-        _unlink(path)
+    saved_files = [path for path in folder().glob(f"{prefix}*{SEGMENT_SUFFIX}") if path.is_file()]
+    excess = max(0, len(saved_files) + 1 - keep)
+    for path in sorted(saved_files, key=lambda path: path.stat().st_mtime)[:excess]:
+        _delete_files(path)
 
 
-def _no_room_error(saved: list[Path]) -> FullError:
+def _no_room_error(saved_files: list[Path]) -> FullError:
     return FullError(
-        f"{len(saved)} recordings are saved, and there is no room for this one; delete some first"
+        f"{len(saved_files)} recordings are saved, and there is no room for this one; delete some first"
     )
 
 
@@ -342,12 +363,13 @@ def remove(name: str) -> bool:
     path = find(name)
     if path is None or path.is_dir():
         return False
-    _unlink(path)
+    _delete_files(path)
     return True
 
 
-def _unlink(path: Path) -> None:
+def _delete_files(path: Path) -> None:
     path.unlink()
-    # Deleted after the recording, so that a thread that still reads it cannot recreate these files.
+    # The label and the index are deleted last. Otherwise, a thread that is still reading the recording could
+    # create them again.
     labels.forget(path)
     index_file.forget(path)

@@ -1,7 +1,7 @@
 """A recording as one HTML file, which plays in any browser without a site or a network.
 
-The file is the page of the recording with its styles, scripts and icons inlined, and with the events of the
-recording. ``static/js/saved.js`` answers the requests that the scripts would send to the site.
+The file is the site's page for the recording, with its styles, scripts, icons and events inlined. Within the
+file, ``static/js/saved.js`` answers the requests that the scripts would otherwise send to the site.
 """
 
 from __future__ import annotations
@@ -29,19 +29,20 @@ PAGE: Final = "page"
 """The name of this export format."""
 _DESCRIPTION: Final = "a web page: one HTML file that plays in any browser, without a site"
 EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in FORMS.items()}}
+"""The description of every export format, by name."""
 EVENTS_MAX: Final = 200_000
 ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js")
-"""Modules that the page starts with, or imports by name."""
+"""The JavaScript modules that the page loads directly. All others are found by following their imports."""
 JSON_FILES: Final = ("sentences.json", "glossary.json")
 _RELATIVE_IMPORT: Final = re.compile(r'\b(?:from|import)\s*\(?\s*"(\.{1,2}/[^"]+\.js)"')
 _STYLESHEET_LINK: Final = re.compile(r'<link rel="stylesheet"\s+href="[^"]*/(css/\w+)[^"]*">')
 _SCRIPT: Final = re.compile(r"<script\b.*?</script>", re.DOTALL)
 _ICON_FILE: Final = re.compile(r'"[^"#]*icons[^"#/]*\.svg(#|")')
 _MENU_ICON: Final = re.compile(r'<symbol id="(?:menu|keys)".*?</symbol>')
-"""Icons of the menu, which is left out; their ids would clash with other elements on the page."""
+"""The icons of the menu. A saved page has no menu, and their ids would clash with those of other elements."""
 _CSRF_INPUT: Final = re.compile(r'<input type="hidden" name="csrfmiddlewaretoken"[^>]*>')
 _SITE_URL_ATTRIBUTE: Final = re.compile(r'\b(?:href|action|hx-[a-z]+)="/[^"]*"')
-_FONT: Final = re.compile(r"@font-face \{.*?\}", re.DOTALL)
+_FONT_FACE: Final = re.compile(r"@font-face \{.*?\}", re.DOTALL)
 
 
 def saved_page(
@@ -50,8 +51,8 @@ def saved_page(
     """The page of the recording at ``path`` with its events from ``first`` to ``last`` (UTC microseconds).
 
     Args:
-        request: None outside of the site.
-        context: the context of the recording's own page.
+        request: the current request, or None if the caller is not a view.
+        context: the template context of the site's page for this recording.
 
     Raises:
         Problem: there are too many events for a page.
@@ -63,26 +64,29 @@ def saved_page(
     html = _SCRIPT.sub("", html)
     # Inline the stylesheets, without their web fonts.
     html = _STYLESHEET_LINK.sub(
-        lambda match: f"<style>{_FONT.sub('', _static_text(match[1] + '.css'))}</style>", html
+        lambda match: f"<style>{_FONT_FACE.sub('', _static_text(match[1] + '.css'))}</style>", html
     )
     # The icons are inlined below, so "icons.svg#name" becomes "#name".
     html = _ICON_FILE.sub(lambda match: '"#' if match[1] == "#" else '""', html)
-    html = _SITE_URL_ATTRIBUTE.sub("", _CSRF_INPUT.sub("", html))
+    # Remove what works only with a site: CSRF tokens and URLs of the site.
+    html = _CSRF_INPUT.sub("", html)
+    html = _SITE_URL_ATTRIBUTE.sub("", html)
     icons = _MENU_ICON.sub("", _static_text("icons.svg")).replace("<svg", "<svg hidden", 1)
     theme_script = f"<script>{_static_text('js/theme.js')}</script>"
-    import_map = f'<script type="importmap">{json.dumps({"imports": _modules()})}</script>'
+    import_map = f'<script type="importmap">{json.dumps({"imports": _module_data_urls()})}</script>'
     main_script = '<script type="module">import "bank/saved.js"; import "bank/shell.js";</script>'
-    data_script = f'<script type="application/gzip" id="saved">{_packed(context, path, first, last)}</script>'
+    encoded_data = _encode_page_data(context, path, first, last)
+    data_script = f'<script type="application/gzip" id="saved">{encoded_data}</script>'
     html = html.replace("</head>", f"{theme_script}{import_map}</head>", 1)
     return html.replace("</body>", f"{icons}{data_script}{main_script}</body>", 1)
 
 
 def _static_text(name: str) -> str:
-    """A static file of the project."""
+    """The text of a static file of the project."""
     return Path(finders.find(name)).read_text(encoding="utf-8")
 
 
-def _modules() -> dict[str, str]:
+def _module_data_urls() -> dict[str, str]:
     """The import map: each module that the page needs, with its text as a data URL."""
     imports: dict[str, str] = {}
     to_visit = list(ENTRIES)
@@ -101,7 +105,7 @@ def _modules() -> dict[str, str]:
     return imports
 
 
-def _packed(context: dict[str, Any], path: Path, first: int, last: int) -> str:
+def _encode_page_data(context: dict[str, Any], path: Path, first: int, last: int) -> str:
     """The data that ``saved.js`` serves: a gzipped JSON object, in Base64."""
     recording = Recording(path)
     try:
@@ -126,15 +130,16 @@ def _packed(context: dict[str, Any], path: Path, first: int, last: int) -> str:
 def in_columns(events: list[TraceEvent]) -> dict[str, Any]:
     """The events in a form that compresses better; ``static/js/columns.js`` restores them.
 
-    Events with the same kind and fields share a table, which has a list of values per field. ``order`` names
-    the table of each event. ``q`` and ``ts`` are stored as differences from the previous event.
+    Events with the same kind and fields share a table, which has a list of values per field. ``order`` holds
+    the index of each event's table. The sequence number ``q`` and the timestamp ``ts`` are stored as
+    differences from the previous event.
     """
     table_indexes: dict[tuple[str, ...], int] = {}
     tables: list[dict[str, list[Any]]] = []
     order: list[int] = []
     previous_q = previous_ts = 0
     for event in events:
-        kind_and_fields = (event["k"], *event)
+        kind_and_fields = (event["k"], *event.keys())
         table_index = table_indexes.setdefault(kind_and_fields, len(tables))
         if table_index == len(tables):
             tables.append({name: [] for name in event})

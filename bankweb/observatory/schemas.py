@@ -1,4 +1,7 @@
-"""REST bodies of recordings. Times are UTC microseconds."""
+"""Request and response bodies of the REST API for recordings. Times are UTC microseconds.
+
+For the OpenAPI document, ``about`` gives a field its description, and ``words`` lists its allowed values.
+"""
 
 from __future__ import annotations
 
@@ -27,18 +30,18 @@ class RenameRecording(RequestBody):
 
 class Recording(Body):
     id: str
-    name: Annotated[str, about("Given by a user, else made from its contents.")]
+    name: Annotated[str, about("Chosen by a user, or else derived from the contents.")]
     opens: Annotated[
-        int, about("Where playback starts: after all nodes have reported, shortly before any activity.")
+        int, about("When playback starts: after all nodes have reported, shortly before any activity.")
     ]
-    run: Annotated[str, about("Id in its header.")]
-    src: Annotated[str, words(SOURCES)]
+    run: Annotated[str, about("The id of the recorded run, from the header of the recording.")]
+    src: Annotated[str, words(SOURCES)]  # the source: what produced the recording
     saved: Annotated[bool, about("True if it is kept until a user deletes it.")]
     seed: int
     start: int
     end: int
     first: Annotated[int, about("The sequence number of its first event.")]
-    last: int
+    last: int  # the sequence number of its last event
     truncated: Annotated[bool, about("True if its oldest events have been deleted.")]
     bytes: Annotated[int, about("Size on disk.")]
 
@@ -49,12 +52,12 @@ class RecordingPage(Body):
 
 class RecordedEvents(Body):
     events: list[Document]
-    next: Annotated[int | None, about("Value of `after` for the rest; null at the end.")]
+    next: Annotated[int | None, about("Pass it as `after` to get further events; null at the end.")]
 
 
 class RecordedState(Body):
-    t: int
-    q: int
+    t: int  # the time of the state
+    q: int  # the sequence number of the last event that the state includes
     state: Document
 
 
@@ -64,15 +67,15 @@ class _RecordedTransaction(Body):
     id: str
     ts: Annotated[int, about("Time of its earliest event.")]
     q: Annotated[int, about("Sequence number of that event.")]
-    outcome: Annotated[str, about(f"{', '.join(OUTCOMES)}; `unknown`: not recorded.")]
+    outcome: Annotated[str, about(f"{', '.join(OUTCOMES)}. `unknown` means that it was not recorded.")]
     why: Annotated[str, about("Why it was aborted; empty otherwise.")]
     sender: int = field(name="from")
     receiver: int = field(name="to")
-    amt: Annotated[int, about("The amount. It is 0 if not recorded, as are `from` and `to`.")]
+    amt: Annotated[int, about("The amount. `amt`, `from` and `to` are 0 if they were not recorded.")]
     parties: Annotated[int, about("The number of its accounts that appear in the recording.")]
     ms: Annotated[float | None, about("Milliseconds from request to answer, measured at the leader.")]
-    kept: Annotated[bool, about("Recorded in full, because a user sent it.")]
-    ambient: Annotated[bool, about("Sent by the site itself as background traffic.")]
+    kept: Annotated[bool, about("True if it was recorded in full, because a user sent it.")]
+    ambient: Annotated[bool, about("True if the site itself sent it as background traffic.")]
 
 
 class RecordedTransaction(_RecordedTransaction):
@@ -83,8 +86,8 @@ class RecordedTransaction(_RecordedTransaction):
 
 class RecordedTransactions(Body):
     transactions: list[RecordedTransaction]
-    next: Annotated[int | None, about("Value of `before` for older ones; null at the end.")]
-    left_out: Annotated[int, about("Older ones that are not listed, because there are too many.")]
+    next: Annotated[int | None, about("Pass it as `before` to get older transactions; null at the end.")]
+    left_out: Annotated[int, about("The number of older transactions omitted because there are too many.")]
 
 
 class RecordedCluster(Body):

@@ -1,4 +1,4 @@
-"""Closes the websockets of live pages when the login session that opened them ends.
+"""Closes the websockets of open pages when the login session that opened them ends.
 
 Signing out in any tab closes them immediately. A session can also expire, be deleted, or become invalid
 because the bank's token has changed. So the sessions of open sockets are also checked every half minute.
@@ -31,17 +31,17 @@ class OpenSockets:
 
     def __init__(self) -> None:
         self._ends: dict[str, set[CloseSocket]] = {}
-        """The callbacks of each session."""
-        self._poller: asyncio.Task[None] | None = None
+        """For each session key, the callbacks to call when the session ends."""
+        self._polling_task: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._tasks: set[asyncio.Future[None]] = set()
+        self._closing_tasks: set[asyncio.Future[None]] = set()
 
     def add(self, session_key: str, close: CloseSocket) -> None:
-        """Call ``close`` once when the session has ended."""
+        """Register ``close``, which is called once, when the session ends."""
         self._ends.setdefault(session_key, set()).add(close)
-        if self._poller is None or self._poller.done():
+        if self._polling_task is None or self._polling_task.done():
             self._loop = asyncio.get_running_loop()
-            self._poller = self._loop.create_task(self._poll_sessions(), name="sessions")
+            self._polling_task = self._loop.create_task(self._poll_sessions(), name="sessions")
 
     def remove(self, session_key: str, close: CloseSocket) -> None:
         """Unregister ``close`` after its socket has closed."""
@@ -58,8 +58,8 @@ class OpenSockets:
     def _close_sockets(self, session_key: str) -> None:
         for close in self._ends.pop(session_key, set()):
             task = asyncio.ensure_future(close())
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            self._closing_tasks.add(task)
+            task.add_done_callback(self._closing_tasks.discard)
 
     async def _poll_sessions(self) -> None:
         while self._ends:
@@ -69,16 +69,16 @@ class OpenSockets:
     async def look(self) -> None:
         """Close the sockets of sessions that have ended."""
         try:
-            ended = await store.read(_ended_sessions, list(self._ends))
+            ended_keys = await store.read(_ended_sessions, list(self._ends))
         except DatabaseError as error:
             _log.warning("sessions of live pages could not be checked; will retry: %s", error)
             return
-        for session_key in ended:
+        for session_key in ended_keys:
             self._close_sockets(session_key)
 
 
 def _ended_sessions(session_keys: list[str]) -> list[str]:
-    """The sessions that have ended: deleted, expired, or no longer valid for their person."""
+    """The keys of the sessions that were deleted, have expired, or no longer identify a user."""
     return [key for key in session_keys if person_of_key(key) is None]
 
 

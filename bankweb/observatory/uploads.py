@@ -1,7 +1,7 @@
 """Checks uploaded recordings in the background, whether or not the upload page stays open.
 
-A file is copied out of its request first, so its check does not depend on the browser. :meth:`Uploads.rows`
-gives the progress of each upload and, for a while, its result.
+The request body is first copied to a temporary file, so that the check can outlive the request.
+:meth:`Uploads.rows` lists each upload with its progress, and with its result for a while after it finishes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CONCURRENT_CHECKS_MAX: Final = 4
 
 
 class Upload:
-    """One file.
+    """The progress and result of one uploaded file.
 
     Attributes:
         key: identifies it on the page.
@@ -58,7 +58,7 @@ class Upload:
 
 
 class _ProgressReader(io.RawIOBase):
-    """A file that notes in ``upload.share`` how much of it is read."""
+    """Wraps a file, and records in ``upload.share`` the fraction that has been read."""
 
     def __init__(self, file: IO[bytes], size: int, upload: Upload) -> None:
         self._file, self._size, self._upload = file, max(1, size), upload
@@ -88,11 +88,11 @@ class Uploads:
         return list(reversed(self._uploads.values()))
 
     async def take(self, body: IO[bytes], name: str, actor: str) -> Upload:
-        """Copy ``body`` and start its check; the returned upload gets the result."""
+        """Copy ``body`` and start checking it. The returned upload is updated as the check proceeds."""
         upload = Upload(name)
         self._uploads[upload.key] = upload
-        in_progress = sum(not row.is_over for row in self.rows())  # including the new upload
-        if in_progress > CONCURRENT_CHECKS_MAX:
+        unfinished_count = sum(not other.is_over for other in self.rows())  # including the new upload
+        if unfinished_count > CONCURRENT_CHECKS_MAX:
             self._finish(
                 upload,
                 f"{CONCURRENT_CHECKS_MAX} files are being checked already; send it again once one is done",
@@ -150,7 +150,7 @@ def _save_recording(file: IO[bytes], upload: Upload) -> str:
         size = file.tell()  # the file was just written, so its position is at the end
         file.seek(0)
         path = recordings.upload(io.BufferedReader(_ProgressReader(file, size, upload)))
-    labels.contents(path)  # gives the recording a name
+    labels.contents(path)  # summarizes the contents, from which the default name is derived
     return path.name.removesuffix(SEGMENT_SUFFIX)
 
 

@@ -1,4 +1,4 @@
-"""URLs of the pages."""
+"""URLs of the pages that show the clusters, consensus, recordings and help."""
 
 from __future__ import annotations
 

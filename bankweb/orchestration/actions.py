@@ -1,8 +1,10 @@
 """Carries out user actions on nodes and links: faults, healing and resets.
 
 The REST views and the forms both call these functions. Each action is written to the action log before it
-runs, and is shown on the live pages afterwards. Where a function takes ``scenario``, that is the title of the
-scenario that requested the action, or "".
+runs, and is shown on the live pages afterwards.
+
+The parameter ``actor`` is the name of whoever requested the action. If a scenario (a scripted series of
+steps) requested it, ``scenario`` is the title of that scenario; otherwise it is "".
 """
 
 from __future__ import annotations
@@ -37,8 +39,11 @@ _RESULT_TEXTS: Final = {
     "pause": "is paused",
     "resume": "is running again",
 }
-_EVENTS: Final = {"pause": "node.pause", "resume": "node.up"}
-"""Trace events that the site emits itself, because a paused process cannot report them."""
+_EVENT_KIND_BY_ACTION: Final = {"pause": "node.pause", "resume": "node.up"}
+"""The trace events that the site emits itself, because a paused process cannot report them.
+
+In an event, ``k`` is the kind and ``n`` is the node.
+"""
 SCENARIO_TITLE_MAX: Final = 100
 """Maximum length of a scenario's title."""
 
@@ -49,7 +54,7 @@ def scenario_of(request: HttpRequest) -> str:
 
 
 async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "") -> str:
-    """Fail, recover, kill, restart, pause or resume a node; returns what happened, as a sentence.
+    """Fail, recover, kill, restart, pause or resume a node. Return a sentence that says what happened.
 
     Raises:
         Problem: no such node or action (404), or it could not be done (409, 503).
@@ -69,25 +74,27 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
     if action in ("fail", "recover"):
         # Update the cached status, so that pages show the new state before the node's next report.
         connections().nodes[node].status |= {"state": "failed" if action == "fail" else "up"}
-    if action in _EVENTS:
-        connections().on_event({"k": _EVENTS[action], "n": node})
+    if action in _EVENT_KIND_BY_ACTION:
+        connections().on_event({"k": _EVENT_KIND_BY_ACTION[action], "n": node})
     return f"Node {node} {_RESULT_TEXTS[action]}."
 
 
 async def set_link(actor: str, wanted: list[FaultyLink], scenario: str = "") -> str:
-    """Set link faults, replacing any earlier ones on the same links.
+    """Inject the link faults in ``wanted``, replacing any earlier faults on the same links.
 
     Raises:
         Problem: a node did not confirm its fault (503).
     """
-    links = [{"source": link.source, "target": link.target, **link.fault.arguments()} for link in wanted]
-    await _run_logged(actor, "link", {"links": links}, partial(_set_links, wanted), scenario)
+    logged_links = [
+        {"source": link.source, "target": link.target, **link.fault.arguments()} for link in wanted
+    ]
+    await _run_logged(actor, "link", {"links": logged_links}, partial(_set_links, wanted), scenario)
     description = "; ".join(link.sentence() for link in wanted)
     return f"{description}.".capitalize()
 
 
-async def _set_links(wanted: list[FaultyLink]) -> None:
-    for link in wanted:
+async def _set_links(links: list[FaultyLink]) -> None:
+    for link in links:
         await connections().call(link.source, "link", to=link.target, **link.fault.arguments())
         faults.note_link(link)
         connections().on_event(_link_event(link))
@@ -114,27 +121,28 @@ async def heal(actor: str, scenario: str = "") -> str:
 
 
 async def _heal() -> None:
-    work: list[Awaitable[Any]] = []
-    with_link_faults = {link.source for link in faults.links()}
+    repairs: list[Awaitable[Any]] = []
+    nodes_with_link_faults = {link.source for link in faults.links()}
     for node in connections().nodes:
         state = state_of(node)
         if state in ("paused", "killed"):
-            work.append(_revive(node, "resume" if state == "paused" else "restart"))
-        # Skip a node that is down, unless it has link faults that it could bring back when it reconnects.
-        elif state != "down" or node in with_link_faults:
-            work.append(_heal_node(node, is_failed=state == "failed"))
-    results = await asyncio.gather(*work, return_exceptions=True)
+            repairs.append(_revive(node, "resume" if state == "paused" else "restart"))
+        # Skip a node that is down, unless it has link faults. Those could still apply once it reconnects.
+        elif state != "down" or node in nodes_with_link_faults:
+            repairs.append(_heal_node(node, is_failed=state == "failed"))
+    results = await asyncio.gather(*repairs, return_exceptions=True)
     failures = [str(result) for result in results if isinstance(result, BaseException)]
     if failures:
         raise Problem("unavailable", "; ".join(failures))
 
 
-async def _revive(node: NodeId, operation: str) -> None:
-    await processes.act(operation, node)
-    if operation in _EVENTS:
-        connections().on_event({"k": _EVENTS[operation], "n": node})
-    if operation == "restart":
-        _report_links_healed(node)
+async def _revive(node: NodeId, action: str) -> None:
+    """Resume or restart the process of ``node``, and end its link faults."""
+    await processes.act(action, node)
+    if action in _EVENT_KIND_BY_ACTION:
+        connections().on_event({"k": _EVENT_KIND_BY_ACTION[action], "n": node})
+    if action == "restart":
+        _report_links_healed(node)  # a new process has no link faults
     elif any(link.source == node for link in faults.links()):
         await _heal_node(node, is_failed=False)
 
@@ -156,13 +164,14 @@ def _report_links_healed(node: NodeId) -> None:
 
 
 async def reset(actor: str, scenario: str = "") -> str:
-    """Reset the bank to a new incarnation, with initial balances and empty logs and sessions.
+    """Reset the bank to its initial balances, with empty logs and sessions.
 
-    Returns when every running node has confirmed. A killed node resets when it is started again.
+    Each reset increases the bank's incarnation number. This function returns when every running node has
+    confirmed. A killed node resets when it is started again.
 
     Raises:
-        Problem: an experiment uses the bank (409), or a running node did not confirm in time (503). That node
-            resets later.
+        Problem: an experiment, such as a benchmark, is using the bank (409), or a running node did not
+            confirm in time (503). Such a node resets later.
     """
     experiments().require_reset_allowed()
     await processes.refresh()
@@ -173,16 +182,16 @@ async def reset(actor: str, scenario: str = "") -> str:
 
 
 async def _reset(incarnation: int) -> None:
-    running = [node for node in connections().connected() if state_of(node) != "paused"]
-    if not running:
+    running_nodes = [node for node in connections().connected() if state_of(node) != "paused"]
+    if not running_nodes:
         raise Problem("unavailable", "no node is connected to the site, so there is nothing to reset")
     calls = (
         connections().call(node, "reset", deadline_s=RESET_DEADLINE_S, incarnation=incarnation)
-        for node in running
+        for node in running_nodes
     )
     results = await asyncio.gather(*calls, return_exceptions=True)
     failures = [str(result) for result in results if isinstance(result, BaseException)]
-    for node, result in zip(running, results, strict=True):
+    for node, result in zip(running_nodes, results, strict=True):
         if not isinstance(result, BaseException):
             connections().nodes[node].status |= {"incarnation": incarnation}
     if failures:
@@ -190,7 +199,7 @@ async def _reset(incarnation: int) -> None:
 
 
 async def reset_counters(actor: str) -> str:
-    """Set the counters of every node that is connected to zero.
+    """Zero the counters of every node that is connected and not paused.
 
     Raises:
         Problem: a node did not confirm (503).
@@ -212,7 +221,7 @@ async def _run_logged(
     operation: Callable[[], Awaitable[Any]],
     scenario: str = "",
 ) -> None:
-    """Log an action, carry it out, log its result and show it on pages, even if the browser disconnects."""
+    """Call :func:`_log_and_run`, and let it finish even if the browser disconnects."""
     logged_arguments = {**arguments, "scenario": scenario} if scenario else arguments
     await finish(_log_and_run(actor, command, logged_arguments, operation))
 
@@ -220,10 +229,11 @@ async def _run_logged(
 async def _log_and_run(
     actor: str, command: str, arguments: dict[str, Any], operation: Callable[[], Awaitable[Any]]
 ) -> None:
-    # The action's effects are reported while it runs. Its event gets the start time, so that it is listed
-    # before them.
-    requested_us = time.time_ns() // 1_000
-    entry = await action_log.begin(actor, command, arguments)
+    """Log an action, carry it out, and then report its result to the live pages and the action log."""
+    # The action's event is emitted last, after the events of its effects. It is stamped with the start time,
+    # so that pages still list it before them.
+    started_at_us = time.time_ns() // 1_000
+    log_entry = await action_log.begin(actor, command, arguments)
     result = "ok"
     try:
         await operation()
@@ -232,5 +242,5 @@ async def _log_and_run(
         raise
     finally:
         event = {"actor": actor, "cmd": command, "args": arguments, "result": result}
-        connections().on_event({"k": "ctl", "ts": requested_us, **event})
-        await action_log.end(entry, result)
+        connections().on_event({"k": "ctl", "ts": started_at_us, **event})
+        await action_log.end(log_entry, result)

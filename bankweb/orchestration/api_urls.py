@@ -1,4 +1,4 @@
-"""URLs under ``/api/``."""
+"""URLs under ``/api/`` for nodes, clusters, faults, performance and health."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""REST: operations on the whole bank: leader changes (Paxos views), performance, faults and reset."""
+"""REST endpoints for the whole bank: leader changes, experiments, performance, faults and reset.
+
+``Views`` lists Paxos views, not Django views: a NEW-VIEW is the message with which a new leader takes over.
+``PrintView`` and ``Performance`` in the summaries name the equivalent commands of the course assignment.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +64,10 @@ async def _cluster_views(cluster: Cluster) -> dict[str, Any]:
 class ExperimentsNow(BankView):
     @documented("Experiments on the live bank", schemas.Experiments)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """One experiment at a time; a benchmark and a redistribution may share the bank."""
+        """The running and the waiting experiments, such as benchmarks and scenarios.
+
+        They run one at a time, except that a benchmark and a redistribution may run together.
+        """
         read_query(request)
         return answer(experiments().row())
 
@@ -71,17 +78,23 @@ class Performance(BankView):
         """Latencies at the leaders, from a request's arrival to its reply, and the counters of all nodes."""
         read_query(request)
         await processes.refresh()
-        queried = [node for node in connections().connected() if state_of(node) != "paused"]
-        answers = await asyncio.gather(*(_counters(node) for node in queried))
-        counters: dict[str, float] = {}
-        for node_counters in answers:
+        queried_nodes = [node for node in connections().connected() if state_of(node) != "paused"]
+        counters_per_node = await asyncio.gather(*(_fetch_counters(node) for node in queried_nodes))
+        counter_totals: dict[str, float] = {}
+        for node_counters in counters_per_node:
             for name, value in (node_counters or {}).items():
-                counters[name] = counters.get(name, 0) + value
+                counter_totals[name] = counter_totals.get(name, 0) + value
         clusters = await asyncio.gather(*(_cluster_latency(cluster) for cluster in topology().clusters))
-        silent = [node for node, node_counters in zip(queried, answers, strict=True) if node_counters is None]
-        not_queried = set(topology().nodes) - set(queried)
-        unreachable = sorted(not_queried | set(silent))
-        return answer({"clusters": list(clusters), "counters": counters, "unreachable": unreachable})
+        silent_nodes = [
+            node
+            for node, node_counters in zip(queried_nodes, counters_per_node, strict=True)
+            if node_counters is None
+        ]
+        skipped_nodes = set(topology().nodes) - set(queried_nodes)
+        unreachable_nodes = sorted(skipped_nodes | set(silent_nodes))
+        return answer(
+            {"clusters": list(clusters), "counters": counter_totals, "unreachable": unreachable_nodes}
+        )
 
 
 class PerformanceReset(BankView):
@@ -93,7 +106,7 @@ class PerformanceReset(BankView):
         return answer({"result": await actions.reset_counters(actor_of(request))})
 
 
-async def _counters(node: int) -> dict[str, float] | None:
+async def _fetch_counters(node: int) -> dict[str, float] | None:
     try:
         body = await connections().call(node, "counters")
     except Problem:
@@ -104,10 +117,10 @@ async def _counters(node: int) -> dict[str, float] | None:
 async def _cluster_latency(cluster: Cluster) -> dict[str, Any]:
     row = cluster_row(cluster)
     try:
-        figures = await connections().call(best_node(cluster.id), "latency")
+        latencies = await connections().call(best_node(cluster.id), "latency")
     except Problem as problem:
-        figures = {"error": problem.detail}
-    return {"cluster": cluster.id, "leader": row["leader"], **figures}
+        latencies = {"error": problem.detail}
+    return {"cluster": cluster.id, "leader": row["leader"], **latencies}
 
 
 class Links(BankView):
@@ -134,7 +147,7 @@ class Links(BankView):
 class Heal(BankView):
     @documented("End every fault", schemas.Done, errors=(409, 413, 503))
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """Links are healed, failed nodes recovered, paused ones resumed, killed ones started."""
+        """Heals all links, recovers failed nodes, resumes paused nodes and restarts killed nodes."""
         read_query(request)
         no_body(request, read_bytes(request))
         return answer({"result": await actions.heal(actor_of(request), actions.scenario_of(request))})
@@ -143,7 +156,7 @@ class Heal(BankView):
 class Reset(BankView):
     @documented("Reset the bank", schemas.ResetDone, errors=(409, 413, 503))
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """Starts a new incarnation: every account has its initial balance, and logs and sessions are empty.
+        """Restores the initial balances, empties logs and sessions, and increases the incarnation number.
 
         Responds when every running node has confirmed. Killed nodes reset when they are started again.
         """

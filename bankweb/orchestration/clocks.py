@@ -1,4 +1,4 @@
-"""Measures the offset of each node's wall clock from the site's, which bounds the error of event times.
+"""Measures how far each node's wall clock is from the site's, to bound the error of event timestamps.
 
 The site requests a node's time, and the node reads its clock somewhere between request and answer. The offset
 is the node's time minus the midpoint of that interval, with an error of at most half the round trip
@@ -22,13 +22,14 @@ from consensus.protocol.types import NodeId
 _log = logging.getLogger(__name__)
 
 EVERY_S: Final = 5.0
+"""The pause between two rounds of measurements."""
 READINGS_MAX: Final = 12
 """The number of readings kept per node, one minute's worth. Older ones are stale, because clocks drift."""
 ASK_DEADLINE_S: Final = 1.0
 
 
 class Reading(NamedTuple):
-    """A node's clock minus the site's, and the error bound of that offset."""
+    """One measurement: the node's clock is ``offset_us`` ahead of the site's, give or take ``within_us``."""
 
     offset_us: int
     within_us: int
@@ -39,7 +40,7 @@ class Reading(NamedTuple):
         return abs(self.offset_us) + self.within_us
 
     def document(self) -> dict[str, float]:
-        """The reading as in REST and on pages."""
+        """The reading in milliseconds, as a JSON object for the REST API and the pages."""
         return {"offset_ms": self.offset_us / 1e3, "within_ms": self.within_us / 1e3}
 
 
@@ -56,12 +57,17 @@ class Clocks:
         return min(self._readings.get(node, ()), key=lambda reading: reading.within_us, default=None)
 
     async def read(self, node: NodeId) -> None:
-        """Request a node's time once; without an answer, its oldest reading is dropped."""
+        """Request a node's time once, and store the reading.
+
+        If there is no valid answer, the node's oldest reading is dropped, so that stale readings expire.
+        """
         sent_us = self._wall_us()
         body: Any = await connections().ask(node, "clock", deadline_s=ASK_DEADLINE_S)
         answered_us = self._wall_us()
         readings = self._readings.setdefault(node, deque(maxlen=READINGS_MAX))
-        if not isinstance(body, dict) or type(body.get("wall_us")) is not int or answered_us < sent_us:
+        has_node_time = isinstance(body, dict) and type(body.get("wall_us")) is int
+        site_clock_went_back = answered_us < sent_us
+        if not has_node_time or site_clock_went_back:
             if readings:
                 readings.popleft()
             return
@@ -72,15 +78,15 @@ class Clocks:
     async def begin(self) -> None:
         """Request the time of every node repeatedly until :meth:`close`."""
         if self._task is None:
-            self._task = asyncio.create_task(self._watch(), name="clocks")
+            self._task = asyncio.create_task(self._measure_forever(), name="clocks")
 
-    async def _watch(self) -> None:
+    async def _measure_forever(self) -> None:
         while True:
             try:
                 for node in connections().nodes:
                     await self.read(node)
             except Exception:
-                _log.exception("clocks of nodes")
+                _log.exception("the clocks of the nodes could not be measured")
             await asyncio.sleep(EVERY_S)
 
     async def close(self) -> None:
@@ -92,5 +98,5 @@ class Clocks:
 
 @cache
 def clocks() -> Clocks:
-    """The clocks of this process."""
+    """The single :class:`Clocks` instance of this process."""
     return Clocks()

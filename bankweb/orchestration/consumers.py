@@ -25,11 +25,13 @@ _log = logging.getLogger(__name__)
 CLOSE_MALFORMED: Final = 4400
 CLOSE_BAD_HELLO: Final = 4401
 CLOSE_TOO_LARGE: Final = 1009
+"""Websocket close codes."""
 HELLO_WITHIN_S: Final = 5.0
+"""A connection is closed if no ``Hello`` arrives within this time."""
 
 
 class WorkerConsumer(BusySocket):
-    """The control connection of one node."""
+    """The site's end of one node's websocket, which is called the node's control connection."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -39,9 +41,11 @@ class WorkerConsumer(BusySocket):
 
     async def connect(self) -> None:
         headers = dict(self.scope["headers"])
-        refusal = _handshake_refusal(headers)
-        if refusal:
-            _log.warning("a worker's connection from %s is refused: %s", self.scope.get("client"), refusal)
+        refusal_reason = _handshake_refusal(headers)
+        if refusal_reason:
+            _log.warning(
+                "a worker's connection from %s is refused: %s", self.scope.get("client"), refusal_reason
+            )
             await self.close()
             return
         await self.accept()
@@ -74,6 +78,7 @@ class WorkerConsumer(BusySocket):
             await self._refuse(CLOSE_TOO_LARGE, f"a frame of {len(bytes_data)} bytes")
             return
         try:
+            # The incarnation is a number that increases with each reset of the bank.
             incarnation, messages = codec.decode_frame(bytes_data)
         except codec.CodecError as error:
             await self._refuse(CLOSE_MALFORMED, str(error))
@@ -89,6 +94,7 @@ class WorkerConsumer(BusySocket):
                 return
 
     async def _accept_hello(self, message: Any) -> bool:
+        """Check the first message, and register the connection. Return False if it was closed instead."""
         if not isinstance(message, Hello):
             await self._refuse(CLOSE_BAD_HELLO, f"{type(message).__name__} came before a hello")
             return False
@@ -97,16 +103,18 @@ class WorkerConsumer(BusySocket):
             or message.role != Role.OPERATOR
             or message.node not in connections().nodes
         ):
-            hello = f"version {message.version}, role {message.role!r}, node {message.node}"
-            await self._refuse(CLOSE_BAD_HELLO, f"the hello is not acceptable ({hello})")
+            hello_summary = f"version {message.version}, role {message.role!r}, node {message.node}"
+            await self._refuse(CLOSE_BAD_HELLO, f"the hello is not acceptable ({hello_summary})")
             return False
-        # ``life`` is the node's generation number, which increases when a lost machine is replaced.
+        # ``life`` is the node's generation number, which increases when a lost machine is replaced. The node
+        # sends it in ``place``, together with its address.
         life = message.place.life if message.place is not None else 0
-        view = connections().nodes[message.node]
-        if life < view.life:
+        node_view = connections().nodes[message.node]
+        if life < node_view.life:
             await self._refuse(CLOSE_BAD_HELLO, "the node was replaced: another process has its id now")
             return False
-        view.life, view.feature_level = life, message.feature_level
+        node_view.life, node_view.feature_level = life, message.feature_level
+        # The site is not a node, so it has no node id and no cluster id.
         welcome = Welcome(PROTOCOL_VERSION, node=0, cluster=0, incarnation=message.incarnation)
         await self._send(codec.frame(message.incarnation, [codec.encode(welcome)], count=1))
         self._connection = Connection(message.node, message.incarnation, self._send, self._close_if_open)
@@ -122,10 +130,10 @@ class WorkerConsumer(BusySocket):
             self._is_open = False
             await self.close(code)
 
-    async def _refuse(self, code: int, why: str) -> None:
+    async def _refuse(self, code: int, reason: str) -> None:
         connections().bad_frames += 1
         node = self._connection.node if self._connection else "unknown"
-        _log.warning("control connection of node %s closed with %d: %s", node, code, why)
+        _log.warning("control connection of node %s closed with %d: %s", node, code, reason)
         self._is_open = False
         await self.close(code)
 
@@ -134,7 +142,7 @@ def _handshake_refusal(headers: dict[bytes, bytes]) -> str:
     """Why a handshake is refused; "" if it is accepted."""
     if b"origin" in headers:
         return "it carries an Origin header, as only browsers do"
-    expected = f"Bearer {settings.BANK_SECRET}".encode()
-    if not hmac.compare_digest(headers.get(b"authorization", b""), expected):
+    expected_header = f"Bearer {settings.BANK_SECRET}".encode()
+    if not hmac.compare_digest(headers.get(b"authorization", b""), expected_header):
         return "the secret is missing or wrong"
     return ""

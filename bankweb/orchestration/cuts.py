@@ -1,6 +1,6 @@
 """Makes audit cuts: consistent snapshots of the money in all clusters.
 
-The requests are sent over the nodes' control connections.
+The site requests them over the websockets that the nodes keep open to it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ async def take(*, accounts: bool) -> BankCut:
     """Make a cut that begins after this call. With ``accounts``, it includes every balance.
 
     Raises:
-        Problem: a cluster cannot make it, or too many callers wait (503).
+        Problem: a cluster cannot take its snapshot, or too many callers are waiting (503).
     """
     global _waiting_callers  # noqa: PLW0603  (one per process)
     if _waiting_callers >= CALLERS_MAX:
@@ -41,7 +41,10 @@ async def take(*, accounts: bool) -> BankCut:
 
 
 def _reachable_nodes(cluster: Cluster) -> list[NodeId]:
-    """The reachable nodes of a cluster, leader first. Failed nodes are left out: they would miss the cut."""
+    """The reachable nodes of a cluster, leader first.
+
+    Nodes in the state ``failed`` are left out. They are cut off from their peers, so they would miss the cut.
+    """
     row = cluster_row(cluster)
     reachable = [node for node in row["nodes"] if node["connected"] and node["state"] == "up"]
     return [node["id"] for node in sorted(reachable, key=lambda node: node["id"] != row["leader"])]

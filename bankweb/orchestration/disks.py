@@ -1,11 +1,12 @@
 """Detects full disks of the site and of local nodes, and describes what to do.
 
-REST, the readiness check and a banner on all pages show the result. This module checks the bank's data
-folder, where the site writes. It also checks the folders of the nodes on this machine, which may be on other
-disks.
+This module checks the bank's data folder, where the site writes. It also checks the folders of the nodes on
+this machine, which may be on other disks. The REST API, the readiness check and a banner on all pages show
+the result.
 
-A node exits when a disk write fails, and the supervisor keeps restarting it until there is room. The node's
-exit status is checked too, because free space alone does not reveal an exceeded quota or limit.
+A node exits when a disk write fails, and the supervisor (its parent process) keeps restarting it until there
+is room. Free space alone does not reveal an exceeded quota or limit, so this module also checks whether a
+node has exited because a write failed.
 """
 
 from __future__ import annotations
@@ -24,10 +25,10 @@ from bankweb.orchestration.node_connections import connections
 from consensus.protocol.types import NodeId
 
 CHECK: Final = "disks have room"
-"""The name of the check on live pages; its detail has one sentence per line."""
+"""The name under which live pages list this check."""
 FREE_BYTES_MIN: Final = 1 << 20
 """The minimum free space; with less, the site's database soon cannot write."""
-_SITE: Final = 0
+_SITE_ID: Final = 0
 """The pseudo node id of the site."""
 
 
@@ -37,7 +38,7 @@ class Trouble(NamedTuple):
     who: str
     """The affected processes, such as ``the site and nodes 1, 2, 3``. It is safe to show to any visitor."""
     text: str
-    """A text with the folder and what to do, for signed-in users."""
+    """A message that names the folder and says what to do. Only signed-in users may see it."""
     stops_site: bool = False
     """Whether the site's database cannot write. Then signing in fails, and REST refuses transactions."""
 
@@ -52,48 +53,51 @@ def troubles() -> list[Trouble]:
 
 
 class Watch:
-    """Reports changes to live pages."""
+    """Detects changes in the disk problems, so that live pages can show them."""
 
     def __init__(self) -> None:
-        self._reported = ""
+        self._last_reported_text = ""
 
     async def look(self) -> dict[str, Any] | None:
-        """A ``check`` event after a change, else None."""
+        """Return a ``check`` event with one line per problem, or None if nothing has changed."""
         await processes.refresh()
         text = "\n".join(trouble.text for trouble in troubles())
-        if text == self._reported:
+        if text == self._last_reported_text:
             return None
-        self._reported = text
+        self._last_reported_text = text
         return {"k": "check", "name": CHECK, "ok": not text, "detail": text}
 
 
 def _find_troubles() -> Iterator[Trouble]:
-    data = Path(settings.BANK_DATA)
-    folders = {_SITE: data} | {node: data / f"node-{node}" for node in topology().nodes}
-    by_disk: dict[int, list[NodeId]] = {}
-    for process, folder in folders.items():
-        if process == _SITE or folder.is_dir():
-            by_disk.setdefault(folder.stat().st_dev, []).append(process)
-    for processes_on_disk in by_disk.values():
-        folder = folders[processes_on_disk[0]]
-        free = _free_bytes(folder)
-        exited = [process for process in processes_on_disk if processes.disk_failure(process)]
+    data_folder = Path(settings.BANK_DATA)
+    folder_by_process = {_SITE_ID: data_folder} | {
+        node: data_folder / f"node-{node}" for node in topology().nodes
+    }
+    process_ids_by_disk: dict[int, list[NodeId]] = {}
+    for process_id, folder in folder_by_process.items():
+        if process_id == _SITE_ID or folder.is_dir():
+            process_ids_by_disk.setdefault(folder.stat().st_dev, []).append(process_id)
+    for ids_on_disk in process_ids_by_disk.values():
+        folder = folder_by_process[ids_on_disk[0]]
+        free_bytes = _free_bytes(folder)
+        exited_nodes = [process_id for process_id in ids_on_disk if processes.disk_failure(process_id)]
         # A running node has preallocated its journal segment. One that has exited needs room for a new one.
-        needed = FREE_BYTES_MIN + topology().limits.segment_bytes
-        is_full = free < FREE_BYTES_MIN
-        if is_full or (exited and free < needed):
-            who = _process_names(processes_on_disk if is_full else exited)
+        needed_bytes = FREE_BYTES_MIN + topology().limits.segment_bytes
+        is_full = free_bytes < FREE_BYTES_MIN
+        if is_full or (exited_nodes and free_bytes < needed_bytes):
+            affected_names = _process_names(ids_on_disk if is_full else exited_nodes)
             text = (
-                f"The disk of {folder} is full: there is no room for {who}. "
-                f"Free {needed / 2**20:.0f} MiB or more there; the bank then continues by itself."
+                f"The disk of {folder} is full: there is no room for {affected_names}. "
+                f"Free {needed_bytes / 2**20:.0f} MiB or more there; the bank then continues by itself."
             )
-            stops_site = _SITE in processes_on_disk and is_full and connection.vendor == "sqlite"
-            yield Trouble(who, text, stops_site)
+            stops_site = _SITE_ID in ids_on_disk and is_full and connection.vendor == "sqlite"
+            yield Trouble(affected_names, text, stops_site)
             continue
-        for node in exited:
+        for node in exited_nodes:
             if connections().is_up(node):
                 continue  # there is room again
-            text = f"Node {node} cannot write to {folders[node]}: {processes.disk_failure(node)}."
+            failure = processes.disk_failure(node)
+            text = f"Node {node} cannot write to {folder_by_process[node]}: {failure}."
             yield Trouble(f"node {node}", text)
 
 
@@ -106,8 +110,8 @@ def _free_bytes(folder: Path) -> int:
 
 
 def _process_names(process_ids: list[NodeId]) -> str:
-    nodes = [str(node) for node in process_ids if node != _SITE]
-    parts = ["the site"] if _SITE in process_ids else []
+    nodes = [str(node) for node in process_ids if node != _SITE_ID]
+    parts = ["the site"] if _SITE_ID in process_ids else []
     if nodes:
         noun = "nodes" if len(nodes) > 1 else "node"
         parts.append(f"{noun} {', '.join(nodes)}")

@@ -1,13 +1,17 @@
 """Lets one experiment at a time use the live bank (the bank that this site shows).
 
-An experiment is a benchmark, a redistribution, a test set or a scenario. Only a benchmark and a
-redistribution may share the bank, because a redistribution needs traffic. Any other experiment either waits
-in a queue (:meth:`Experiments.turn`) or is refused with an error that names the running one
-(:meth:`Experiments.take`).
+An experiment is a benchmark, a redistribution of accounts among the clusters, a test set or a scenario. Only
+a benchmark and a redistribution may run together, because a redistribution needs traffic. In all other cases,
+the caller chooses what happens while the bank is in use:
+
+* :meth:`Experiments.turn` waits in a queue.
+* :meth:`Experiments.take` raises an error that names the running experiment.
 
 Shell commands that use this bank (option ``--bank``) are experiments too. They use the same locks as the site
-(:mod:`consensus.supervisor.experiment_lock`). Pages show the running experiments in a banner, which they get
-from the template context and from ``experiment`` events.
+(:mod:`consensus.supervisor.experiment_lock`).
+
+Pages show the running experiments in a banner. They get the list from the template context, and updates to it
+from ``experiment`` events.
 """
 
 from __future__ import annotations
@@ -55,10 +59,12 @@ class Experiments:
 
     def __init__(self) -> None:
         self.holders: list[Experiment] = []
+        """The running experiments: those that have reserved the bank."""
         self._waiting: list[tuple[Experiment, asyncio.Future[None]]] = []
         self._claims: dict[Experiment, ExperimentLock] = {}
+        """The lock of each running experiment, which keeps shell commands out."""
         self._started_scenarios: set[Experiment] = set()
-        self._poll: asyncio.TimerHandle | None = None
+        self._poll_timer: asyncio.TimerHandle | None = None
 
     @property
     def waiting(self) -> list[Experiment]:
@@ -76,8 +82,8 @@ class Experiments:
         """
         blocker = self._try_reserve(wanted)
         if blocker is not None:
-            where = f" ({blocker.path})" if blocker.path else ""
-            detail = f"{blocker.title} uses the live bank{where}; one experiment at a time"
+            path_note = f" ({blocker.path})" if blocker.path else ""
+            detail = f"{blocker.title} uses the live bank{path_note}; one experiment at a time"
             raise Problem("conflict", f"{detail}: wait until it is over, or cancel it")
 
     def require_reset_allowed(self) -> None:
@@ -101,17 +107,17 @@ class Experiments:
             return
         if not self._waiting and self._try_reserve(wanted) is None:
             return
-        granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        entry = (wanted, granted)
-        self._waiting.append(entry)
+        reservation: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        queue_entry = (wanted, reservation)
+        self._waiting.append(queue_entry)
         self._start_queued()
         try:
-            await granted
+            await reservation
         except asyncio.CancelledError:
-            if entry in self._waiting:
-                self._waiting.remove(entry)
+            if queue_entry in self._waiting:
+                self._waiting.remove(queue_entry)
                 self._start_queued()
-            else:
+            else:  # the bank may have been reserved just before the cancellation
                 self.give(wanted)
             raise
 
@@ -134,44 +140,44 @@ class Experiments:
             _emit_event("end", experiment)
             self._start_queued()
 
-    def _try_reserve(self, wanted: Experiment) -> Experiment | None:
-        """Reserve the bank and return None, or return the experiment that prevents that."""
-        blocker = self.hindrance(wanted) or self._take_lock(wanted)
+    def _try_reserve(self, experiment: Experiment) -> Experiment | None:
+        """Reserve the bank and return None, or return the experiment that is in the way."""
+        blocker = self.hindrance(experiment) or self._take_lock(experiment)
         if blocker is None:
-            self.holders.append(wanted)
-            _emit_event("begin", wanted)
+            self.holders.append(experiment)
+            _emit_event("begin", experiment)
         return blocker
 
-    def _take_lock(self, wanted: Experiment) -> Experiment | None:
-        """Take the lock shared with command-line experiments and return None, or return its holder."""
+    def _take_lock(self, experiment: Experiment) -> Experiment | None:
+        """Take the lock that shell commands also use. If it is held, return its holder; otherwise None."""
         try:
-            result = claim(Path(settings.BANK_DATA), wanted._asdict())
+            lock_or_holder = claim(Path(settings.BANK_DATA), experiment._asdict())
         except OSError as error:
             _log.warning("commands with --bank cannot be locked out: %s", error)
             return None
-        if isinstance(result, ExperimentLock):
-            self._claims[wanted] = result
+        if isinstance(lock_or_holder, ExperimentLock):
+            self._claims[experiment] = lock_or_holder
             return None
-        return Experiment(result["what"], result["title"], result["path"])
+        return Experiment(lock_or_holder["what"], lock_or_holder["title"], lock_or_holder["path"])
 
     def _start_queued(self) -> None:
         """Start the first waiting experiment, and further ones that can share the bank with it."""
         while self._waiting:
-            wanted, granted = self._waiting[0]
-            if granted.done():  # its waiter was cancelled
+            experiment, reservation = self._waiting[0]
+            if reservation.done():  # its waiter was cancelled
                 self._waiting.pop(0)
                 continue
-            if self._try_reserve(wanted) is not None:
+            if self._try_reserve(experiment) is not None:
                 self._schedule_poll()
                 return
             self._waiting.pop(0)
-            granted.set_result(None)
+            reservation.set_result(None)
 
     def _schedule_poll(self) -> None:
-        """Poll again later, since commands do not notify the site when they exit."""
-        if self._poll is not None:
-            self._poll.cancel()
-        self._poll = asyncio.get_running_loop().call_later(POLL_S, self._start_queued)
+        """Retry the queue later, because shell commands do not notify the site when they exit."""
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
+        self._poll_timer = asyncio.get_running_loop().call_later(POLL_S, self._start_queued)
 
     def row(self) -> dict[str, Any]:
         """The running and waiting experiments, for REST and pages."""
@@ -182,6 +188,7 @@ class Experiments:
 
 
 def _emit_event(phase: str, experiment: Experiment) -> None:
+    """Send an event to the live pages. Its node ``n`` is 0, because it comes from the site."""
     connections().on_event({"k": "experiment", "n": 0, "phase": phase, **experiment._asdict()})
 
 

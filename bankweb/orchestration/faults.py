@@ -1,4 +1,4 @@
-"""The active faults that users have caused."""
+"""Tracks the link faults that users have injected, and lists all active faults of nodes and links."""
 
 from __future__ import annotations
 
@@ -26,31 +26,31 @@ class FaultyLink(NamedTuple):
         return f"link {self.source} → {self.target} {self.fault}"
 
 
-_links: dict[tuple[NodeId, NodeId], FaultyLink] = {}
+_faulty_links: dict[tuple[NodeId, NodeId], FaultyLink] = {}
 """The link faults injected through this process. A node loses its link faults when it restarts."""
 
 
 def note_link(link: FaultyLink) -> None:
-    """Record a fault that its node has confirmed."""
+    """Record the new state of a link, faulty or healed, after its source node has confirmed it."""
     if link.works:
-        _links.pop((link.source, link.target), None)
+        _faulty_links.pop((link.source, link.target), None)
     else:
-        _links[link.source, link.target] = link
+        _faulty_links[link.source, link.target] = link
 
 
 def forget_links(node: NodeId | None = None) -> None:
     """Delete the faults on the outgoing links of ``node``, or on all links."""
-    for source, target in list(_links):
+    for source, target in list(_faulty_links):
         if node is None or source == node:
-            del _links[source, target]
+            del _faulty_links[source, target]
 
 
 def links() -> list[FaultyLink]:
-    return [_links[key] for key in sorted(_links)]
+    return [_faulty_links[key] for key in sorted(_faulty_links)]
 
 
 def active() -> list[dict[str, Any]]:
-    """Faults in force, as :mod:`bankweb.observatory.context` documents them."""
+    """The active faults of nodes and links. :mod:`bankweb.observatory.context` describes the keys."""
     node_faults: list[dict[str, Any]] = []
     for node in topology().nodes:
         state = nodes.state_of(node)

@@ -14,7 +14,8 @@ from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault
 class LinkForm(forms.Form):
     """A fault on the link from ``source`` to ``target``, with the fields of :class:`LinkFault`.
 
-    If none of those fields is set, the link is healed.
+    If none of those fields is set, the link is healed. With ``both``, the form also applies to the link in
+    the opposite direction.
     """
 
     source = forms.IntegerField(min_value=1)
@@ -41,7 +42,7 @@ class LinkForm(forms.Form):
         return values
 
     def links(self) -> list[FaultyLink]:
-        """The links of the (valid) form, one for each direction."""
+        """The one or two links that the form describes. The form must be valid."""
         values = self.cleaned_data
         fault_arguments = {
             argument.name: values[argument.name] for argument in LINK_ARGUMENTS if values[argument.name]
@@ -52,6 +53,6 @@ class LinkForm(forms.Form):
 
 
 def directions(source: int, target: int, fault: LinkFault, *, both: bool) -> list[FaultyLink]:
-    """The link from ``source`` to ``target`` with its fault and, if ``both``, the link back."""
+    """The faulty link from ``source`` to ``target``. With ``both``, the reverse link is included too."""
     forward = FaultyLink(source, target, fault)
     return [forward, FaultyLink(target, source, fault)] if both else [forward]

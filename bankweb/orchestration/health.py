@@ -1,4 +1,4 @@
-"""REST: the state of the site and the bank, and metrics for Prometheus."""
+"""REST endpoints for the liveness and readiness checks, and for Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ from consensus.protocol.types import majority
 
 _log = logging.getLogger(__name__)
 
-_GAUGES = ("watermark", "applied", "lag", "queue", "in_flight", "sessions", "journal_bytes", "uptime_s")
+_GAUGE_FIELDS = ("watermark", "applied", "lag", "queue", "in_flight", "sessions", "journal_bytes", "uptime_s")
+"""The fields of a node's row that are exported as gauges (see :mod:`bankweb.orchestration.nodes`)."""
 
 
 class Live(BankView):
@@ -49,7 +50,10 @@ class Ready(BankView):
 
     @documented("Is the bank ready?", schemas.Readiness, errors=(503,))
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """200 if each cluster has a leader and a majority, and the site's database answers and has room.
+        """Responds with 200 if the bank is ready, and with 503 otherwise.
+
+        Each cluster must have a leader, and a majority of its nodes must be up. The site's database must
+        answer, and its disk must have room.
 
         Open to every visitor, but only signed-in users see addresses and folders.
         """
@@ -62,9 +66,9 @@ class Ready(BankView):
             detail = f"the site's database failed: {described(error)}{cause}"
             raise Problem("unavailable", detail) from error
         await processes.refresh()
-        troubles = disks.troubles()
+        disk_troubles = disks.troubles()
         disk_texts = [
-            trouble.text if actor_of(request) else f"no room for {trouble.who}" for trouble in troubles
+            trouble.text if actor_of(request) else f"no room for {trouble.who}" for trouble in disk_troubles
         ]
         rows = cluster_rows()
         clusters = [
@@ -75,17 +79,17 @@ class Ready(BankView):
             }
             for row in rows
         ]
-        not_ready = [
+        unready_ids = [
             str(row["id"])
             for row, summary in zip(rows, clusters, strict=True)
             if not row["leader"] or summary["up"] < majority(len(row["nodes"]))
         ]
-        details = [f"no leader with a majority in cluster {', '.join(not_ready)}"] if not_ready else []
-        if any(trouble.stops_site for trouble in troubles):
-            details.append("the disk of the site is full")
-        if details:
+        failures = [f"no leader with a majority in cluster {', '.join(unready_ids)}"] if unready_ids else []
+        if any(trouble.stops_site for trouble in disk_troubles):
+            failures.append("the disk of the site is full")
+        if failures:
             extra = {"clusters": clusters, "disks": disk_texts}
-            raise Problem("unavailable", "; ".join(details), extra=extra)
+            raise Problem("unavailable", "; ".join(failures), extra=extra)
         return answer({"status": "ready", "clusters": clusters, "disks": disk_texts})
 
 
@@ -107,23 +111,23 @@ class _BankCollector(Collector):
     """The state of all nodes as Prometheus metrics."""
 
     def collect(self) -> Iterator[Metric]:
-        rows = {row["id"]: row for row in node_rows()}
-        up = GaugeMetricFamily("bank_node_up", "1: the node takes part.", labels=("node", "cluster"))
-        leads = GaugeMetricFamily(
+        row_by_node = {row["id"]: row for row in node_rows()}
+        up_gauge = GaugeMetricFamily("bank_node_up", "1: the node takes part.", labels=("node", "cluster"))
+        leader_gauge = GaugeMetricFamily(
             "bank_node_leads", "1: the node leads its cluster.", labels=("node", "cluster")
         )
-        for row in rows.values():
-            labels = _labels(row)
-            up.add_metric(labels, row["state"] == "up")
-            leads.add_metric(labels, row["role"] == "leader" and row["state"] == "up")
-        yield up
-        yield leads
-        for name in _GAUGES:
+        for row in row_by_node.values():
+            labels = _label_values(row)
+            up_gauge.add_metric(labels, row["state"] == "up")
+            leader_gauge.add_metric(labels, row["role"] == "leader" and row["state"] == "up")
+        yield up_gauge
+        yield leader_gauge
+        for name in _GAUGE_FIELDS:
             gauge = GaugeMetricFamily(f"bank_node_{name}", f"{name} of the node.", labels=("node", "cluster"))
-            for row in rows.values():
-                gauge.add_metric(_labels(row), row[name])
+            for row in row_by_node.values():
+                gauge.add_metric(_label_values(row), row[name])
             yield gauge
-        yield from _counters(rows)
+        yield from _counter_metrics(row_by_node)
         yield CounterMetricFamily(
             "bank_site_bad_frames", "Frames of workers that were refused.", connections().bad_frames
         )
@@ -134,21 +138,21 @@ class _BankCollector(Collector):
         )
 
 
-def _counters(rows: dict[int, dict[str, Any]]) -> Iterator[Metric]:
-    names = sorted(
+def _counter_metrics(row_by_node: dict[int, dict[str, Any]]) -> Iterator[Metric]:
+    counter_names = sorted(
         {name for view in connections().nodes.values() for name in view.status.get("counters") or {}}
     )
-    for name in names:
+    for name in counter_names:
         base_name = name.removesuffix("_total")
         counter = CounterMetricFamily(f"bank_{base_name}", f"{name} of the node.", labels=("node", "cluster"))
         for node, view in connections().nodes.items():
             value = (view.status.get("counters") or {}).get(name)
             if isinstance(value, int | float):
-                counter.add_metric(_labels(rows[node]), value)
+                counter.add_metric(_label_values(row_by_node[node]), value)
         yield counter
 
 
-def _labels(row: dict[str, Any]) -> tuple[str, str]:
+def _label_values(row: dict[str, Any]) -> tuple[str, str]:
     return str(row["id"]), str(row["cluster"])
 
 

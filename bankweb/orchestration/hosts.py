@@ -1,4 +1,4 @@
-"""The hosts of a multi-host bank, and the command that restarts a host's nodes."""
+"""Describes the hosts of a bank, and finds deployment problems that an operator should know about."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ def host_rows() -> list[dict[str, Any]]:
 
     ``is_gone`` is true if no node on the host answers. ``start`` is the command that restarts its nodes.
 
-    The list is empty for a bank on one host, because its supervisor restarts the nodes.
+    The list is empty for a bank on one host, because there the nodes are restarted automatically.
     """
-    hosts = nodes_by_host(topology())
-    if len(hosts) == 1:
+    node_ids_by_host = nodes_by_host(topology())
+    if len(node_ids_by_host) == 1:
         return []
     return [
         {
@@ -30,7 +30,7 @@ def host_rows() -> list[dict[str, Any]]:
             "is_gone": all(state_of(node) == "down" for node in nodes),
             "start": start_command(nodes),
         }
-        for host, nodes in hosts.items()
+        for host, nodes in node_ids_by_host.items()
     ]
 
 
@@ -50,14 +50,15 @@ def older_nodes() -> list[NodeId]:
 
 
 def topology_conflict() -> str:
-    """What to do if the site and a node have different numbers of clusters; "" if all agree."""
-    site_clusters = len(topology().clusters)
+    """Advice for the operator if the site and a node disagree on the number of clusters; otherwise ""."""
+    site_cluster_count = len(topology().clusters)
     cluster_counts = {
-        node: view.status.get("clusters", site_clusters) for node, view in connections().nodes.items()
+        node: view.status.get("clusters", site_cluster_count) for node, view in connections().nodes.items()
     }
-    if max(cluster_counts.values()) > site_clusters:
+    if max(cluster_counts.values()) > site_cluster_count:
         return "a cluster was added that this site lacks; restart the site with the new topology file"
-    outdated = ", ".join(f"n{node}" for node, count in cluster_counts.items() if count < site_clusters)
-    if outdated:
-        return f"a cluster is missing in the topology of {outdated}; copy the new file there and run rollout"
+    outdated_nodes = [node for node, count in cluster_counts.items() if count < site_cluster_count]
+    if outdated_nodes:
+        names = ", ".join(f"n{node}" for node in outdated_nodes)
+        return f"a cluster is missing in the topology of {names}; copy the new file there and run rollout"
     return ""

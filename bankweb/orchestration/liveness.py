@@ -4,12 +4,12 @@ A machine that loses its power or its network does not close its connections, an
 nodes report at least once a second, so a missing report reveals the failure. Two other causes of silence must
 not count as a failure:
 
-* This process was blocked. :class:`UnblockedClock` is a clock that excludes the time in which the event loop
-  was blocked.
-* The node is slow, for example on a busy laptop. So a report may be up to two seconds late. If a node reports
-  again soon after it was declared down, it was only slow, and it gets a longer timeout for the next minute.
-  This keeps a slow node from flapping between up and down. (A failure detector that was wrong should wait
-  longer: Chandra and Toueg, 1996.)
+* The site's event loop was blocked, so it could not read the reports. Timeouts are therefore measured with
+  :class:`UnblockedClock`, which excludes that time.
+* The node is slow, for example on a busy laptop. The timeout therefore allows a report to be two seconds
+  late. If a node reports again soon after it was declared down, it was only slow, and it gets a longer
+  timeout for the next minute. This keeps a slow node from flapping between up and down. (A failure detector
+  that was wrong should wait longer: Chandra and Toueg, 1996.)
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ CHECK_INTERVAL_S: Final = 0.25
 SILENT_S: Final = 3.5
 """The silence timeout: 1 s between reports, plus 2 s of delay, plus 0.5 s for transport."""
 WATCHED_SILENT_S: Final = 2.5
-"""The timeout while a live page is open, because nodes then report at least twice a second."""
+"""The shorter timeout that applies while a user watches a live page.
+
+Nodes then report at least twice a second.
+"""
 SLOW_NODE_TIMEOUT_S: Final = 2 * SILENT_S
 """The longer timeout for a node that was recently slow."""
 CALM_S: Final = 60.0
@@ -38,20 +41,20 @@ class UnblockedClock:
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
-        self._advanced_at = now()
-        self._seconds = 0.0
+        self._advanced_at_s = now()
+        self._elapsed_s = 0.0
 
     def seconds(self) -> float:
         """The elapsed time.
 
         A gap between two calls of :meth:`look` counts as at most ``2 * CHECK_INTERVAL_S``.
         """
-        return self._seconds + min(self._now() - self._advanced_at, 2 * CHECK_INTERVAL_S)
+        return self._elapsed_s + min(self._now() - self._advanced_at_s, 2 * CHECK_INTERVAL_S)
 
     def look(self) -> None:
         """Advance the clock."""
-        self._seconds = self.seconds()
-        self._advanced_at = self._now()
+        self._elapsed_s = self.seconds()
+        self._advanced_at_s = self._now()
 
 
 class Pulse:
@@ -60,19 +63,20 @@ class Pulse:
     def __init__(self) -> None:
         self._last_report_s = 0.0
         self._slow_at_s = -CALM_S
-        """When the node was last slow."""
+        """When the node was last slow. The initial value is too far in the past to count as recent."""
 
     def beat(self, now_s: float, silent_s: float = SILENT_S) -> None:
         """Record a message from the node.
 
-        If it arrives later than ``silent_s`` but within :data:`SLOW_NODE_TIMEOUT_S`, the node counts as slow.
+        The node counts as slow if the time since its previous message exceeds the timeout ``silent_s``, but
+        not :data:`SLOW_NODE_TIMEOUT_S`.
         """
         if silent_s < now_s - self._last_report_s <= SLOW_NODE_TIMEOUT_S:
             self._slow_at_s = now_s
         self._last_report_s = now_s
 
     def rest(self, now_s: float) -> None:
-        """Reset the timeout, since the node's process is paused or stopped on purpose."""
+        """Restart the timeout without a report. Used while the node is paused or stopped on purpose."""
         self._last_report_s = now_s
 
     def is_silent(self, now_s: float, silent_s: float = SILENT_S) -> bool:

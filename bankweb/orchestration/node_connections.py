@@ -1,4 +1,4 @@
-"""The control connections of the bank's nodes to this process.
+"""Manages the control connections: the websockets over which nodes report to the site and get commands.
 
 A node connects to ``/ws/worker/`` (:mod:`bankweb.orchestration.consumers`) and stays connected.
 :class:`NodeConnections` sends commands and keeps each node's last status. It passes the nodes' reports
@@ -41,7 +41,7 @@ _DEFAULT_DETACH_REASON: Final = "its control connection ended"
 
 Send = Callable[[bytes], Awaitable[None]]
 Close = Callable[[int], Awaitable[None]]
-"""Takes the close code."""
+"""Closes a websocket with the given close code."""
 
 
 class Listener(Protocol):
@@ -50,7 +50,7 @@ class Listener(Protocol):
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
     ) -> None:
-        """``node`` has sent a report, from which it left out ``dropped`` events."""
+        """``node`` has sent a report. ``dropped`` is the number of events that it left out."""
 
     def on_connect(self, node: NodeId) -> None:
         """The control connection of ``node`` opened."""
@@ -59,11 +59,11 @@ class Listener(Protocol):
         """The control connection of ``node`` ended."""
 
     def on_event(self, event: dict[str, Any]) -> None:
-        """An event of the site itself, as a trace event without sequence number and timestamp."""
+        """The site itself has emitted a trace event. The event has no sequence number yet."""
 
 
 class Connection:
-    """One control connection."""
+    """One control connection. ``incarnation`` is a number that increases with each reset of the bank."""
 
     def __init__(self, node: NodeId, incarnation: int, send: Send, close: Close) -> None:
         self.node = node
@@ -74,7 +74,7 @@ class Connection:
 
 
 class NodeView:
-    """The connection of one node and its last report."""
+    """What the site knows about one node: its connection and its last report."""
 
     def __init__(self, node: NodeId) -> None:
         self.node = node
@@ -84,16 +84,18 @@ class NodeView:
         The number increases when a lost machine is replaced, so that the old process can be refused.
         """
         self.feature_level = FEATURE_LEVEL
+        """Which protocol features the node supports. An earlier release has a lower level."""
         self.connection: Connection | None = None
         self.status: dict[str, Any] = {}
         self.reported_at = 0.0
         """Monotonic time of the last report, 0 for never."""
         self.reports = 0
+        """The number of reports received."""
         self.dropped = 0
         """The total number of trace events that the node has left out of its reports."""
         self.pulse = Pulse()
         self.lost = ""
-        """Why there is no connection, in words; "" if there never was one."""
+        """A phrase that says why the last connection ended; "" if none has ended yet."""
 
     @property
     def age_s(self) -> float | None:
@@ -113,28 +115,28 @@ class NodeConnections:
         self.listening = UnblockedClock()
         """The clock for silence timeouts. It stops while the event loop is blocked."""
         self._liveness_task: asyncio.Task[None] | None = None
-        self._hz = IDLE_HZ
-        self._level = 0
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._report_hz = IDLE_HZ
+        self._detail_level = 0
+        self._background_tasks: set[asyncio.Task[Any]] = set()
 
-    # --- connections (the consumer's side) --------------------------------
+    # --- connections, as opened and closed by the websocket consumer --------
 
     def attach(self, connection: Connection) -> None:
         """Add a connection whose hello was accepted; an older one of the same node is closed."""
         view = self.nodes[connection.node]
-        old, view.connection = view.connection, connection
+        old_connection, view.connection = view.connection, connection
         view.status.pop("role", None)  # the role is stale if the node has restarted
         view.pulse.beat(self.listening.seconds())
-        if old is not None:
-            old.commands.fail(_not_connected(old.node))
-            self._run_in_background(old.close(CLOSE_REPLACED))
+        if old_connection is not None:
+            old_connection.commands.fail(_not_connected(old_connection.node))
+            self._run_in_background(old_connection.close(CLOSE_REPLACED))
         if self._liveness_task is None or self._liveness_task.done():
             self._liveness_task = asyncio.get_running_loop().create_task(
                 self._close_silent_connections(), name="liveness"
             )
         for listener in self.listeners:
             listener.on_connect(connection.node)
-        self._run_in_background(self._send_watch(connection.node))
+        self._run_in_background(self._send_report_settings(connection.node))
 
     def detach(self, connection: Connection, why: str = _DEFAULT_DETACH_REASON) -> None:
         """Remove a connection that has ended; its pending commands fail."""
@@ -146,7 +148,7 @@ class NodeConnections:
                 listener.on_disconnect(connection.node)
 
     def is_up(self, node: NodeId) -> bool:
-        """Whether ``node`` is connected and reports."""
+        """Whether ``node`` is connected and has reported recently."""
         view = self.nodes[node]
         return view.connection is not None and not view.pulse.is_silent(
             self.listening.seconds(), self._silent_s
@@ -155,17 +157,17 @@ class NodeConnections:
     @property
     def _silent_s(self) -> float:
         """How long a node may be silent and still count as up."""
-        return WATCHED_SILENT_S if self._hz > IDLE_HZ else SILENT_S
+        return WATCHED_SILENT_S if self._report_hz > IDLE_HZ else SILENT_S
 
     async def _close_silent_connections(self) -> None:
-        """Close silent connections, until no node is connected."""
+        """Check periodically for silent connections and close them. Return once no node is connected."""
         while self.connected():
             await asyncio.sleep(CHECK_INTERVAL_S)
             self.listening.look()  # advances the clock
-            silent = [node for node in self.connected() if not self.is_up(node)]
-            if silent:
+            silent_nodes = [node for node in self.connected() if not self.is_up(node)]
+            if silent_nodes:
                 await processes.refresh()
-            for node in silent:
+            for node in silent_nodes:
                 self._close_if_silent(node)
 
     def _close_if_silent(self, node: NodeId) -> None:
@@ -174,13 +176,13 @@ class NodeConnections:
             view.pulse.rest(self.listening.seconds())  # silent on purpose: restart its timeout
         elif view.connection is not None and not self.is_up(node):
             connection = view.connection
-            age = "" if view.age_s is None else f" for {view.age_s:.0f} s"
-            _log.warning("node %d is silent%s; its connection is closed", node, age)
-            self.detach(connection, f"nothing has come from it{age}")
+            duration_text = "" if view.age_s is None else f" for {view.age_s:.0f} s"
+            _log.warning("node %d is silent%s; its connection is closed", node, duration_text)
+            self.detach(connection, f"nothing has come from it{duration_text}")
             self._run_in_background(connection.close(CLOSE_SILENT))
 
     def received(self, connection: Connection, message: Any) -> bool:
-        """Handle a message of a node; False if nodes do not send messages of this type."""
+        """Handle a message from a node. Return False if its type is not one that nodes may send."""
         self.nodes[connection.node].pulse.beat(self.listening.seconds(), self._silent_s)
         if isinstance(message, CommandReply):
             connection.commands.on_reply(message)
@@ -205,7 +207,7 @@ class NodeConnections:
         """Send a command to ``node`` and return the body of its answer.
 
         Raises:
-            Problem: the node is not connected, does not answer in time, or refuses (503, 409).
+            Problem: the node is not connected or does not answer in time (503), or it refuses (409).
         """
         view = self.nodes.get(node)
         if view is None:
@@ -217,6 +219,7 @@ class NodeConnections:
             raise Problem("overloaded", f"{OUTSTANDING_MAX} commands to node {node} wait for an answer")
 
         async def send(command: bytes) -> None:
+            # A node accepts a frame with incarnation 0 whatever its own incarnation is.
             await connection.send(codec.frame(incarnation=0, encoded=[command], count=1))
 
         try:
@@ -239,28 +242,28 @@ class NodeConnections:
 
     def watch(self, hz: float, level: int) -> None:
         """Set the report rate and level of detail, including for nodes that connect later."""
-        if (hz, level) == (self._hz, self._level):
+        if (hz, level) == (self._report_hz, self._detail_level):
             return
-        self._hz, self._level = hz, level
+        self._report_hz, self._detail_level = hz, level
         for node in self.connected():
-            self._run_in_background(self._send_watch(node))
+            self._run_in_background(self._send_report_settings(node))
 
-    async def _send_watch(self, node: NodeId) -> None:
+    async def _send_report_settings(self, node: NodeId) -> None:
         try:
-            await self.call(node, "watch", hz=self._hz, level=self._level)
+            await self.call(node, "watch", hz=self._report_hz, level=self._detail_level)
         except Problem as problem:
             # The command is sent again when the node reconnects; until then its status is old.
             _log.info("watch: %s", problem)
 
     def on_event(self, event: dict[str, Any]) -> None:
-        """Pass an event of the site itself on to the listeners."""
+        """Notify the listeners of an event that comes from the site itself."""
         for listener in self.listeners:
             listener.on_event(event)
 
-    def _run_in_background(self, work: Any) -> None:
-        task = asyncio.ensure_future(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+    def _run_in_background(self, awaitable: Any) -> None:
+        task = asyncio.ensure_future(awaitable)
+        self._background_tasks.add(task)
+        task.add_done_callback(self._background_tasks.discard)
 
 
 def _not_connected(node: NodeId) -> Problem:
@@ -279,6 +282,6 @@ def connections() -> NodeConnections:
 
 
 def forget() -> None:
-    """Drop the connections; the next use opens new ones. Used at shutdown and in tests."""
+    """Discard the instance, so that :func:`connections` creates a new one. Used at shutdown and in tests."""
     global _connections  # noqa: PLW0603
     _connections = None

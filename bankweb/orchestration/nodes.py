@@ -5,9 +5,9 @@
 ``id``, ``cluster``, ``host``, ``port``
     from the topology.
 ``connected``
-    whether the node's control connection is open.
+    whether the node's websocket to the site is open.
 ``age_s``
-    seconds since its last status, None if there was none.
+    seconds since its last report; None if there was none.
 ``state``
     ``up``, ``failed`` (cut off by the ``fail`` action), ``paused``, ``killed`` (on purpose), or ``down`` (not
     connected, or silent).
@@ -20,11 +20,15 @@
 ``watermark``, ``applied``, ``proposed``, ``checkpoint``, ``lag``, ``queue``, ``in_flight``, ``sessions``,
 ``epoch``, ``incarnation``, ``journal_bytes``
     integers from the node's last report, 0 if unknown. ``watermark`` is the slot up to which all slots
-    are known to be chosen.
+    are known to be chosen. ``lag`` counts the chosen slots that the node has not applied. ``incarnation``
+    increases with each reset of the bank.
 ``uptime_s``
-    float.
+    the node's uptime in seconds, as a float; 0 if unknown.
+``clock``
+    the offset of the node's clock from the site's (:mod:`bankweb.orchestration.clocks`); None if unknown.
 ``actions``
-    the currently possible actions among ``fail recover kill restart pause resume``, in this order.
+    the actions that are possible in the current state, in this order: ``fail``, ``recover``, ``kill``,
+    ``restart``, ``pause``, ``resume``.
 ``reason``
     why it is down, if that is known; "" in every other state.
 """
@@ -73,10 +77,10 @@ _ACTIONS_BY_STATE: Final[dict[str, tuple[str, ...]]] = {
 
 
 def state_of(node: NodeId) -> str:
-    """``up``, ``failed``, ``paused``, ``killed`` or ``down``, for REST, readiness, metrics and pages."""
-    process = processes.state(node)
-    if process in ("paused", "killed"):
-        return process
+    """The state of a node: ``up``, ``failed``, ``paused``, ``killed`` or ``down``."""
+    process_state = processes.state(node)
+    if process_state in ("paused", "killed"):
+        return process_state
     if not connections().is_up(node):
         return "down"
     return "failed" if connections().nodes[node].status.get("state") == "failed" else "up"
@@ -89,7 +93,7 @@ def node_row(node: NodeId) -> dict[str, Any]:
     state = state_of(node)
     age_s = view.age_s
     ballot = view.status.get("ballot")
-    reading = clocks().reading(node)
+    clock_reading = clocks().reading(node)
     return {
         "id": node,
         "cluster": topology().cluster_by_node[node].id,
@@ -102,14 +106,14 @@ def node_row(node: NodeId) -> dict[str, Any]:
         "ballot": list(ballot) if ballot else None,
         **{name: int(view.status.get(name) or 0) for name in _INTEGER_FIELDS},
         "uptime_s": float(view.status.get("uptime_s") or 0.0),
-        "clock": None if reading is None else reading.document(),
+        "clock": None if clock_reading is None else clock_reading.document(),
         "actions": list(_ACTIONS_BY_STATE[state]),
         "reason": _why_down(node) if state == "down" else "",
     }
 
 
 def _why_down(node: NodeId) -> str:
-    """Why a node is down: the supervisor's reason if there is one, else the state of its connection."""
+    """Why a node is down. A reason from the process supervisor is preferred to one from the connection."""
     view = connections().nodes[node]
     connection_reason = "it sends no reports" if view.connection is not None else view.lost
     return processes.reason(node) or connection_reason or "it has not connected to the site yet"
@@ -120,7 +124,7 @@ def node_rows() -> list[dict[str, Any]]:
 
 
 def cluster_row(cluster: Cluster) -> dict[str, Any]:
-    """A cluster and its nodes. Its leader is the one with the highest ballot among nodes that are up."""
+    """A cluster and its nodes. If several nodes are up and claim to lead, the highest ballot wins."""
     rows = [node_row(node) for node in cluster.members]
     leaders = [row for row in rows if row["role"] == "leader" and row["state"] == "up" and row["ballot"]]
     leader = max(leaders, key=lambda row: row["ballot"], default=None)
@@ -150,4 +154,6 @@ def best_node(cluster: ClusterId) -> NodeId:
     reachable = [node for node in row["nodes"] if node["connected"] and node["state"] in ("up", "failed")]
     if not reachable:
         raise Problem("unavailable", f"no node of cluster {cluster} is connected to the site")
-    return int(max(reachable, key=lambda node: (node["state"] == "up", node["applied"]))["id"])
+    # Prefer a node that is up to one that is failed, and then the one that has applied the most slots.
+    best_row = max(reachable, key=lambda node: (node["state"] == "up", node["applied"]))
+    return int(best_row["id"])

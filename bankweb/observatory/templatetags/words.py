@@ -1,8 +1,9 @@
 """Template filters for reason codes and for the state of a cluster.
 
-* ``{{ reason|in_words }}``: a short phrase for the code that says why a transaction did not commit (see
-  :mod:`consensus.trace.words`).
-* ``{{ reason|explained }}``: a sentence that explains the code, without its full stop, or "".
+A reason code says why a transaction did not commit (see :mod:`consensus.trace.words`).
+
+* ``{{ reason|in_words }}``: a short phrase for the code.
+* ``{{ reason|explained }}``: a sentence that explains the code, without a full stop; "" if there is none.
 * ``{{ cluster.nodes|have_majority }}``: whether a majority of the nodes is available.
 * ``{{ cluster.nodes|lag_of:node }}``: the number of chosen slots that a node has not applied.
 """
@@ -20,13 +21,13 @@ register = template.Library()
 
 @register.filter
 def in_words(code: Any) -> str:
-    """The meaning of ``code``; empty for None, the reason of a transaction that committed."""
+    """A short phrase for ``code``. It is empty if ``code`` is None, as for a committed transaction."""
     return "" if code is None else words.in_words(str(code))
 
 
 @register.filter
 def explained(code: Any) -> str:
-    """Why a transaction ends with ``code``; empty for None."""
+    """A sentence that explains ``code``. It is empty if ``code`` is None."""
     return "" if code is None else words.explained(str(code))
 
 
@@ -34,7 +35,7 @@ def explained(code: Any) -> str:
 def have_majority(nodes: list[dict[str, Any]]) -> bool:
     """Whether more than half of a cluster's nodes are up, or in an unknown state.
 
-    ``nodes`` are rows as :func:`bankweb.orchestration.nodes.node_row` gives them.
+    ``nodes`` are rows from :func:`bankweb.orchestration.nodes.node_row`.
     """
     unavailable = [node for node in nodes if node["state"] in ("failed", "paused", "killed", "down")]
     return 2 * len(unavailable) < len(nodes)
@@ -46,4 +47,5 @@ def lag_of(nodes: list[dict[str, Any]], node: dict[str, Any]) -> int:
 
     The node's reported lag is not enough, because it omits slots that the node has not learned of yet.
     """
-    return max(node["lag"], max(row["watermark"] for row in nodes) - node["applied"])
+    highest_chosen_slot = max(row["watermark"] for row in nodes)
+    return max(node["lag"], highest_chosen_slot - node["applied"])
