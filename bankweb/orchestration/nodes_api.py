@@ -1,4 +1,8 @@
-"""REST: nodes and clusters."""
+"""REST views that list clusters and nodes, show a node's data, and fail, kill or restart a node.
+
+Names in parentheses in the summaries (PrintDB, PrintLog, F, R) are the matching commands of the university
+course whose project the bank implements.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +26,11 @@ from consensus.protocol.faults import BY_NAME as FAULTS_BY_NAME
 SLOT: Final = Param(
     "slot",
     "int",
-    "Return the state hash at this slot. Nodes keep one every 1,000 slots, less often in a large bank.",
+    "Return the state hash at this slot. Nodes store a hash every 1,000 slots, less often in a large bank.",
 )
 NONZERO: Final = Param("nonzero", "bool", "Leave out accounts with a balance of 0.", default=False)
-LOG_LIMIT: Final = LIMIT._replace(most=500)
-AFTER: Final = Param("after", "int", "Begin after this slot.", 0)
+LOG_LIMIT: Final = LIMIT._replace(most=500)  # `most` is the highest value allowed
+AFTER: Final = Param("after", "int", "Begin after this slot.", default=0)
 EXPORT_PAGE_SIZE: Final = 1_000
 
 
@@ -38,7 +42,10 @@ def _require_node(node: int) -> None:
 class Clusters(BankView):
     @documented("List clusters with their nodes", schemas.ClusterPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """The account ranges are the initial ones. `leader` is the known leader with the highest ballot."""
+        """Each cluster is listed with the range of accounts that it owned initially.
+
+        If several nodes claim to lead a cluster, `leader` is the node with the highest ballot.
+        """
         read_query(request)
         await processes.refresh()
         return answer(listed(request, cluster_rows()))
@@ -47,7 +54,7 @@ class Clusters(BankView):
 class Nodes(BankView):
     @documented("List nodes", schemas.NodePage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """The state from the last reports, which are up to a second old while nodes are connected."""
+        """The state that each node last reported. For a connected node, it is at most a second old."""
         read_query(request)
         await processes.refresh()
         return answer(listed(request, node_rows()))
@@ -56,14 +63,16 @@ class Nodes(BankView):
 class NodeDetail(BankView):
     @documented("One node", schemas.NodeDetail, params=(SLOT,), errors=(404, 409, 503))
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
-        """Role, ballot, slots, lag, queue and counters; with `slot`, the state hash at that slot.
+        """The node's role, ballot, slots, lag, queue and counters.
 
-        Replicas that hold the same state at a slot have the same hash.
+        If `slot` is given, the response has the state hash at that slot. Replicas that hold the same state at
+        a slot have the same hash.
         """
         query = read_query(request, SLOT)
         _require_node(node)
         await processes.refresh()
-        if connections().nodes[node].connection is not None and node_row(node)["state"] != "paused":
+        is_connected = connections().nodes[node].connection is not None
+        if is_connected and node_row(node)["state"] != "paused":
             connections().nodes[node].status = await connections().call(node, "status")
         row = node_row(node)
         status = connections().nodes[node].status
@@ -84,7 +93,7 @@ class NodeDetail(BankView):
 
 class NodeDatabase(BankView):
     @documented(
-        "Accounts of a node that changed (PrintDB)",
+        "Changed accounts of a node (PrintDB)",
         schemas.NodeDatabase,
         params=(NONZERO, CURSOR, LIMIT),
         errors=(404, 409, 503),
@@ -94,11 +103,11 @@ class NodeDatabase(BankView):
         query = read_query(request, NONZERO, CURSOR, LIMIT)
         _require_node(node)
         after, limit = query["cursor"] or 0, query["limit"]
-        body = await connections().call(node, "accounts", after=after, limit=limit, changed=True)
-        rows = [stored(row) for row in body["accounts"]]
+        reply = await connections().call(node, "accounts", after=after, limit=limit, changed=True)
+        rows = [stored(row) for row in reply["accounts"]]
         if query["nonzero"]:
             rows = [row for row in rows if row["balance"]]
-        return answer({"node": node, "applied": body["applied"], **listed(request, rows, body["next"])})
+        return answer({"node": node, "applied": reply["applied"], **listed(request, rows, reply["next"])})
 
 
 class NodeLog(BankView):
@@ -113,8 +122,8 @@ class NodeLog(BankView):
         query = read_query(request, AFTER, CURSOR, LOG_LIMIT)
         _require_node(node)
         after = query["after"] if query["cursor"] is None else query["cursor"]
-        body = await connections().call(node, "log", after=after, limit=query["limit"])
-        return answer(listed(request, body["entries"], body["next"]))
+        reply = await connections().call(node, "log", after=after, limit=query["limit"])
+        return answer(listed(request, reply["entries"], reply["next"]))
 
 
 class NodeLocks(BankView):
@@ -132,10 +141,10 @@ class NodeLocks(BankView):
 class NodeWal(BankView):
     @documented("Write-ahead log of a node (undo records)", schemas.NodeWal, errors=(404, 409, 503))
     async def get(self, request: HttpRequest, node: int) -> HttpResponse:
-        """For each account that a prepared transaction locks, the change that an abort undoes.
+        """The balance changes of prepared transactions, one per locked account. An abort would undo them.
 
-        It also lists the decisions that this cluster made as coordinator and that some participant has not
-        acknowledged yet.
+        The response also lists the unfinished decisions. This cluster made them as coordinator, and some
+        participant has not acknowledged them yet.
         """
         read_query(request)
         _require_node(node)
@@ -148,23 +157,24 @@ class NodeExport(BankView):
         """All accounts of the node as one document."""
         read_query(request)
         _require_node(node)
-        rows: list[dict[str, Any]] = []
-        applied: int | None = None
+        accounts: list[dict[str, Any]] = []
+        first_applied_slot: int | None = None
         after: int | None = 0
         while after is not None:
-            body = await connections().call(node, "accounts", after=after, limit=EXPORT_PAGE_SIZE)
-            rows += [stored(row) for row in body["accounts"]]
-            applied = body["applied"] if applied is None else applied
-            after = body["next"]
-        row = node_row(node)
+            reply = await connections().call(node, "accounts", after=after, limit=EXPORT_PAGE_SIZE)
+            accounts += [stored(row) for row in reply["accounts"]]
+            if first_applied_slot is None:
+                first_applied_slot = reply["applied"]
+            after = reply["next"]
+        node_info = node_row(node)
         metadata = {
             "node": node,
-            "cluster": row["cluster"],
-            "incarnation": row["incarnation"],
-            "applied": applied,
+            "cluster": node_info["cluster"],
+            "incarnation": node_info["incarnation"],
+            "applied": first_applied_slot,
         }
         headers = {"Content-Disposition": f'attachment; filename="node-{node}.json"'}
-        return answer({**metadata, "accounts": rows}, headers=headers)
+        return answer({**metadata, "accounts": accounts}, headers=headers)
 
 
 def stored(row: list[int]) -> dict[str, int]:
@@ -181,7 +191,7 @@ class _NodeAction(BankView):
     async def _act(self, request: HttpRequest, node: int) -> HttpResponse:
         read_query(request)
         no_body(request, read_bytes(request))
-        scenario = actions.scenario_of(request)
+        scenario = actions.scenario_of(request)  # "" unless a scripted experiment sent the request
         result = await actions.act_on_node(actor_of(request), node, self.action, scenario)
         return answer({"result": result})
 
@@ -204,6 +214,6 @@ NODE_ACTIONS: Final = {
     "restart": _node_action(
         "restart", "Start a node's process", "If the process is still running, it is stopped first."
     ),
-    "pause": _node_action("pause", "Stop a node's process for a while", FAULTS_BY_NAME["pause"].about),
+    "pause": _node_action("pause", "Pause a node's process", FAULTS_BY_NAME["pause"].about),
     "resume": _node_action("resume", "Resume a paused process", "Sends SIGCONT to the process."),
 }

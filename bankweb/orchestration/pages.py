@@ -1,8 +1,10 @@
-"""Forms that act on nodes and links. They are POST only, redirect to ``/`` and leave a message.
+"""Views for the forms that act on nodes, inject faults into the links between nodes, or reset the bank.
 
-With ``HX-Request`` the response is ``partials/nodes.html`` with ``clusters``
-(:func:`bankweb.orchestration.nodes.cluster_rows`) and ``messages``, and carries
-``HX-Trigger: nodes-changed``.
+Each view handles a POST, adds a Django message with the result, and redirects to ``/``.
+
+A request from htmx (header ``HX-Request``) is not redirected. Its response is ``partials/nodes.html``,
+rendered with ``messages`` and ``clusters`` (see :func:`bankweb.orchestration.nodes.cluster_rows`). That
+response has the header ``HX-Trigger: nodes-changed``.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from bankweb.store import StoreError
 
 @require_POST
 async def node_action(request: HttpRequest, node: int, action: str) -> HttpResponse:
-    """``/nodes/<node>/<action>/``: fail, recover, kill, restart, pause, resume. No fields."""
+    """``/nodes/<node>/<action>/``: fail, recover, kill, restart, pause or resume a node."""
     try:
         text = await actions.act_on_node(actor_of(request), node, action)
     except (Problem, StoreError) as error:
@@ -32,7 +34,7 @@ async def node_action(request: HttpRequest, node: int, action: str) -> HttpRespo
 
 @require_POST
 async def link_fault(request: HttpRequest) -> HttpResponse:
-    """``/links/``: takes the fields of :class:`LinkForm`."""
+    """``/links/``: set the fault of network links, as described by a :class:`LinkForm`."""
     form = LinkForm(request.POST)
     if not form.is_valid():
         text = "; ".join(f"{field}: {' '.join(errors)}" for field, errors in form.errors.items())
@@ -46,7 +48,7 @@ async def link_fault(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def heal(request: HttpRequest) -> HttpResponse:
-    """``/heal/``: end every fault. No fields."""
+    """``/heal/``: remove all faults from nodes and links."""
     try:
         text = await actions.heal(actor_of(request))
     except (Problem, StoreError) as error:
@@ -56,7 +58,7 @@ async def heal(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def reset(request: HttpRequest) -> HttpResponse:
-    """``/reset/``: GET asks to confirm (template ``reset.html``), POST resets. No fields or context."""
+    """``/reset/``: a GET shows a confirmation page, and a POST resets the bank."""
     if request.method != "POST":
         return render(request, "reset.html")
     try:

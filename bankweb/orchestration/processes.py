@@ -1,4 +1,8 @@
-"""The state of the node processes on this machine, from their supervisor."""
+"""Reads the state of the node processes on this machine, and kills, restarts, pauses or resumes them.
+
+Both go through the supervisor, which is the parent of these processes. The states are cached in this module,
+and :func:`refresh` updates them.
+"""
 
 from __future__ import annotations
 
@@ -23,12 +27,19 @@ FRESH_S: Final = 1.0
 STATUS_TIMEOUT_S: Final = 1.0
 
 STEADY_S: Final = 15.0
-"""A restarted process counts as healthy after this time. On a full disk it would have exited by then."""
+"""A restarted process counts as healthy once it has run this long.
+
+If its disk were still full, the process would have exited again by then.
+"""
 
 _states: dict[NodeId, str] = {}
 _last_exits: dict[NodeId, tuple[int | None, str]] = {}
-"""The status and reason of each node's last unexpected exit, kept until it has run for STEADY_S again."""
+"""The exit status and the reason of each node's last unexpected exit.
+
+An entry is removed once the restarted process has run for STEADY_S, or when it is killed on purpose.
+"""
 _asked_at = 0.0
+"""When the supervisor was last asked for the states, on the monotonic clock."""
 
 
 def _socket_path() -> Path:
@@ -44,24 +55,26 @@ def state(node: NodeId) -> str:
 
 
 def reason(node: NodeId) -> str:
-    """The supervisor's reason for the process's last unexpected exit; "" once it runs steadily again."""
-    return _last_exits.get(node, (None, ""))[1]
+    """Why the node's process last exited unexpectedly, or "" once it has run for STEADY_S again."""
+    _exit_status, exit_reason = _last_exits.get(node, (None, ""))
+    return exit_reason
 
 
 def disk_failure(node: NodeId) -> str:
     """Like :func:`reason`, but returns "" unless the process exited because of a disk failure."""
-    status, text = _last_exits.get(node, (None, ""))
-    if status != DISK_FAILURE:
+    exit_status, exit_reason = _last_exits.get(node, (None, ""))
+    if exit_status != DISK_FAILURE:
         return ""
-    return text or "its disk failed"
+    return exit_reason or "its disk failed"
 
 
 async def refresh() -> None:
     """Request the state of the processes from the supervisor, unless the cached answer is fresh.
 
-    Without a supervisor here (nodes on other machines) the state is unknown, which is not an error.
+    If the nodes run on other machines, this machine has no supervisor. The states are then unknown, which is
+    not an error.
     """
-    global _asked_at  # noqa: PLW0603  (one supervisor per process)
+    global _asked_at  # noqa: PLW0603  (a site has only one supervisor)
     if time.monotonic() - _asked_at < FRESH_S:
         return
     _asked_at = time.monotonic()
@@ -69,24 +82,24 @@ async def refresh() -> None:
         _clear()
         return
     try:
-        body = await control_socket.ask(_socket_path(), "status", timeout_s=STATUS_TIMEOUT_S)
+        reply = await control_socket.ask(_socket_path(), "status", timeout_s=STATUS_TIMEOUT_S)
     except control_socket.ControlError as error:
         _log.info("%s", error)
         _clear()
         return
-    for node, status in body["nodes"].items():
+    for node, status in reply["nodes"].items():
         _update(int(node), status)
 
 
 async def act(operation: str, node: NodeId) -> None:
-    """Kill, restart, pause or resume a worker process.
+    """Kill, restart, pause or resume a node's process.
 
     Raises:
-        Problem: no supervisor answers on this machine (503), or it refused (409).
+        Problem: no supervisor answers on this machine (503), or the supervisor refused (409).
     """
     if not _socket_path().exists():
         text = f"no supervisor runs in {settings.BANK_DATA}, so the site cannot {operation} node {node}"
-        is_multi_host = topology().init  # such a bank is formed by the command `init`
+        is_multi_host = topology().init  # true if the command `init` forms the bank
         if is_multi_host and operation == "restart":
             text += f"; on {topology().nodes[node].host}: {start_command([node])}"
         raise Problem("unavailable", text)
@@ -100,7 +113,7 @@ async def act(operation: str, node: NodeId) -> None:
 
 
 def start_command(nodes: list[NodeId]) -> str:
-    """The shell command that starts nodes on their host, if set up as in docs/howto/hosts.md."""
+    """The shell command that starts nodes on their host. It assumes the setup of docs/howto/hosts.md."""
     numbers = ",".join(map(str, nodes))
     instances = numbers if len(nodes) == 1 else "{" + numbers + "}"  # the shell expands {1,2,3}
     return f"systemctl restart paxos-bank-node@{instances}"
@@ -121,12 +134,13 @@ def _clear() -> None:
 
 def _state_name(status: dict[str, Any]) -> str:
     if status.get("state") == "down":
+        # "wanted" is the state that the supervisor was asked to keep the process in.
         return "killed" if status.get("wanted") == "down" else "down"
     return str(status.get("state", ""))
 
 
 def forget() -> None:
-    """Forget all states; for tests."""
+    """Clear the cached states. Only tests call this."""
     global _asked_at  # noqa: PLW0603
     _asked_at = 0.0
     _clear()

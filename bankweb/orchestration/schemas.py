@@ -1,4 +1,7 @@
-"""REST bodies of nodes, clusters, links and experiments."""
+"""The bodies of REST requests and responses about nodes, clusters, network links and experiments.
+
+``about`` gives a field its description in the OpenAPI document. A ``Document`` is any JSON object.
+"""
 
 from __future__ import annotations
 
@@ -18,19 +21,19 @@ class Node(Body):
     connected: Annotated[bool, about("Whether its control connection to the site is open.")]
     age_s: Annotated[float | None, about("Seconds since its last report.")]
     state: Literal["up", "failed", "paused", "killed", "down"]
-    role: Annotated[str, about("leader, follower, candidate, learner; empty if unknown.")]
+    role: Annotated[str, about("One of leader, follower, candidate and learner; empty if unknown.")]
     ballot: Ballot | None
     leader: Annotated[int, about("The node that it follows; 0 if unknown.")]
     watermark: Annotated[int, about("Highest slot up to which all slots are chosen.")]
-    applied: int
-    proposed: int
-    checkpoint: int
+    applied: Annotated[int, about("Last slot that it has applied.")]
+    proposed: Annotated[int, about("Last slot that it has proposed; on a follower, last slot in its log.")]
+    checkpoint: Annotated[int, about("Slot of its last checkpoint.")]
     lag: Annotated[int, about("Chosen slots that it has not applied.")]
-    queue: int
-    in_flight: int
-    sessions: int
-    epoch: int
-    incarnation: int
+    queue: Annotated[int, about("Transactions, prepares and decisions that wait to be proposed.")]
+    in_flight: Annotated[int, about("Slots that it has proposed as leader and that are not chosen yet.")]
+    sessions: Annotated[int, about("Number of client sessions.")]
+    epoch: Annotated[int, about("How many batches of accounts have moved into or out of its cluster.")]
+    incarnation: Annotated[int, about("A number that grows with each reset of the bank.")]
     journal_bytes: int
     uptime_s: float
     clock: Annotated[
@@ -42,8 +45,8 @@ class Node(Body):
 
 
 class NodeDetail(Node):
-    slots: Annotated[Document, about("watermark, applied, proposed, checkpoint.")]
-    counters: Annotated[Document, about("Counters since their last reset.")]
+    slots: Annotated[Document, about("Repeats `watermark`, `applied`, `proposed` and `checkpoint`.")]
+    counters: Annotated[Document, about("The node's counters, since they were last reset.")]
     note: Annotated[str, about("Why a learner does not vote yet; otherwise empty.")]
     hash_slot: Annotated[int | None, about("Slot that state_hash belongs to.")]
     state_hash: Annotated[str | None, about("Null if the node has no hash for the slot.")]
@@ -61,28 +64,28 @@ class Cluster(Body):
 class StoredAccount(Body):
     id: int
     balance: int
-    version: int
-    epoch: int
+    version: Annotated[int, about("Number of committed changes to the account.")]
+    epoch: Annotated[int, about("How many times the account has moved to another cluster.")]
 
 
 class NodeDatabase(Body):
     node: int
     applied: int
     results: list[StoredAccount]
-    next: str | None
+    next: Annotated[str | None, about("URL of the next page; null on the last page.")]
 
 
 class LogEntry(Body):
     slot: int
     ballot: Ballot
     state: Literal["accepted", "chosen", "applied"]
-    stamp_us: Annotated[int | None, about("Clock of the proposing leader, microseconds.")]
+    stamp_us: Annotated[int | None, about("The proposing leader's clock, in microseconds.")]
     entries: list[Document]
 
 
 class Lock(Body):
     account: int
-    tx: Annotated[str, about("Id of the prepared transaction that holds it.")]
+    tx: Annotated[str, about("Id of the prepared transaction that holds the lock.")]
     coordinator: Annotated[int, about("Cluster that decides the transaction.")]
 
 
@@ -106,7 +109,7 @@ class UndoRecord(Body):
 
 class UnfinishedDecision(Body):
     tx: str
-    number: Annotated[int, about("The transaction's number among those of its coordinator.")]
+    number: Annotated[int, about("The number that the coordinator gave to the transaction.")]
     commit: bool
     participants: Annotated[list[int], about("The ids of the participant clusters.")]
 
@@ -122,7 +125,8 @@ class NodeExport(Body):
     cluster: int
     incarnation: int
     applied: Annotated[
-        int, about("The slot at which the export began. Under load, later accounts may be newer.")
+        int,
+        about("The last applied slot when the export began. Accounts read later may include newer changes."),
     ]
     accounts: list[StoredAccount]
 
@@ -136,6 +140,8 @@ class ResetDone(Done):
 
 
 class NewView(Body):
+    """The announcement of a new leader. It begins a view, which is that leader's term."""
+
     number: int
     slot: int
     ballot: Ballot
@@ -161,7 +167,7 @@ class ClusterViews(Body):
 
 
 class Performance(Body):
-    clusters: Annotated[list[Document], about("Figures of each cluster's leader.")]
+    clusters: Annotated[list[Document], about("Metrics from each cluster's leader.")]
     counters: Annotated[Document, about("Counters of all nodes, added up.")]
     unreachable: Annotated[list[int], about("Nodes that did not answer.")]
 
@@ -169,7 +175,9 @@ class Performance(Body):
 class Link(RequestBody, LinkFault, kw_only=True, frozen=True):  # type: ignore[misc]
     source: Annotated[int, Meta(ge=1), about("Node that sends."), example(1)] = field(name="from")
     target: Annotated[int, Meta(ge=1), about("Node that receives."), example(2)] = field(name="to")
-    both: Annotated[bool, about("Also in the other direction."), example(True)] = False
+    both: Annotated[bool, about("Whether the fault also applies in the other direction."), example(True)] = (
+        False
+    )
 
     def fault(self) -> LinkFault:
         return LinkFault(**{name: getattr(self, name) for name in LinkFault.__struct_fields__})
@@ -182,14 +190,17 @@ class Health(Body):
 class Readiness(Health):
     clusters: Annotated[list[Document], about("For each cluster, its leader and how many nodes are up.")]
     disks: Annotated[
-        list[str], about("Processes whose disk is full; folder and advice only for signed-in users.")
+        list[str],
+        about("Processes whose disk is full. Only signed-in users also see the folder and what to do."),
     ]
 
 
 class Experiment(Body):
-    what: Annotated[str, about("benchmark, redistribution, test set or scenario.")]
+    """An activity that needs exclusive use of the bank."""
+
+    what: Annotated[str, about("The kind of experiment: benchmark, redistribution, test set or scenario.")]
     title: str
-    path: Annotated[str, about("Address of its page.")]
+    path: Annotated[str, about("URL path of its page.")]
 
 
 class Experiments(Body):

@@ -1,4 +1,7 @@
-"""Starts the site's background work when the first node connects, because Daphne has no start-up hook."""
+"""Starts the site's background work.
+
+Daphne has no start-up hook, so the work starts when the first node connects to the site.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +17,9 @@ _log = logging.getLogger(__name__)
 
 
 class FirstWorker:
-    """Runs ``work`` when the first node connects.
+    """Runs ``work`` when the first node connects, and ignores all other notifications.
 
-    It is a :class:`bankweb.orchestration.node_connections.Listener`.
+    This class implements :class:`bankweb.orchestration.node_connections.Listener`.
     """
 
     def __init__(self, work: Callable[[], Awaitable[Any]]) -> None:

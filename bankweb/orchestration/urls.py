@@ -1,4 +1,4 @@
-"""URLs of the pages."""
+"""URLs of the forms that act on nodes and links, or reset the bank."""
 
 from __future__ import annotations
 
@@ -11,5 +11,6 @@ urlpatterns = [
     path("nodes/<int:node>/<str:action>/", open_to_operators(pages.node_action), name="node-action"),
     path("links/", open_to_operators(pages.link_fault), name="link-fault"),
     path("heal/", open_to_operators(pages.heal), name="heal"),
+    # Viewers may see the confirmation page. The POST still needs an operator.
     path("reset/", open_to_viewers(pages.reset), name="reset"),
 ]

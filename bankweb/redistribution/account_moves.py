@@ -1,4 +1,7 @@
-"""Lists the redistribution plans of this site that moved an account, and explains each move."""
+"""Lists the moves of an account between clusters, and explains each move.
+
+The moves come from the redistribution plans that are stored in this site's database.
+"""
 
 from __future__ import annotations
 
@@ -23,116 +26,134 @@ PHASE_LABELS: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"
 """Maps the stored phase of a batch of moves to its label. "flipped" means that the owner has changed."""
 
 
-class _Moves(msgspec.Struct):
-    """The part of a plan document that is decoded here; the rest is large."""
+class _PlanMoves(msgspec.Struct):
+    """The moves of a stored plan. The rest of the plan is large, so it is not decoded."""
 
     moves: list[list[int]]
+    """Each move lists the fields of :class:`bankweb.redistribution.schemas.Move` in order."""
 
 
 async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
-    """Moves of ``account`` by plans of this site since the bank was reset, newest first.
+    """The moves of ``account`` since the bank was last reset, newest first.
 
-    Each row has ``source`` and ``target`` (clusters), ``at`` (None until the move begins), ``text`` (the
-    reason), ``phase`` (``done``, ``aborted``, ``moving``, or "" until the move begins) and ``url`` (of the
-    full explanation).
+    Each move is a dict with these keys:
+
+    * ``source`` and ``target``: the old and the new cluster.
+    * ``at``: when the move began, or None if it has not begun.
+    * ``phase``: ``done``, ``aborted`` or ``moving``, or "" if the move has not begun.
+    * ``text``: the reason for the move.
+    * ``url``: the page with the full explanation.
     """
-    plans = Redistribution.objects.filter(started__gt=reset_at()).order_by("-id")
-    rows = await store.read(lambda: list(plans.defer("events", "series")[:PLANS_MAX]))
+    queryset = Redistribution.objects.filter(started__gt=reset_at()).order_by("-id")
+    redistributions = await store.read(lambda: list(queryset.defer("events", "series")[:PLANS_MAX]))
     moves: list[dict[str, Any]] = []
-    for row in rows:
+    for redistribution in redistributions:
         if len(moves) == limit:
             break
-        move = await asyncio.to_thread(_move_in, row, account)
+        move = await asyncio.to_thread(_find_move, redistribution, account)
         if move is not None:
-            moves.append(await _move_row(row, move))
+            moves.append(await _describe_move(redistribution, move))
     return moves
 
 
 async def last_moved(limit: int = 5) -> list[tuple[AccountId, str]]:
     """A few accounts moved by the newest plan since the last reset, each with the URL of its explanation."""
-    plans = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=reset_at()).order_by("-id")
-    row = await store.read(lambda: plans.defer("plan", "events", "series").first())
-    if row is None:
+    queryset = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=reset_at()).order_by("-id")
+    redistribution = await store.read(lambda: queryset.defer("plan", "events", "series").first())
+    if redistribution is None:
         return []
-    moved = [account for part in await records.parts_of(row) for account in part.moved]
-    return [(account, _why_url(row, account)) for account in moved[:limit]]
+    batches = await records.parts_of(redistribution)
+    moved_accounts = [account for batch in batches for account in batch.moved]
+    return [(account, _explanation_url(redistribution, account)) for account in moved_accounts[:limit]]
 
 
-def _why_url(row: Redistribution, account: AccountId) -> str:
-    return f"{reverse('redistribution', args=[row.key])}?account={account}#why"
+def _explanation_url(redistribution: Redistribution, account: AccountId) -> str:
+    return f"{reverse('redistribution', args=[redistribution.key])}?account={account}#why"
 
 
-def _move_in(row: Redistribution, account: AccountId) -> list[int] | None:
-    if row.plan is None:
+def _find_move(redistribution: Redistribution, account: AccountId) -> list[int] | None:
+    """The move of ``account`` in the redistribution's plan, or None if the plan has no such move."""
+    if redistribution.plan is None:
         return None
-    moves = msgspec.json.decode(records.inflated(row.plan), type=_Moves).moves
-    return next((move for move in moves if move[0] == account), None)
+    plan_json = records.inflated(redistribution.plan)
+    moves = msgspec.json.decode(plan_json, type=_PlanMoves).moves
+    return next((move for move in moves if move[0] == account), None)  # a move starts with its account
 
 
-async def _move_row(row: Redistribution, move: list[int]) -> dict[str, Any]:
-    account, source, target, saved, tx_with_source, tx_with_target, _load = move  # see schemas.Move
-    part = await records.part_with(row, account)
-    began_s = part.began_s if part is not None else 0.0
+async def _describe_move(redistribution: Redistribution, move: list[int]) -> dict[str, Any]:
+    account, source, target, tx_saved, tx_with_source, tx_with_target, _load = move
+    batch = await records.part_with(redistribution, account)
+    began_s = batch.began_s if batch is not None else 0.0
     return {
         "source": source,
         "target": target,
         "at": datetime.datetime.fromtimestamp(began_s, datetime.UTC) if began_s else None,
-        "text": _reason_text(row, source, target, saved, tx_with_source, tx_with_target),
-        "phase": "" if part is None else PHASE_LABELS.get(part.phase, "aborted"),
-        "url": _why_url(row, account),
+        "text": _reason_text(redistribution, source, target, tx_saved, tx_with_source, tx_with_target),
+        "phase": "" if batch is None else PHASE_LABELS.get(batch.phase, "aborted"),
+        "url": _explanation_url(redistribution, account),
     }
 
 
 def _reason_text(
-    row: Redistribution, source: int, target: int, saved: int, tx_with_source: int, tx_with_target: int
+    redistribution: Redistribution,
+    source: int,
+    target: int,
+    tx_saved: int,
+    tx_with_source: int,
+    tx_with_target: int,
 ) -> str:
-    if row.undoes:
+    if redistribution.undoes:
         return f"An earlier move was undone, returning it to cluster {target}."
     return (
         f"{tx_with_target:,} of its transactions were with accounts of cluster {target},"
         f" {tx_with_source:,} with those of cluster {source}, where it was."
-        f" After the move, {saved:,} fewer transactions cross clusters."
+        f" After the move, {tx_saved:,} fewer transactions cross clusters."
     )
 
 
 async def describe_placement(account: AccountId) -> str:
-    """Describe the cluster of an account that no plan has moved, and the clusters that it trades with.
+    """Say which cluster an account is in, and which clusters it trades with.
+
+    This is for an account that no stored plan has moved. A scenario or a command may still have moved it.
 
     Raises:
         Problem: the bank has no such account (404).
     """
-    traffic = await staying(Redistribution(), account)  # an empty plan, so that the current placement is used
-    where = f"It lives in cluster {traffic['cluster']}"
-    times_moved = gatherer().placement.epoch(account)
+    # With an empty plan, `staying` counts the account's transactions under the current placement.
+    traffic = await staying(Redistribution(), account)
+    location = f"It lives in cluster {traffic['cluster']}"
+    times_moved = gatherer().placement.epoch(account)  # an account's epoch counts its moves
     opening = f"Account {account} has not moved."
     savings = ""
     if times_moved:
         how_often = "once" if times_moved == 1 else f"{times_moved:,} times"
-        home, before, now = await cross_cluster_counts(account)
+        initial_cluster, initial_count, current_count = await cross_cluster_counts(account)
         opening = (
             f"Account {account} has moved {how_often}, by a scenario or a command;"
-            f" those plans are not stored. It began in cluster {home}."
+            f" those plans are not stored. It began in cluster {initial_cluster}."
         )
-        savings = _savings_text(before, now)
+        savings = _savings_text(initial_count, current_count)
     sentences = [opening]
     if traffic["transactions"]:
-        partners = ", ".join(
+        counts_text = ", ".join(
             f"{row['transactions']:,} with cluster {row['cluster']}" for row in traffic["clusters"]
         )
         sentences += [
-            f"{where}. Its recent transactions by the cluster of the other account: {partners}.",
+            f"{location}. Its recent transactions by the cluster of the other account: {counts_text}.",
             savings,
         ]
     else:
-        sentences.append(f"{where}, and has no recent transactions.")
+        sentences.append(f"{location}, and has no recent transactions.")
     return " ".join(filter(None, [*sentences, await reset_in_words()]))
 
 
-def _savings_text(before: int, now: int) -> str:
-    """Describe how an account's count of cross-cluster transactions changed from ``before`` to ``now``."""
-    compared = (
-        f"Had all accounts stayed where they began, {before:,} of them would cross clusters; {now:,} do now"
+def _savings_text(initial_count: int, current_count: int) -> str:
+    """Compare how many of an account's transactions cross clusters, in the initial and current placement."""
+    comparison = (
+        f"Had all accounts stayed where they began, {initial_count:,} of them would cross clusters;"
+        f" {current_count:,} do now"
     )
-    if now < before:
-        return f"That is why it moved. {compared}, so {before - now:,} fewer need two-phase commit."
-    return f"{compared}: its partners have changed since it moved, or it moved to even out the load."
+    if current_count < initial_count:
+        tx_saved = initial_count - current_count
+        return f"That is why it moved. {comparison}, so {tx_saved:,} fewer need two-phase commit."
+    return f"{comparison}: its partners have changed since it moved, or it moved to even out the load."

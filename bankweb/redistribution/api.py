@@ -1,4 +1,8 @@
-"""REST: redistributions, the shard map, traffic figures, the automatic trigger."""
+"""REST views for redistributions, which move accounts so that fewer transactions cross clusters.
+
+Further views show which cluster owns each account (the shard map), the recent traffic, and the trigger that
+starts redistributions automatically.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,9 @@ from bankweb.rest.problems import invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
-CELLS = Param("cells", "int", "How many cells the map has at most.", 9_000, 1, CELLS_MAX)
+CELLS = Param(
+    "cells", "int", "The maximum number of cells in the shard map.", default=9_000, least=1, most=CELLS_MAX
+)
 _TRIGGER_SETTINGS: Final = ("high_pct", "low_pct", "load_high_pct", "window_s", "cooldown_s")
 
 
@@ -41,19 +47,20 @@ class Redistributions(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Computes a plan from the traffic that the nodes have recorded.
 
-        If `dry_run` is false, the plan is carried out immediately. If there are too few transactions for a
-        plan, the request waits up to `wait_s` as long as there is traffic. If there are still too few, the
-        plan is refused.
+        If `dry_run` is false, the plan is carried out immediately.
+
+        If too few transactions have been recorded and traffic is still arriving, the request waits up to
+        `wait_s` seconds for more. If there are still too few, the plan is refused.
         """
         read_query(request)
         body = read_body(request, schemas.PlanOptions)
         options = {name: value for name, value in members(body).items() if value is not None}
         del options["dry_run"]
         actor = actor_of(request)
-        row = await redistributions().plan(options, actor)
-        if not body.dry_run and row.status == PLANNED:
-            await redistributions().apply(row, actor)
-        return answer(documents.detail(row))
+        record = await redistributions().plan(options, actor)
+        if not body.dry_run and record.status == PLANNED:
+            await redistributions().apply(record, actor)
+        return answer(documents.detail(record))
 
 
 class RedistributionDetail(BankView):
@@ -61,27 +68,28 @@ class RedistributionDetail(BankView):
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
         """Its initial, predicted and observed metrics, its progress and its moves."""
         read_query(request)
-        row = await records.find(redistribution)
-        if row.status in (PLANNING, PLANNED):
-            await gatherer().gather()
-        return answer(documents.detail(row))
+        record = await records.find(redistribution)
+        if record.status in (PLANNING, PLANNED):
+            await gatherer().gather()  # fetch the latest traffic from the nodes
+        return answer(documents.detail(record))
 
 
 class RedistributionCommand(BankView):
     @documented("Control a redistribution", schemas.Redistribution, errors=(404, 409))
     async def post(self, request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
-        """`apply` starts a plan.
+        """Applies, pauses, resumes, aborts or rolls back a redistribution.
 
-        `pause`, `resume` and `abort` control it. `rollback` starts a new redistribution that undoes it.
+        `apply` starts to move the accounts of the plan. `rollback` starts a new redistribution that moves
+        them back.
         """
         read_query(request)
         no_body(request, read_bytes(request))
-        row = await records.find(redistribution)
+        record = await records.find(redistribution)
         if command == "rollback":
-            row = await redistributions().rollback(row, actor_of(request))
+            record = await redistributions().rollback(record, actor_of(request))
         else:
-            await redistributions().steer(row, command, actor_of(request))
-        return answer(documents.summary(row))
+            await redistributions().steer(record, command, actor_of(request))
+        return answer(documents.summary(record))
 
 
 class RedistributionMoves(BankView):
@@ -89,16 +97,20 @@ class RedistributionMoves(BankView):
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
         """Moves in the order in which they are made."""
         query = read_query(request, CURSOR, LIMIT)
-        rows = documents.moves(await records.find(redistribution))
-        start = query["cursor"] or 0
-        end = start + query["limit"]
-        return answer(listed(request, rows[start:end], end if end < len(rows) else None))
+        moves = documents.moves(await records.find(redistribution))
+        page_start = query["cursor"] or 0
+        page_end = page_start + query["limit"]
+        next_cursor = page_end if page_end < len(moves) else None
+        return answer(listed(request, moves[page_start:page_end], next_cursor))
 
 
 class RedistributionMove(BankView):
     @documented("Why an account moves", schemas.MoveReason, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str, account: int) -> HttpResponse:
-        """The account's trading partners in both clusters, its load, and the move's saving and result."""
+        """The account's load, and its trading partners in the old and the new cluster.
+
+        The response also says how many cross-cluster transactions the move saves, and what its result was.
+        """
         read_query(request)
         return answer(await reason(await records.find(redistribution), account))
 
@@ -106,11 +118,15 @@ class RedistributionMove(BankView):
 class RedistributionLevels(BankView):
     @documented("The partitioner's search", schemas.PartitionerLevels, errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
-        """How the partitioner found the plan, step by step, and the part of the traffic graph to draw."""
+        """The steps by which the graph partitioner found the plan.
+
+        `snapshot` is the busiest part of the traffic graph, for drawing. `course` shows how the quality of
+        the partition changed during the search.
+        """
         read_query(request)
-        row = await records.find(redistribution)
-        plan = records.unpacked(row.plan)
-        events = records.unpacked(row.events) or []
+        record = await records.find(redistribution)
+        plan = records.unpacked(record.plan)
+        events = records.unpacked(record.events) or []
         return answer(
             {
                 "method": plan["method"] if plan else None,
@@ -133,7 +149,10 @@ class ShardMap(BankView):
 class AccessStats(BankView):
     @documented("Traffic of the last minutes", schemas.AccessStats)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Statistics of the transactions and reads that the nodes have recorded; older ones count less."""
+        """Statistics of the transactions and reads that the nodes have recorded.
+
+        Older transactions and reads have less weight.
+        """
         read_query(request)
         await gatherer().gather()
         return answer({**await gatherer().stats(), "history": await gatherer().history()})
@@ -169,6 +188,6 @@ def trigger_document(settings: Any) -> dict[str, Any]:
     return {
         "on": settings.on,
         **{name: getattr(settings, name) for name in _TRIGGER_SETTINGS},
-        "armed": trigger().armed,
+        "armed": trigger().armed,  # false after the trigger has fired, until it may fire again
         "said": trigger().decision,
     }

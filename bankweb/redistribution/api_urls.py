@@ -1,4 +1,7 @@
-"""URL routes under ``/api/``."""
+"""Routes under ``/api/`` for redistributions, partitions of uploaded hypergraphs, the shard map and traffic.
+
+``open_to_viewers`` lets viewers only read. A method that changes something still needs an operator.
+"""
 
 from __future__ import annotations
 

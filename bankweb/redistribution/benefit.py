@@ -1,4 +1,4 @@
-"""Estimates the throughput after the share of cross-cluster transactions has dropped."""
+"""Estimates the throughput after a redistribution, which lowers the share of cross-cluster transactions."""
 
 from __future__ import annotations
 
@@ -15,17 +15,22 @@ from 66.8 % to 6.6 % gave 2.3 times the throughput. Other runs gave as little as
 def expected_tps(now_tps: float, before_pct: float, after_pct: float) -> float:
     """The expected throughput after the cross-cluster share changes from ``before_pct`` to ``after_pct``.
 
-    This holds for a closed-loop load. The throughput of a fixed-rate load does not change.
+    The estimate assumes that each client sends its next request as soon as it has an answer. If clients send
+    at a fixed rate, the throughput does not change.
     """
     return round(now_tps * _mean_cost(before_pct) / _mean_cost(after_pct), 1)
 
 
-def _mean_cost(share_pct: float) -> float:
-    return 1 + (CROSS_CLUSTER_COST - 1) * share_pct / 100
+def _mean_cost(cross_cluster_pct: float) -> float:
+    """The mean cost of a transaction, where a transaction within a cluster costs 1."""
+    return 1 + (CROSS_CLUSTER_COST - 1) * cross_cluster_pct / 100
 
 
 def with_throughput(before: dict[str, Any], predicted: dict[str, Any], now_tps: float) -> None:
-    """Set ``throughput_tps`` in a plan's ``before`` and ``predicted`` figures; it is None without traffic."""
+    """Add ``throughput_tps`` to a plan's initial metrics (``before``) and to its ``predicted`` metrics.
+
+    Both values are None if there is no traffic.
+    """
     before["throughput_tps"] = now_tps or None
     before_pct, after_pct = before["cross_shard_pct"], predicted["cross_shard_pct"]
     predicted["throughput_tps"] = expected_tps(now_tps, before_pct, after_pct) if now_tps else None

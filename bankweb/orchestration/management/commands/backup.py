@@ -1,4 +1,4 @@
-"""``paxos-bank backup``; see :mod:`consensus.cli.backup_command`."""
+"""``paxos-bank backup``: saves a backup of the bank. See :mod:`consensus.cli.backup_command`."""
 
 from __future__ import annotations
 

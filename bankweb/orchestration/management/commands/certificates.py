@@ -1,4 +1,7 @@
-"""``paxos-bank certificates``; see :mod:`consensus.cli.certificates_command`."""
+"""``paxos-bank certificates``: creates the certificates and the secret of a multi-host bank.
+
+See :mod:`consensus.cli.certificates_command`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``manage.py check-history``; see :mod:`consensus.cli.check_history_command`."""
+"""``manage.py check-history``: checks a recorded history of the bank's operations.
+
+See :mod:`consensus.cli.check_history_command`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``paxos-bank grow``; see :mod:`consensus.cli.grow_command`."""
+"""``paxos-bank grow``: adds a cluster to a multi-host bank.
+
+See :mod:`consensus.cli.grow_command`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``paxos-bank init``; see :mod:`consensus.cli.init_command`."""
+"""``paxos-bank init``: bootstraps a multi-host bank.
+
+See :mod:`consensus.cli.init_command`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``manage.py judge``; see :mod:`consensus.cli.judge_command`."""
+"""``manage.py judge``: grades an implementation of the bank on test sets.
+
+See :mod:`consensus.cli.judge_command`.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ class Command(BaseCommand):
         judge_command.add_arguments(parser)
 
     def handle(self, **options: Any) -> None:
-        # Imported here, since most runs save no page.
+        # Imported late, because only the few runs that save an HTML page need it.
         from bankweb.observatory.page_file import write_page
 
         sys.exit(judge_command.main(options, write_page))

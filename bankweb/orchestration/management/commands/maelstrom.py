@@ -1,4 +1,7 @@
-"""``manage.py maelstrom``; see :mod:`consensus.cli.maelstrom_command`."""
+"""``manage.py maelstrom``: runs and checks nodes that were written for Jepsen's Maelstrom.
+
+See :mod:`consensus.cli.maelstrom_command`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``paxos-bank node``: execs ``python -m consensus.node``, which loads none of the site's code."""
+"""``paxos-bank node``: runs one node of a multi-host bank.
+
+The command replaces its process with ``python -m consensus.node``, which loads none of the site's code.
+"""
 
 from __future__ import annotations
 
@@ -11,23 +14,25 @@ from django.core.management.base import CommandParser
 
 from bankweb.light_command import LightCommand
 from consensus import project
-from consensus.node import __main__ as node
+from consensus.node import __main__ as node_main
 
 
 class Command(LightCommand):
     help = "Run one node of a multi-host bank until it is stopped."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        node.add_arguments(parser)
+        node_main.add_arguments(parser)
 
     def run_from_argv(self, argv: list[str]) -> None:
-        self.create_parser(argv[0], argv[1]).parse_args(argv[2:])  # this prints the help, or a usage error
-        folder = project.folder()
-        if (folder / "consensus").is_dir():  # a checkout, which may not be the current folder
-            os.environ["PYTHONPATH"] = os.pathsep.join(
-                filter(None, (str(folder), os.environ.get("PYTHONPATH", "")))
-            )
-        os.execv(sys.executable, [sys.executable, "-m", "consensus.node", *argv[2:]])
+        program, subcommand, *arguments = argv
+        # The arguments are parsed here only to print the help or a usage error.
+        self.create_parser(program, subcommand).parse_args(arguments)
+        project_folder = project.folder()
+        if (project_folder / "consensus").is_dir():
+            # This is a source checkout. Let the new process import from it, whatever the current folder is.
+            import_paths = (str(project_folder), os.environ.get("PYTHONPATH", ""))
+            os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, import_paths))
+        os.execv(sys.executable, [sys.executable, "-m", "consensus.node", *arguments])
 
     def run(self, options: dict[str, Any]) -> int:
-        return node.run(argparse.Namespace(**options))
+        return node_main.run(argparse.Namespace(**options))

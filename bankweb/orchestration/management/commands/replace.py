@@ -1,4 +1,7 @@
-"""``paxos-bank replace``; see :mod:`consensus.cli.replace_command`."""
+"""``paxos-bank replace``: replaces nodes whose machine or disk is lost.
+
+See :mod:`consensus.cli.replace_command`.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""``manage.py report``: runs the fifteen cases of the university course's report form.
+"""``manage.py report``: runs fifteen test cases, and writes the results as HTML and JSON.
 
-It writes the results as HTML and JSON.
+The bank implements the project of a university course, and the cases come from that course's report form.
+They run on private banks, which are temporary banks started only for this command.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``paxos-bank restore``; see :mod:`consensus.cli.backup_command`."""
+"""``paxos-bank restore``: restores the bank from a backup. See :mod:`consensus.cli.backup_command`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``paxos-bank rollout``; see :mod:`consensus.cli.rollout_command`."""
+"""``paxos-bank rollout``: restarts the nodes one by one.
+
+See :mod:`consensus.cli.rollout_command`.
+"""
 
 from __future__ import annotations
 

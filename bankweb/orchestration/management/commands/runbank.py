@@ -26,10 +26,11 @@ from consensus.supervisor.supervisor import Site, Supervisor
 
 HEALTH_PATH: Final = "/api/health/live/"
 WORKER_PATH: Final = "/ws/worker/"
+"""The websocket at which the nodes connect to the site."""
 BROWSER_PAGE: Final = "open.html"
-"""The page in the data folder that opens the site, see :mod:`consensus.supervisor.browser`."""
-_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1", "": "127.0.0.1"}
-"""For each wildcard listen address, the loopback address that connects to it."""
+"""A file in the data folder that sends the browser to the site (see :mod:`consensus.supervisor.browser`)."""
+_LOOPBACK_BY_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1", "": "127.0.0.1"}
+"""For each wildcard listen address, the loopback address at which a client can reach the listener."""
 
 
 class Command(BaseCommand):
@@ -37,14 +38,16 @@ class Command(BaseCommand):
     requires_system_checks: ClassVar[list[str]] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("--host", default="127.0.0.1", help="address of the site (127.0.0.1)")
-        parser.add_argument("--port", type=int, default=8000, help="port of the site (8000)")
-        parser.add_argument("--clusters", type=int, help="Paxos groups of a new bank (3)")
-        parser.add_argument("--nodes", type=int, help="nodes per cluster of a new bank (3)")
-        parser.add_argument("--accounts", type=int, help="accounts of a new bank (9000)")
-        parser.add_argument("--balance", type=int, help="money on each account of a new bank (10)")
-        parser.add_argument("--data-dir", type=Path, default=settings.BANK_DATA, help="data folder (var)")
-        parser.add_argument("--config", type=Path, help="topology file, written by the command topology")
+        parser.add_argument("--host", default="127.0.0.1", help="address of the site (default: 127.0.0.1)")
+        parser.add_argument("--port", type=int, default=8000, help="port of the site (default: 8000)")
+        parser.add_argument("--clusters", type=int, help="Paxos groups of a new bank (default: 3)")
+        parser.add_argument("--nodes", type=int, help="nodes per cluster of a new bank (default: 3)")
+        parser.add_argument("--accounts", type=int, help="accounts of a new bank (default: 9000)")
+        parser.add_argument("--balance", type=int, help="balance of each account of a new bank (default: 10)")
+        parser.add_argument(
+            "--data-dir", type=Path, default=settings.BANK_DATA, help="data folder (default: var)"
+        )
+        parser.add_argument("--config", type=Path, help="topology file, as written by `manage.py topology`")
         parser.add_argument(
             "--ambient",
             action=argparse.BooleanOptionalAction,
@@ -53,7 +56,7 @@ class Command(BaseCommand):
         parser.add_argument("--no-open", action="store_true", help="do not open a browser")
 
     def handle(self, **options: Any) -> None:
-        descriptors.raise_limit()  # the site inherits it
+        descriptors.raise_limit()  # the site's process inherits the higher limit on open files
         try:
             asyncio.run(self._run(options))
         except (topology_file.TopologyError, FolderError, ports.PortBusyError, StartError) as error:
@@ -63,8 +66,9 @@ class Command(BaseCommand):
             _drop_unwritten_output()
 
     def _report(self, text: str) -> None:
-        """Print a line. Write errors, as with ``make run | head``, do not stop the bank."""
-        unfailing(self._print)(text)
+        """Print a line. A failed write, such as to a closed pipe, does not stop the bank."""
+        print_without_raising = unfailing(self._print)
+        print_without_raising(text)
 
     def _print(self, text: str) -> None:
         self.stdout.write(text)
@@ -77,19 +81,20 @@ class Command(BaseCommand):
         loop = asyncio.get_running_loop()
         for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             loop.add_signal_handler(signal_number, stop_requested.set)
-        waiting_for_stop = asyncio.create_task(stop_requested.wait())
-        starting = asyncio.create_task(supervisor.start())
-        await asyncio.wait({starting, waiting_for_stop}, return_when=asyncio.FIRST_COMPLETED)
-        waiting_for_stop.cancel()
-        if not starting.done():
-            starting.cancel()
+        stop_task = asyncio.create_task(stop_requested.wait())
+        start_task = asyncio.create_task(supervisor.start())
+        await asyncio.wait({start_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+        stop_task.cancel()
+        if not start_task.done():  # a signal arrived during the start
+            start_task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
-                await starting
+                await start_task
             return
-        starting.result()  # raises if the start failed
+        start_task.result()  # raises if the start failed
         folder = supervisor.bank.folder
         try:
-            url = f"{site_url}/?token={os.environ.get('PAXOS_BANK_TOKEN') or folder.secret('token')}"
+            token = os.environ.get("PAXOS_BANK_TOKEN") or folder.secret("token")
+            url = f"{site_url}/?token={token}"
             self._announce(supervisor.bank.topology, folder, url, open_browser=not options["no_open"])
             await stop_requested.wait()
             self._report("stopping")
@@ -99,42 +104,44 @@ class Command(BaseCommand):
             await supervisor.stop()
 
     def _prepare(self, options: dict[str, Any]) -> tuple[Supervisor, str]:
-        """The supervisor, not started, and the URL of its site."""
+        """Return the supervisor of the bank's processes, not yet started, and the site's URL."""
         host, port = options["host"], options["port"]
         folder = DataFolder(options["data_dir"])
         running_pid = folder.running_pid()
         if running_pid is not None:
             raise StartError(f"the bank in {folder.path} is running already (process {running_pid})")
         sizes = choice.Sizes(*(options[name] for name in choice.Sizes._fields))
+        # The topology comes from --config, from the data folder, or from the sizes given as options.
         topology = choice.choose(folder, options["config"], sizes, self._report)
         for warning in topology_file.warnings(topology):
             self._report(f"warning: {warning}")
-        _require_site_port(host, port, topology)
-        connect_host = _WILDCARDS.get(host, host)
-        authority = f"[{connect_host}]:{port}" if ":" in connect_host else f"{connect_host}:{port}"
+        _require_usable_site_port(host, port, topology)
+        connect_host = _LOOPBACK_BY_WILDCARD.get(host, host)
+        host_and_port = f"[{connect_host}]:{port}" if ":" in connect_host else f"{connect_host}:{port}"
         bank = LocalBank(
-            topology, folder.path, control_url=f"ws://{authority}{WORKER_PATH}", progress=self._report
+            topology, folder.path, control_url=f"ws://{host_and_port}{WORKER_PATH}", progress=self._report
         )
         for warning in capacity.warnings(len(bank.local_nodes()), capacity.this_machine()):
             self._report(f"warning: {warning}")
-        return self._create_supervisor(bank, options, connect_host), f"http://{authority}"
+        return self._create_supervisor(bank, options, connect_host), f"http://{host_and_port}"
 
     def _create_supervisor(self, bank: LocalBank, options: dict[str, Any], connect_host: str) -> Supervisor:
-        # "fresh" means on, unless a user has switched the background traffic off before.
+        # The value for PAXOS_BANK_AMBIENT, which controls the background traffic. Without the option it is
+        # "fresh": the traffic runs unless a user has switched it off earlier.
         ambient = {None: "fresh", True: "on", False: "off"}[options["ambient"]]
-        site = _site(bank.folder, options["host"], options["port"], connect_host, ambient)
+        site = _describe_site_process(bank.folder, options["host"], options["port"], connect_host, ambient)
         return Supervisor(bank, site, report=self._report)
 
     def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_browser: bool) -> None:
-        """Print the site's URL and open it. If a file cannot be written now, the bank keeps running."""
+        """Print the site's URL and open it. Failing to write a file causes only a warning."""
         try:
             write_durably(folder.url_path, f"{url}\n", mode=0o600)
         except OSError as error:
             self._report(
                 f"warning: {folder.url_path} cannot be written, so `make status` lacks the URL: {error}"
             )
-        nodes = len(topology.nodes)
-        self._report(f"{nodes} nodes in {len(topology.clusters)} clusters, {topology.accounts} accounts")
+        node_count = len(topology.nodes)
+        self._report(f"{node_count} nodes in {len(topology.clusters)} clusters, {topology.accounts} accounts")
         self._report(f"data and logs: {folder.path}")
         self._report(f"\n  {url}\n\nCtrl-C stops the bank; nothing is lost.")
         has_display = (
@@ -144,7 +151,7 @@ class Command(BaseCommand):
             try:
                 browser.open_privately(url, folder.path / BROWSER_PAGE)
             except OSError as error:
-                self._report(f"warning: the browser is not opened: {error}")
+                self._report(f"warning: the browser could not be opened: {error}")
 
 
 def _drop_unwritten_output() -> None:
@@ -152,12 +159,12 @@ def _drop_unwritten_output() -> None:
     try:
         sys.stdout.flush()
     except OSError:
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(nowhere, sys.stdout.fileno())
-        os.close(nowhere)
+        devnull_fd = os.open(os.devnull, os.O_WRONLY)
+        os.dup2(devnull_fd, sys.stdout.fileno())
+        os.close(devnull_fd)
 
 
-def _require_site_port(host: str, port: int, topology: Topology) -> None:
+def _require_usable_site_port(host: str, port: int, topology: Topology) -> None:
     if not 1 <= port <= topology_file.PORT_MAX:
         raise StartError(f"--port: must be 1–{topology_file.PORT_MAX}, not {port}")
     if any(node.port == port for node in topology.nodes.values()):
@@ -168,7 +175,7 @@ def _require_site_port(host: str, port: int, topology: Topology) -> None:
         raise StartError(f"{error}; choose another with --port (make run PORT=…)") from error
 
 
-def _site(folder: DataFolder, host: str, port: int, connect_host: str, ambient: str) -> Site:
+def _describe_site_process(folder: DataFolder, host: str, port: int, connect_host: str, ambient: str) -> Site:
     """Describe the site's process for the supervisor. The site reads its secrets from the data folder."""
     environment = {
         **os.environ,
@@ -176,7 +183,7 @@ def _site(folder: DataFolder, host: str, port: int, connect_host: str, ambient: 
         "PAXOS_BANK_TOPOLOGY": str(folder.topology_path),
         "DJANGO_SETTINGS_MODULE": os.environ.get("DJANGO_SETTINGS_MODULE", "bankweb.settings.local"),
     }
-    if ambient == "fresh":  # no option was given, so an inherited value takes precedence
+    if ambient == "fresh":  # no option was given, so a value from the environment takes precedence
         environment.setdefault("PAXOS_BANK_AMBIENT", ambient)
     else:
         environment["PAXOS_BANK_AMBIENT"] = ambient
@@ -184,35 +191,40 @@ def _site(folder: DataFolder, host: str, port: int, connect_host: str, ambient: 
         _allowed_hosts(host, connect_host, os.environ.get("PAXOS_BANK_HOSTS", ""))
     )
 
-    async def answers() -> bool:
+    async def is_answering() -> bool:
         return await _site_answers(connect_host, port)
 
     return Site(
         command=[sys.executable, "manage.py", "runsite", "--host", host, "--port", str(port)],
         environment=environment,
-        answers=answers,
+        answers=is_answering,
     )
 
 
-def _allowed_hosts(host: str, connect_host: str, given: str) -> list[str]:
-    """The site's allowed host names. They include ``given`` (comma-separated) and the printed URL's host."""
+def _allowed_hosts(listen_host: str, connect_host: str, configured_hosts: str) -> list[str]:
+    """The host names that the site accepts in requests.
+
+    ``listen_host`` may be a wildcard address, and ``connect_host`` is the host in the printed URL.
+    ``configured_hosts`` is the user's comma-separated list. If that list is empty and the site listens on a
+    wildcard address, this machine's name and addresses are accepted too.
+    """
     names = ["localhost", "127.0.0.1", "[::1]"]
-    if given:
-        names += [name for name in given.split(",") if name not in names]
-        host = connect_host  # so that a wildcard address does not add this machine's names below
-    if host in _WILDCARDS:
+    if configured_hosts:
+        names += [name for name in configured_hosts.split(",") if name not in names]
+    host = connect_host if configured_hosts else listen_host
+    if host in _LOOPBACK_BY_WILDCARD:
         hostname = socket.gethostname()
         names.append(hostname)
         with contextlib.suppress(OSError):
-            entries = socket.getaddrinfo(hostname, None, socket.AF_INET)
-            names += sorted({str(socket_address[0]) for *_, socket_address in entries})
+            address_infos = socket.getaddrinfo(hostname, None, socket.AF_INET)
+            names += sorted({str(socket_address[0]) for *_, socket_address in address_infos})
     elif host not in names:
         names.append(f"[{host}]" if ":" in host else host)
     return names
 
 
 async def _site_answers(host: str, port: int) -> bool:
-    """Whether the site answers requests, even if only to refuse this host name."""
+    """Whether the site answers HTTP requests. Any status counts, even a refusal of the ``Host`` header."""
     request = f"GET {HEALTH_PATH} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
     try:
         async with asyncio.timeout(5):
@@ -220,9 +232,9 @@ async def _site_answers(host: str, port: int) -> bool:
             try:
                 writer.write(request.encode())
                 await writer.drain()
-                line = await reader.readline()
+                status_line = await reader.readline()
             finally:
                 writer.close()
     except (OSError, TimeoutError):
         return False
-    return line.startswith(b"HTTP/")
+    return status_line.startswith(b"HTTP/")

@@ -1,7 +1,7 @@
 """``manage.py runsite``: migrates the site's database and serves the site.
 
-The commands ``runbank`` and ``site`` start it. It serves HTTPS if ``PAXOS_BANK_TLS`` names a folder of
-certificates.
+The commands ``runbank`` and ``site`` start this command. The site uses HTTPS if ``PAXOS_BANK_TLS`` names a
+folder of certificates.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ with lazy_imports.without(*_UNNEEDED_PACKAGES):
 
 
 def is_migrated() -> bool:
-    """Whether the database has every migration of the installed apps.
+    """Whether every migration of the installed apps has been applied to the database.
 
     This is much faster than Django's own check.
     """
     try:
         with connection.cursor() as cursor:
             cursor.execute("SELECT app, name FROM django_migrations")
-            applied = set(cursor.fetchall())
-    except DatabaseError:  # a new database
+            applied_migrations = set(cursor.fetchall())
+    except DatabaseError:  # a new database does not have this table yet
         return False
     return all(
-        (app.label, file.stem) in applied
+        (app.label, file.stem) in applied_migrations
         for app in apps.get_app_configs()
         for file in Path(app.path, "migrations").glob("[!_]*.py")
     )
@@ -55,11 +55,11 @@ class Command(BaseCommand):
     requires_system_checks: ClassVar[list[str]] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("--host", default="127.0.0.1", help="address to listen on (127.0.0.1)")
-        parser.add_argument("--port", type=int, default=8000, help="its port (8000)")
+        parser.add_argument("--host", default="127.0.0.1", help="address to listen on (default: 127.0.0.1)")
+        parser.add_argument("--port", type=int, default=8000, help="port to listen on (default: 8000)")
 
     def handle(self, **options: Any) -> None:
-        descriptors.raise_limit()  # each open page holds a connection
+        descriptors.raise_limit()  # every page that is open in a browser needs a file descriptor
         if settings.CHECK_DEPLOYMENT:
             _check_deployment()
         try:
@@ -71,11 +71,11 @@ class Command(BaseCommand):
             raise CommandError(f"the site's database failed: {described(error)} ({error})") from error
         connections.close_all()
         if _TLS_FOLDER:
-            address = ["-e", _tls_endpoint(Path(_TLS_FOLDER), options["host"], options["port"])]
+            listen_options = ["-e", _tls_endpoint(Path(_TLS_FOLDER), options["host"], options["port"])]
         else:
-            address = ["-b", options["host"], "-p", str(options["port"])]
+            listen_options = ["-b", options["host"], "-p", str(options["port"])]
         # No access log, and no limit on the lifetime of a websocket.
-        daphne_options = [*address, "-v", "0", "--websocket_timeout", "-1"]
+        daphne_options = [*listen_options, "-v", "0", "--websocket_timeout", "-1"]
         CommandLineInterface().run([*daphne_options, "bankweb.asgi:application"])
 
 
@@ -83,7 +83,7 @@ def _check_deployment() -> None:
     """Run Django's deployment checks.
 
     Raises:
-        ImproperlyConfigured: something is wrong; runbank then does not start the site again.
+        ImproperlyConfigured: a check failed. After this error, runbank does not restart the site.
     """
     try:
         call_command("check", deploy=True, fail_level="WARNING", stdout=StringIO())
@@ -91,15 +91,14 @@ def _check_deployment() -> None:
         raise ImproperlyConfigured(str(error)) from error
 
 
-def _tls_endpoint(certificates: Path, host: str, port: int) -> str:
+def _tls_endpoint(tls_folder: Path, host: str, port: int) -> str:
     """Twisted's endpoint string for a TLS port."""
     from twisted.internet.endpoints import quoteStringArgument
 
-    values = {
-        "privateKey": str(certificates / KEY_FILE),
-        "certKey": str(certificates / CERTIFICATE_FILE),
+    parameters = {
+        "privateKey": str(tls_folder / KEY_FILE),
+        "certKey": str(tls_folder / CERTIFICATE_FILE),
         "interface": host,
     }
-    return ":".join(
-        [f"ssl:{port}", *(f"{name}={quoteStringArgument(value)}" for name, value in values.items())]
-    )
+    assignments = [f"{name}={quoteStringArgument(value)}" for name, value in parameters.items()]
+    return ":".join([f"ssl:{port}", *assignments])

@@ -1,4 +1,8 @@
-"""``manage.py scenario``: runs a scenario on a private bank and checks its results."""
+"""``manage.py scenario``: runs a scenario and checks its results.
+
+A scenario is a scripted experiment, such as killing a leader. It runs on a private bank, which is a temporary
+bank started only for this run.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from consensus.cli import scenario_command
 
 
 class Command(BaseCommand):
-    help = "Run a scenario on a private bank of real processes; without a name, list them."
+    help = "Run a scenario on a private bank of real processes. Without a name, list the scenarios."
     requires_system_checks: ClassVar[list[str]] = []
 
     def add_arguments(self, parser: CommandParser) -> None:

@@ -1,4 +1,8 @@
-"""``manage.py simulate``: simulates banks under virtual time, with seeded random faults."""
+"""``manage.py simulate``: simulates banks under virtual time, with seeded random faults.
+
+With ``--exhaustive``, the command uses no seeds and searches every interleaving of a small setup instead. For
+a violated invariant, it prints a link to a page of the site that shows the state one step earlier.
+"""
 
 from __future__ import annotations
 
@@ -19,18 +23,19 @@ from consensus.simulation import exhaustive
 from consensus.simulation.run import STEPS, Run, record, report, run_seeds
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import ScheduleError, load
-from consensus.simulation.stepping.commit_search import NAME as TWO_CLUSTERS
-from consensus.simulation.stepping.counterexample import search_of, step_before
+from consensus.simulation.stepping.commit_search import NAME as TWO_PHASE_COMMIT_SCOPE
+from consensus.simulation.stepping.counterexample import StepBefore, search_of, step_before
 from consensus.simulation.stepping.failed_run import FailedRun, failed_run
 from consensus.simulation.stepping.rules import RULES, switched_off
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
 PROGRESS_EVERY_STATES = 100_000
+PROGRESS_EVERY_SEEDS = 100
 
 
 def seed_range(text: str) -> range:
-    """Read ``7`` or ``1..100``, both ends included."""
+    """Parse a single seed (``7``) or an inclusive range of seeds (``1..100``)."""
     first, dots, last = text.partition("..")
     try:
         seeds = range(int(first), int(last if dots else first) + 1)
@@ -41,29 +46,45 @@ def seed_range(text: str) -> range:
     return seeds
 
 
+def _step_page_url(step: StepBefore, disabled_rule: str) -> str:
+    """The URL of the page that replays the moves before a violation, and offers the move that causes it."""
+    query: dict[str, str] = {}
+    if disabled_rule:
+        query["rule"] = disabled_rule
+    elif step.commit:  # the violation was found in two-phase commit
+        query["commit"] = "1"
+    query["search"] = str(step.searched)  # the number of slots that the search covered
+    return link(query, step.moves, next=step.last)
+
+
 class Command(BaseCommand):
     help = "Run replicas of a cluster under virtual time, with faults from a seed, and check invariants."
     requires_system_checks: ClassVar[list[str]] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
         what_to_run = parser.add_mutually_exclusive_group()
-        what_to_run.add_argument("--seed", type=int, help="one seed")
-        what_to_run.add_argument("--seeds", type=seed_range, help="seeds A..B (1)")
-        parser.add_argument("--steps", type=int, help=f"minimum number of replica steps in a run ({STEPS})")
+        what_to_run.add_argument("--seed", type=int, help="run only this seed")
+        what_to_run.add_argument("--seeds", type=seed_range, help="a range of seeds, A..B (default: 1)")
+        parser.add_argument(
+            "--steps", type=int, help=f"minimum number of replica steps in a run (default: {STEPS})"
+        )
         parser.add_argument(
             "--schedule",
             type=Path,
             help="read the faults, the seed and the steps from this file",
         )
-        parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes (one per core)")
-        parser.add_argument("--progress", action="store_true", help="print a JSON line per seed on stderr")
-        parser.add_argument("--json", action="store_true", help="one JSON document on standard output")
         parser.add_argument(
-            "--scenario", choices=SCENARIOS, help="runs with one kind of fault instead of mixed ones"
+            "--jobs",
+            type=int,
+            default=os.cpu_count() or 1,
+            help="number of processes (default: one per core)",
         )
+        parser.add_argument("--progress", action="store_true", help="print a JSON line per seed on stderr")
+        parser.add_argument("--json", action="store_true", help="print one JSON document on standard output")
+        parser.add_argument("--scenario", choices=SCENARIOS, help="inject one kind of fault instead of a mix")
         what_to_run.add_argument(
             "--exhaustive",
-            choices=(*exhaustive.SCOPES, TWO_CLUSTERS, "all"),
+            choices=(*exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE, "all"),
             help="search every interleaving of a small cluster, without seeds",
         )
         parser.add_argument(
@@ -73,40 +94,43 @@ class Command(BaseCommand):
             default="",
             help=f"switch off a safety rule: {', '.join(RULES)}",
         )
-        parser.add_argument("--trace", type=Path, help="write the trace of the one seed to this file (gzip)")
+        parser.add_argument(
+            "--trace", type=Path, help="write the trace to this file (gzip); needs a single seed"
+        )
 
     def handle(self, **options: Any) -> None:
         if options["exhaustive"] is not None:
             self._search_exhaustively(options["exhaustive"], options["json"], options["without"])
             return
-        rule = options["without"]
+        disabled_rule = options["without"]
         schedule, scenario = None, options["scenario"] or ""
         seed, steps = options["seed"], options["steps"]
         if options["schedule"] is not None:
             try:
-                replay = load(options["schedule"])
+                schedule_file = load(options["schedule"])
             except ScheduleError as error:
                 self._exit_with_usage_error(str(error))
-            schedule = replay.schedule
+            schedule = schedule_file.schedule
             if seed is None and options["seeds"] is None:
-                seed = replay.seed
-            steps = replay.steps if steps is None else steps
-            scenario = scenario or replay.scenario
+                seed = schedule_file.seed
+            steps = schedule_file.steps if steps is None else steps
+            scenario = scenario or schedule_file.scenario
         steps = STEPS if steps is None else steps
         if steps < 1:
             self._exit_with_usage_error("--steps has to be at least 1")
-        given_seeds = options["seeds"] if seed is None else range(seed, seed + 1)
-        seeds = given_seeds or range(1, 2)  # by default, only seed 1
+        requested_seeds = options["seeds"] if seed is None else range(seed, seed + 1)
+        seeds = requested_seeds or range(1, 2)  # by default, only seed 1
         if options["trace"] is not None:
             if len(seeds) != 1:
                 self._exit_with_usage_error("--trace: works with one seed only; give --seed")
             try:
-                with switched_off(rule):
+                with switched_off(disabled_rule):
                     record(seeds[0], options["trace"], steps, schedule, scenario)
             except OSError as error:
                 self._exit_with_usage_error(f"--trace: {error}")
         runs: list[Run] = []
-        for run in run_seeds(seeds, steps, schedule, options["jobs"], scenario, partial(switched_off, rule)):
+        without_rule = partial(switched_off, disabled_rule)  # each run executes inside this context manager
+        for run in run_seeds(seeds, steps, schedule, options["jobs"], scenario, around=without_rule):
             runs.append(run)
             if options["progress"]:
                 self._write_json_progress(run, len(runs), len(seeds))
@@ -116,7 +140,7 @@ class Command(BaseCommand):
         runs_with_failure = [run for run in runs if run.failure]
         for run, failure in zip(runs_with_failure, document["failures"], strict=True):
             assert run.failure is not None
-            failure["page"] = self._store_failure(failed_run(run.failure, rule))
+            failure["page"] = self._store_failure(failed_run(run.failure, disabled_rule))
         if options["json"]:
             self.stdout.write(json.dumps(document, indent=1))
         else:
@@ -132,57 +156,59 @@ class Command(BaseCommand):
             self.stderr.write(f"simulate: seed {run.seed} cannot be opened on the site: {error}")
             return ""
 
-    def _search_exhaustively(self, name: str, as_json: bool, rule: str) -> None:
-        names = [*exhaustive.SCOPES, TWO_CLUSTERS] if name == "all" else [name]
-        failed = False
-        for scope in names:
-            with switched_off(rule):
+    def _search_exhaustively(self, scope_name: str, as_json: bool, disabled_rule: str) -> None:
+        """Search one scope (a small setup with fixed limits), or all scopes, and print the results."""
+        scopes = [*exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE] if scope_name == "all" else [scope_name]
+        has_violation = False
+        for scope in scopes:
+            with switched_off(disabled_rule):
                 search = search_of(scope, self._print_search_progress)
                 result = search.run()
-            failed = failed or bool(result.violation)
-            step = step_before(search, rule) if result.violation else None
-            page = ""
-            if step is not None:
-                page_query: dict[str, str] = {}
-                if rule:
-                    page_query["rule"] = rule
-                elif step.commit:  # a search of two-phase commit
-                    page_query["commit"] = "1"
-                page = link(page_query | {"search": str(step.searched)}, step.moves, next=step.last)
+            has_violation = has_violation or bool(result.violation)
+            step = step_before(search, disabled_rule) if result.violation else None
+            page_url = "" if step is None else _step_page_url(step, disabled_rule)
             if as_json:
-                self.stdout.write(json.dumps(msgspec.to_builtins(result) | ({"page": page} if page else {})))
+                document = msgspec.to_builtins(result)
+                if page_url:
+                    document["page"] = page_url
+                self.stdout.write(json.dumps(document))
                 continue
+            verdict = f"violated: {result.violation}" if result.violation else "all invariants hold in each"
             self.stdout.write(
                 f"{scope}: {result.states:,} states, {result.transitions:,} transitions, "
-                f"{result.node_states:,} states of a node, {result.messages:,} messages: "
-                + (f"violated: {result.violation}" if result.violation else "all invariants hold in each")
+                f"{result.node_states:,} states of a node, {result.messages:,} messages: {verdict}"
             )
             for line in result.way:  # the path to the violation
                 self.stdout.write(f"  {line}")
             if step is not None:
-                self.stdout.write(f"a step before it, state {step.hash}: {page}")
-        if failed:
+                self.stdout.write(f"a step before the violation, state {step.hash}: {page_url}")
+        if has_violation:
             sys.exit(EXIT_FAILED)
 
-    def _print_search_progress(self, so_far: exhaustive.Found) -> None:
-        if so_far.states % PROGRESS_EVERY_STATES == 0:
+    def _print_search_progress(self, progress: exhaustive.Found) -> None:
+        if progress.states % PROGRESS_EVERY_STATES == 0:
             self.stderr.write(
-                f"{so_far.scope}: {so_far.states:,} states, {so_far.transitions:,} transitions so far"
+                f"{progress.scope}: {progress.states:,} states, {progress.transitions:,} transitions so far"
             )
 
     def _exit_with_usage_error(self, message: str) -> None:
         self.stderr.write(f"simulate: {message}")
         sys.exit(EXIT_USAGE)
 
-    def _write_text_progress(self, run: Run, done: int, count: int) -> None:
+    def _write_text_progress(self, run: Run, finished_count: int, seed_count: int) -> None:
         if run.failure is not None:
             self.stderr.write(f"seed {run.seed}, step {run.failure.step}: {run.failure.invariant}")
-        elif done % 100 == 0 or done == count:
-            self.stderr.write(f"{done} of {count} seeds")
+        elif finished_count % PROGRESS_EVERY_SEEDS == 0 or finished_count == seed_count:
+            self.stderr.write(f"{finished_count} of {seed_count} seeds")
 
-    def _write_json_progress(self, run: Run, done: int, count: int) -> None:
-        progress = {"done": done, "of": count, "seed": run.seed, "failed": run.failure is not None}
-        progress["committed"] = run.coverage["committed"]
+    def _write_json_progress(self, run: Run, finished_count: int, seed_count: int) -> None:
+        progress = {
+            "done": finished_count,
+            "of": seed_count,
+            "seed": run.seed,
+            "failed": run.failure is not None,
+            "committed": run.coverage["committed"],
+        }
         self.stderr.write(json.dumps({"progress": progress}))
 
     def _print_report(self, document: dict[str, Any]) -> None:
@@ -194,18 +220,18 @@ class Command(BaseCommand):
             for fault in failure["schedule"]:
                 self.stdout.write(f"  {fault}")
             if failure["page"]:
-                self.stdout.write(f"  a step before it: {failure['page']}")
+                self.stdout.write(f"  a step before the violation: {failure['page']}")
         totals = {
             name: sum(run["coverage"][name] for run in document["runs"])
             for name in ("committed", "elections", "crashes")
         }
-        faults = sum(sum(run["coverage"]["faults"].values()) for run in document["runs"])
+        fault_count = sum(sum(run["coverage"]["faults"].values()) for run in document["runs"])
         self.stdout.write(
             f"{document['passed']} of {document['seeds']} seeds passed: {totals['committed']} transactions "
-            f"committed, {totals['elections']} elections, {totals['crashes']} crashes, {faults} faults, "
+            f"committed, {totals['elections']} elections, {totals['crashes']} crashes, {fault_count} faults, "
             f"{document['steps_per_second']} steps/s"
         )
-        by_nodes = document["steps_per_second_by_nodes"]
-        if len(by_nodes) > 1:
-            speeds = ", ".join(f"{nodes}: {speed}" for nodes, speed in by_nodes.items())
+        speed_by_node_count = document["steps_per_second_by_nodes"]
+        if len(speed_by_node_count) > 1:
+            speeds = ", ".join(f"{node_count}: {speed}" for node_count, speed in speed_by_node_count.items())
             self.stdout.write(f"steps/s by number of nodes: {speeds}")

@@ -1,6 +1,7 @@
 """``paxos-bank site``: serves the site of a multi-host bank, whose nodes are started separately.
 
-It execs ``manage.py runsite`` (which ``runbank`` also uses) with the settings for a multi-host bank.
+The command sets the environment variables for such a bank, and then replaces its process with
+``manage.py runsite``.
 """
 
 from __future__ import annotations
@@ -34,43 +35,47 @@ class Command(LightCommand):
             "--topology", type=Path, required=True, metavar="FILE", help="the topology (YAML)"
         )
         parser.add_argument(
-            "--host", help="address to listen on (default: this machine's site in the topology)"
+            "--host", help="address to listen on (default: from the topology's site URL for this machine)"
         )
         parser.add_argument("--port", type=int, help=f"port (default: from the topology, or {DEFAULT_PORT})")
         parser.add_argument(
             "--data-dir",
             default=os.environ.get("PAXOS_BANK_DATA") or "var",
-            help="data folder of the site (var)",
+            help="data folder of the site (default: var)",
         )
 
     def run(self, options: dict[str, Any]) -> int:
-        path: Path = options["topology"].absolute()
+        topology_path: Path = options["topology"].absolute()
         try:
-            topology = topology_file.load(path)
-            secret = shared_secret(path)
+            topology = topology_file.load(topology_path)
+            secret = shared_secret(topology_path)
             if topology.tls:
                 ServerCertificate(topology.tls)  # loaded only to report a bad certificate now
         except (topology_file.TopologyError, SecretMissingError, CertificateError) as error:
             reason = error.strerror if isinstance(error, CertificateError) else error
             self.stderr.write(f"site: {reason}")
             return EXIT_CONFIG
-        return self._exec_site(topology, path, secret, options)
+        return self._exec_site(topology, topology_path, secret, options)
 
-    def _exec_site(self, topology: Topology, path: Path, secret: str, options: dict[str, Any]) -> NoReturn:
+    def _exec_site(
+        self, topology: Topology, topology_path: Path, secret: str, options: dict[str, Any]
+    ) -> NoReturn:
         default_host, default_port = _local_site_address(topology) or ("127.0.0.1", DEFAULT_PORT)
         host, port = options["host"] or default_host, options["port"] or default_port
         os.environ |= {
             SECRET_VARIABLE: secret,
-            "PAXOS_BANK_TOPOLOGY": str(path),
+            "PAXOS_BANK_TOPOLOGY": str(topology_path),
             "PAXOS_BANK_DATA": str(Path(options["data_dir"]).absolute()),
             "PAXOS_BANK_TLS": topology.tls,
         }
         os.environ.setdefault("PAXOS_BANK_HOSTS", ",".join(_allowed_hosts(topology, host)))
-        folder = project.folder()
-        os.chdir(folder)
-        command = [sys.executable, str(folder / "manage.py"), "runsite", "--host", host, "--port", str(port)]
+        project_folder = project.folder()
+        os.chdir(project_folder)
+        manage_py = str(project_folder / "manage.py")
+        command = [sys.executable, manage_py, "runsite", "--host", host, "--port", str(port)]
+        scheme = "https" if topology.tls else "http"
         self.stderr.write(
-            f"{'https' if topology.tls else 'http'}://{host}:{port}/ starts; the token for signing in is in "
+            f"{scheme}://{host}:{port}/ starts; the token for signing in is in "
             f"{os.environ['PAXOS_BANK_DATA']}/token"
         )
         self.stderr.flush()
@@ -80,9 +85,9 @@ class Command(LightCommand):
 def _local_site_address(topology: Topology) -> tuple[str, int] | None:
     """The host and port of the site that the topology places on this machine, or None."""
     for url in topology.sites:
-        parts = urlsplit(url)
-        if parts.hostname and sockets.is_local(parts.hostname):
-            return parts.hostname, parts.port or _STANDARD_PORTS[parts.scheme]
+        parsed_url = urlsplit(url)
+        if parsed_url.hostname and sockets.is_local(parsed_url.hostname):
+            return parsed_url.hostname, parsed_url.port or _STANDARD_PORTS[parsed_url.scheme]
     return None
 
 
@@ -95,5 +100,6 @@ def _allowed_hosts(topology: Topology, host: str) -> list[str]:
         host,
         *(urlsplit(url).hostname or "" for url in topology.sites),
     ]
-    # Put IPv6 addresses in brackets, and drop duplicates.
-    return list(dict.fromkeys(f"[{name}]" if ":" in name and name[0] != "[" else name for name in names))
+    # IPv6 addresses need brackets.
+    bracketed_names = [f"[{name}]" if ":" in name and name[0] != "[" else name for name in names]
+    return list(dict.fromkeys(bracketed_names))  # without duplicates

@@ -1,4 +1,7 @@
-"""``manage.py topology``: write a commented topology of any size, on one host or several."""
+"""``manage.py topology``: writes a topology, the YAML file that describes a bank's clusters and nodes.
+
+The bank may have any size, and may run on one host or on several. Each key in the file has a comment.
+"""
 
 from __future__ import annotations
 
@@ -13,32 +16,40 @@ from consensus.protocol.topology import Topology
 
 
 class Command(BaseCommand):
-    help = "Write a topology as YAML with a comment per key, for runbank --config and for the workers."
+    help = "Write a topology as YAML with a comment per key, for runbank --config and for the nodes."
     requires_system_checks: ClassVar[list[str]] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("--clusters", type=int, default=3, help="Paxos groups (3)")
-        parser.add_argument("--nodes", type=int, default=3, help="nodes per cluster (3)")
-        parser.add_argument("--accounts", type=int, default=9000, help="accounts in all, ids 1..N (9000)")
-        parser.add_argument("--balance", type=int, default=10, help="initial balance of each account (10)")
-        parser.add_argument("--host", help="address of all nodes (127.0.0.1)")
+        parser.add_argument("--clusters", type=int, default=3, help="Paxos groups (default: 3)")
+        parser.add_argument("--nodes", type=int, default=3, help="nodes per cluster (default: 3)")
+        parser.add_argument(
+            "--accounts",
+            type=int,
+            default=9000,
+            help="total number of accounts, with ids 1..N (default: 9000)",
+        )
+        parser.add_argument(
+            "--balance", type=int, default=10, help="initial balance of each account (default: 10)"
+        )
+        parser.add_argument("--host", help="address of all nodes (default: 127.0.0.1)")
         parser.add_argument(
             "--hosts",
             metavar="A,B,C",
-            help="hosts to spread each cluster over; the command init forms the bank",
+            help="hosts to spread each cluster over; start the bank with `paxos-bank init`",
         )
         parser.add_argument(
             "--site",
             action="append",
             default=[],
             metavar="URL",
-            help="with --hosts: a site that nodes report to, such as https://a:8000; repeat it for more",
+            help="with --hosts: a site that nodes report to, such as https://a:8000; may be repeated",
         )
         parser.add_argument(
             "--listen",
             default="",
             metavar="ADDRESS",
-            help="with --hosts: address that nodes listen on (the host's IP; 0.0.0.0 for a named host)",
+            help="with --hosts: address that nodes listen on "
+            "(default: the host's IP address, or 0.0.0.0 if the host is given by name)",
         )
         parser.add_argument("--plain", action="store_true", help="with --hosts: plain sockets instead of TLS")
         parser.add_argument("--base-port", type=int, default=topology_file.BASE_PORT, help="port of node 1")
@@ -63,12 +74,14 @@ class Command(BaseCommand):
 
 
 def _generate(options: dict[str, Any]) -> Topology:
-    sizes = {name: options[name] for name in ("clusters", "nodes", "accounts", "balance", "base_port")}
+    common_arguments = {
+        name: options[name] for name in ("clusters", "nodes", "accounts", "balance", "base_port")
+    }
     if options["hosts"] is None:
         for name in ("site", "listen", "plain"):
             if options[name]:
                 raise topology_file.TopologyError(f"--{name}: works only with --hosts")
-        return topology_file.generate(host=options["host"] or "127.0.0.1", **sizes)
+        return topology_file.generate(host=options["host"] or "127.0.0.1", **common_arguments)
     if options["host"]:
         raise topology_file.TopologyError("--host: leave it out, since --hosts names all hosts")
     return topology_hosts.generate_hosts(
@@ -76,5 +89,5 @@ def _generate(options: dict[str, Any]) -> Topology:
         listen=options["listen"],
         sites=options["site"],
         tls="" if options["plain"] else topology_hosts.TLS_FOLDER,
-        **sizes,
+        **common_arguments,
     )

@@ -9,7 +9,7 @@ from consensus import project
 
 
 class Command(LightCommand):
-    help = "Print the folder with the systemd units for nodes and site."
+    help = "Print the folder with the systemd units for the nodes and the site."
 
     def run(self, options: dict[str, Any]) -> int:
         self.stdout.write(str(project.folder() / "config" / "systemd"))

@@ -1,4 +1,7 @@
-"""``manage.py verify``: runs a real bank under faults and checks the history of its clients."""
+"""``manage.py verify``: injects faults into a bank, and checks the history of its clients' operations.
+
+The bank consists of real processes. It is private, which means that it is started only for this run.
+"""
 
 from __future__ import annotations
 
