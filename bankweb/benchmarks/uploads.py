@@ -1,6 +1,8 @@
 """Describes the files that can be uploaded with the benchmark form, and the runs that they define.
 
-A file is either a YCSB property file or a CSV table of transfers to replay.
+A file is either a YCSB property file or a CSV table of transfers to replay. Each kind has a class with two
+methods: ``body`` builds the REST request that starts the run, and ``plan`` builds the preview that the page
+shows before the run.
 """
 
 from __future__ import annotations
@@ -16,21 +18,25 @@ from bankweb.benchmarks.plan import Plan, planned
 from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.parameters import FILE, names
+from consensus.benchmark.parameters import FILE
+from consensus.benchmark.parameters import names as parameter_names
 from consensus.benchmark.replay.length import REPLAY_TARGET_S, format_duration
 from consensus.benchmark.ycsb_file import PropertyFile, is_workload, parse_workload
 
 NAME_MAX: Final = 100
+"""Longer file names are cut to this number of characters."""
 COLUMNS: Final = {"from": "Who pays", "to": "Who is paid", "amount": "How much", "time": "When"}
-"""The four columns of a transfer, as the form asks for them."""
+"""The four fields of a transfer, each with the label of the drop-down that selects its CSV column."""
 SET_BY_FILE: Final = ("preset", "rate", "duration", "mix", "read_only", "cross_shard")
-"""Parameters that a file of transfers determines."""
+"""The benchmark parameters that a table of transfers determines, so that the user need not enter them."""
 SET_BY_FILE_PLACEHOLDER: Final = "by the file"
+_REPLAY_PARAMETERS: Final = parameter_names(FILE)
+"""The benchmark parameters that control how a table of transfers is read and replayed."""
 
 
-def facts(found: PropertyFile) -> list[tuple[str, str]]:
-    """The load of a property file, as labels and values."""
-    options = found.options
+def facts(properties: PropertyFile) -> list[tuple[str, str]]:
+    """Summarise the load that a property file describes, as pairs of a label and a value."""
+    options = properties.options
     read_percent = options["read_only"]
     read_modify_percent = (100 - read_percent) * options["read_modify_write"] / 100
     write_percent = 100 - read_percent - read_modify_percent
@@ -42,21 +48,21 @@ def facts(found: PropertyFile) -> list[tuple[str, str]]:
         ("Operations a second", options.get("rate")),
         ("Accounts drawn", options["distribution"]),
     )
-    shares = (
+    operation_percents = (
         ("read", read_percent),
         ("change", write_percent),
         ("read and then change", read_modify_percent),
     )
-    kinds = ", ".join(f"{share:.3g} % {label}" for label, share in shares if share)
+    mix_text = ", ".join(f"{percent:.3g} % {label}" for label, percent in operation_percents if percent)
     return [
         *((label, value if isinstance(value, str) else number(value)) for label, value in rows if value),
-        ("Kinds of operation", kinds),
+        ("Kinds of operation", mix_text),
     ]
 
 
 @dataclass
 class WorkloadFile:
-    """A YCSB property file. The other fields of the form override it."""
+    """A YCSB property file. Values in the other fields of the form override its properties."""
 
     kind: ClassVar = "workload"
     name: str
@@ -72,31 +78,33 @@ class WorkloadFile:
 
     @property
     def waits(self) -> bool:
-        """Whether the page has to show the plan before the run starts."""
+        """Whether the user must see the preview first, because the bank does not support some properties."""
         return self.is_new and bool(self.properties.impossible)
 
     def body(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """The body for REST; ``given`` are the other fields of the form."""
-        rest = {
-            name: value for name, value in given.items() if name not in ("preset", "replay", *names(FILE))
-        }
-        return {"name": self.name, **merge_parameters(self.properties, rest)}
+        """The body of the REST request that starts the run; ``given`` holds the form's other values."""
+        ignored_names = ("preset", "replay", *_REPLAY_PARAMETERS)
+        overrides = {name: value for name, value in given.items() if name not in ignored_names}
+        return {"name": self.name, **merge_parameters(self.properties, overrides)}
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
         plan = planned(self.body(given))
         accounts = self.properties.options.get("accounts")
-        from_file = {"accounts": f"{accounts}"} if accounts else {}
-        return plan._replace(values=plan.values | from_file)
+        values_from_file = {"accounts": f"{accounts}"} if accounts else {}
+        return plan._replace(values=plan.values | values_from_file)
 
 
 @dataclass
 class TransferFile:
-    """A table of transfers. ``name`` is the uploaded file's name, ``stored_name`` its name on disk or ""."""
+    """A CSV table of transfers to replay, also called a trace."""
 
     kind: ClassVar = "transfers"
     name: str
+    """The name under which the user uploaded the file."""
     stored_name: str
+    """Its name on the site's disk, or "" if it is not stored."""
     is_new: bool
+    """Whether it was uploaded with this request rather than an earlier one."""
     trace: Any = None
     """Its :class:`consensus.benchmark.replay.trace.Trace`; None if it cannot be replayed yet."""
     names: list[str] = field(default_factory=list)
@@ -108,7 +116,7 @@ class TransferFile:
 
     @property
     def columns(self) -> list[tuple[str, str, str, str]]:
-        """For each drop-down of the form: field, label, recognised column and chosen column."""
+        """For each drop-down of the form: the field, its label, the detected column and the chosen column."""
         return [
             (name, label, self.found.get(name, ""), self.chosen.get(name, ""))
             for name, label in COLUMNS.items()
@@ -117,32 +125,32 @@ class TransferFile:
     @property
     def speed(self) -> int:
         """The default speed-up: a power of ten that brings a long trace down to at most half an hour."""
-        # Files in the project's own format (numeric accounts) are replayed at their original speed.
+        # ``trace.accounts`` is 0 for a file in the project's own format, which keeps its original speed.
         if self.trace is None or not self.trace.accounts or self.trace.length_s < replays.RUN_MAX_S:
             return 1
         return int(10 ** math.ceil(math.log10(self.trace.length_s / REPLAY_TARGET_S)))
 
     @property
     def waits(self) -> bool:
-        """Whether the page has to show the plan before the run starts."""
+        """Whether the user must see the preview first, because the replay is sped up by default."""
         return self.is_new and self.speed != 1
 
     def body(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """The body for REST; ``given`` are the other fields of the form."""
-        speed = {} if self.speed == 1 else {"speed": float(self.speed)}
-        rest = {name: value for name, value in given.items() if name != "preset"}
+        """The body of the REST request that starts the run; ``given`` holds the form's other values."""
+        default_speed = {} if self.speed == 1 else {"speed": float(self.speed)}
+        overrides = {name: value for name, value in given.items() if name != "preset"}
         return {
             "name": self.name,
-            **speed,
-            **rest,
+            **default_speed,
+            **overrides,
             **columns_parameter(self.chosen),
             "replay": self.stored_name,
         }
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
-        plan = planned({})
+        default_plan = planned({})
         values = {
-            **plan.values,
+            **default_plan.values,
             **dict.fromkeys(SET_BY_FILE, SET_BY_FILE_PLACEHOLDER),
             "speed": f"{self.speed}",
         }
@@ -164,56 +172,77 @@ class TransferFile:
 File = WorkloadFile | TransferFile
 
 
-def chosen_columns(sent: Mapping[str, str]) -> dict[str, str]:
+def chosen_columns(form_data: Mapping[str, str]) -> dict[str, str]:
     """The columns that the user chose, by field. The other columns are detected automatically."""
-    return {name: column for name in COLUMNS if (column := sent.get(f"column_{name}", ""))}
+    return {name: column for name in COLUMNS if (column := form_data.get(f"column_{name}", ""))}
 
 
-def columns_parameter(chosen: Mapping[str, str]) -> dict[str, str]:
+def columns_parameter(column_by_field: Mapping[str, str]) -> dict[str, str]:
     """The ``columns`` parameter for the chosen columns; empty if none was chosen."""
-    text = ",".join(f"{name}={column}" for name, column in chosen.items())
+    text = ",".join(f"{name}={column}" for name, column in column_by_field.items())
     return {"columns": text} if text else {}
 
 
 def file_of_form(
-    text: str | None, sent: Mapping[str, str], name: str, given: Mapping[str, Any]
+    text: str | None, form_data: Mapping[str, str], name: str, given: Mapping[str, Any]
 ) -> File | None:
-    """The file of a form: uploaded now, or with an earlier request. Blocks.
+    """The file that was uploaded with this request or with an earlier one; None if there is no file.
+
+    This function does blocking I/O.
 
     Args:
         text: the content of the file uploaded with this request, or None.
-        sent: the unchecked fields of the form.
-        name: the file name given by the visitor.
-        given: the form's valid values.
+        form_data: the submitted fields of the form, before validation.
+        name: the name of the file uploaded with this request, or "".
+        given: the form's validated values.
 
     Raises:
-        Problem: it is neither a table of transfers nor a property file (400).
+        Problem: the file is neither a table of transfers nor a property file (400).
     """
-    # The form sends an earlier upload back: a property file as its text, a table as its name on disk.
-    previous = sent.get("workload") or sent.get("kept") or ""
-    name = (name or sent.get("file_name") or "the file")[:NAME_MAX]
-    text = text if text is not None else previous
+    # The form resubmits an earlier upload. The field "workload" holds the text of a property file, and the
+    # field "kept" holds the stored name of a table.
+    previous_upload = form_data.get("workload") or form_data.get("kept") or ""
+    name = (name or form_data.get("file_name") or "the file")[:NAME_MAX]
+    text = text if text is not None else previous_upload
     if not text:
         return None
     if is_workload(text):
         try:
-            return WorkloadFile(name, text, parse_workload(text), is_new=text != previous)
+            return WorkloadFile(name, text, parse_workload(text), is_new=text != previous_upload)
         except LoadError as error:
             raise Problem("invalid", str(error), "replay") from error
-    chosen = chosen_columns(sent)
+    column_by_field = chosen_columns(form_data)
     parse_options = {
-        option: given[option] for option in (*names(FILE), "transactions") if given.get(option)
-    } | columns_parameter(chosen)
+        option: given[option] for option in (*_REPLAY_PARAMETERS, "transactions") if given.get(option)
+    } | columns_parameter(column_by_field)
+    # Store and parse a new table. If ``text`` is a stored name, parse that stored file instead.
     stored_name, trace = replays.look(text, parse_options)
-    return TransferFile(name, stored_name, stored_name != previous, trace, trace.names, trace.columns, chosen)
+    return TransferFile(
+        name,
+        stored_name,
+        is_new=stored_name != previous_upload,
+        trace=trace,
+        names=trace.names,
+        found=trace.columns,
+        chosen=column_by_field,
+    )
 
 
-def file_with_unknown_columns(problem: Problem, sent: Mapping[str, str], name: str) -> TransferFile | None:
+def file_with_unknown_columns(
+    problem: Problem, form_data: Mapping[str, str], name: str
+) -> TransferFile | None:
     """The file whose columns the user must assign by hand; None if ``problem`` is about something else."""
     if "columns" not in problem.extra:
         return None
-    stored_name, column_names, detected = (problem.extra[key] for key in ("replay", "columns", "found"))
-    name = (name or sent.get("file_name") or "the file")[:NAME_MAX]
+    stored_name = problem.extra["replay"]
+    column_names = problem.extra["columns"]
+    detected_columns = problem.extra["found"]
+    name = (name or form_data.get("file_name") or "the file")[:NAME_MAX]
     return TransferFile(
-        name, stored_name, is_new=True, names=column_names, found=detected, chosen=chosen_columns(sent)
+        name,
+        stored_name,
+        is_new=True,
+        names=column_names,
+        found=detected_columns,
+        chosen=chosen_columns(form_data),
     )

@@ -1,4 +1,4 @@
-"""URLs of the pages."""
+"""URLs of the benchmark pages."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Writes the action log, which records every action that changes something, with its user and result.
 
-Individual bank transactions are not in this log. They are stored with their user in ``ledger.models.Kept``.
+Individual bank transactions are not in this log. The model ``ledger.models.Kept`` stores them, together with
+the user who submitted them.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ from bankweb.store import Handler, writer
 _log = logging.getLogger(__name__)
 
 WAIT_S: Final = 1.0
-"""Maximum time that a response waits for the log; the write then continues in the background."""
-_PRUNE_EVERY = 1_000
+"""How long an HTTP response waits for a write to the log. A slower write continues in the background."""
+_PRUNE_EVERY_ROWS = 1_000
 _RESULT_CHARS_MAX = Action._meta.get_field("result").max_length
 
 _lost_count = 0
@@ -35,41 +36,48 @@ def actor_of(request: HttpRequest) -> str:
 async def record(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:
     """Add a completed action to the log.
 
-    A failed write does not affect the response. The entry then goes to the site's log file and is counted by
-    :func:`lost`. To store a change and its entry in one transaction, use :func:`entry` instead.
+    If the database write fails, the HTTP response is not affected. The entry is then written to the site's
+    log file instead, and counted by :func:`lost`.
+
+    To store a change and its log entry in one transaction, use :func:`entry`.
     """
     handler, row = entry(actor, command, arguments, result)
-    written = writer().put(handler, row)
-    written.add_done_callback(partial(_log_if_lost, row))
-    await asyncio.wait((written,), timeout=WAIT_S)
+    write_future = writer().put(handler, row)
+    write_future.add_done_callback(partial(_log_if_lost, row))
+    await asyncio.wait((write_future,), timeout=WAIT_S)
 
 
 async def begin(actor: str, command: str, arguments: dict[str, Any]) -> Action:
     """Add an action before it is carried out; :func:`end` stores its result.
 
-    If the site is killed in between, the entry remains as "begun". As with :func:`record`, a failure to store
-    the entry does not prevent the action.
+    If the site is killed in between, the entry keeps the result "begun". As with :func:`record`, a failure to
+    store the entry does not prevent the action.
     """
     handler, row = entry(actor, command, arguments, "begun")
-    written = writer().put(handler, row)
-    # Ignore a failure, because ``end`` adds the entry if it is missing.
-    written.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
-    await asyncio.wait((written,), timeout=WAIT_S)
+    write_future = writer().put(handler, row)
+    # A failure is harmless, because ``end`` adds the entry if it is missing. The callback retrieves the
+    # exception only so that asyncio does not warn about it.
+    write_future.add_done_callback(lambda future: future.cancelled() or future.exception())
+    await asyncio.wait((write_future,), timeout=WAIT_S)
     return row
 
 
 async def end(row: Action, result: str) -> None:
     """Store the result of an action started with :func:`begin`; adds the entry if it is missing."""
     row.result = result[:_RESULT_CHARS_MAX]
-    written = writer().put(_write_results, row)
-    written.add_done_callback(partial(_log_if_lost, row))
-    await asyncio.wait((written,), timeout=WAIT_S)
+    write_future = writer().put(_write_results, row)
+    write_future.add_done_callback(partial(_log_if_lost, row))
+    await asyncio.wait((write_future,), timeout=WAIT_S)
 
 
 def entry(actor: str, command: str, arguments: dict[str, Any], result: str) -> tuple[Handler, Action]:
-    """An entry to pass to :meth:`bankweb.store.Writer.write_together`."""
+    """Build a log entry without storing it.
+
+    Returns the function that inserts rows, and the row. Pass this pair to
+    :meth:`bankweb.store.Writer.write_together`.
+    """
     now = datetime.datetime.now(datetime.UTC)
-    return _write, Action(
+    return _insert_rows, Action(
         at=now, actor=actor, command=command, arguments=arguments, result=result[:_RESULT_CHARS_MAX]
     )
 
@@ -79,9 +87,9 @@ def lost() -> int:
     return _lost_count
 
 
-def _log_if_lost(row: Action, written: asyncio.Future[None]) -> None:
+def _log_if_lost(row: Action, write_future: asyncio.Future[None]) -> None:
     global _lost_count  # noqa: PLW0603  (a per-process counter)
-    error = None if written.cancelled() else written.exception()
+    error = None if write_future.cancelled() else write_future.exception()
     if error is not None:
         _lost_count += 1
         _log.error(
@@ -95,22 +103,24 @@ def _log_if_lost(row: Action, written: asyncio.Future[None]) -> None:
 
 
 def _write_results(rows: list[Action]) -> list[None]:
-    missing = []
+    """Store the results of entries made by :func:`begin`, and insert those entries that are missing."""
+    missing_rows = []
     for row in rows:
-        # If the entry was not committed, another one may have taken its id.
-        begun = Action.objects.filter(pk=row.pk, at=row.at, actor=row.actor, command=row.command)
-        if not begun.update(result=row.result):
+        # Match more than the id: if this entry was never committed, another entry may have the same id.
+        stored_entry = Action.objects.filter(pk=row.pk, at=row.at, actor=row.actor, command=row.command)
+        if not stored_entry.update(result=row.result):
             row.pk = None
-            missing.append(row)
-    if missing:
-        _write(missing)
+            missing_rows.append(row)
+    if missing_rows:
+        _insert_rows(missing_rows)
     return [None] * len(rows)
 
 
-def _write(rows: list[Action]) -> list[None]:
+def _insert_rows(rows: list[Action]) -> list[None]:
+    """Insert entries. The database writer expects one result for each row, hence the list of Nones."""
     Action.objects.bulk_create(rows)
     last_id = Action.objects.order_by("-id").values_list("id", flat=True).first() or 0
-    # Delete old entries each time the ids pass a multiple of _PRUNE_EVERY.
-    if last_id // _PRUNE_EVERY != (last_id - len(rows)) // _PRUNE_EVERY:
+    # Delete old entries each time the ids pass a multiple of _PRUNE_EVERY_ROWS.
+    if last_id // _PRUNE_EVERY_ROWS != (last_id - len(rows)) // _PRUNE_EVERY_ROWS:
         Action.objects.filter(id__lte=last_id - settings.AUDIT_ROWS_MAX).delete()
     return [None] * len(rows)

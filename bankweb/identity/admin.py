@@ -1,4 +1,4 @@
-"""Users and their roles, and the action log, in ``/admin/``."""
+"""The Django admin pages for users, their roles, and the read-only log of their actions."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ class PersonAdmin(UserAdmin):
         return role.name.lower() if role else "none: cannot sign in"
 
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
-        viewers = Group.objects.filter(name=Role.VIEWER.name.lower())
-        return {"groups": list(viewers), **super().get_changeform_initial_data(request)}
+        viewer_groups = Group.objects.filter(name=Role.VIEWER.name.lower())
+        return {"groups": list(viewer_groups), **super().get_changeform_initial_data(request)}
 
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
-        # Only superusers reach these pages, and Django's admin also requires ``is_staff``.
+        # Every superuser must be able to open ``/admin/``, for which Django requires ``is_staff``.
         obj.is_staff = obj.is_staff or obj.is_superuser
         super().save_model(request, obj, form, change)
 

@@ -10,11 +10,13 @@ from rest_framework.request import Request
 
 
 class BankAuthentication(BaseAuthentication):
-    """Passes on the user that the gate has authenticated (:mod:`bankweb.identity.gate`)."""
+    """Gives DRF the user that the site's ``Gate`` middleware has already authenticated."""
 
     def authenticate(self, request: Request) -> tuple[Any, None] | None:
         user = getattr(request._request, "user", None)
-        return (user, None) if getattr(request._request, "actor", "") else None
+        # The middleware sets ``actor`` to the user's name, or to "" for an anonymous request.
+        is_authenticated = bool(getattr(request._request, "actor", ""))
+        return (user, None) if is_authenticated else None
 
     def authenticate_header(self, request: Request) -> str:
         return "Token"

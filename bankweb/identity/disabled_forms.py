@@ -1,7 +1,8 @@
-"""Disables the forms on a page that the user is not allowed to submit.
+"""Disables every form that the user is not allowed to submit, in the rendered HTML of a page.
 
-The required roles come from the URLconf, so templates need no checks and cannot forget one. The form's
-content is wrapped in a disabled ``fieldset``, which needs no JavaScript. Its title gives the reason.
+The URLconf defines the role that each form's target requires, so templates need no permission checks.
+The content of a forbidden form is wrapped in a disabled ``fieldset``, which works without JavaScript. The
+fieldset's ``title`` tells the user why the form is disabled.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from bankweb.identity.roles import Needs, Person, Role, needs_of, refusal
 _POST_FORM: Final = re.compile(
     r'(<form\b(?=[^>]*\smethod="post")[^>]*>)(.*?)(</form>)', re.DOTALL | re.IGNORECASE
 )
-_ACTION: Final = re.compile(r'\saction="([^"]*)"')
+_ACTION_ATTRIBUTE: Final = re.compile(r'\saction="([^"]*)"')
 
 
 def disable(request: HttpRequest, response: HttpResponse, person: Person) -> None:
@@ -28,25 +29,26 @@ def disable(request: HttpRequest, response: HttpResponse, person: Person) -> Non
     if response.streaming or not response.get("Content-Type", "").startswith("text/html"):
         return
 
-    def disable_if_forbidden(form: re.Match[str]) -> str:
-        start_tag, content, end_tag = form.groups()
-        action = _ACTION.search(start_tag)
+    def disable_if_forbidden(form_match: re.Match[str]) -> str:
+        start_tag, content, end_tag = form_match.groups()
+        action = _ACTION_ATTRIBUTE.search(start_tag)
         path = urlsplit(action[1]).path if action else ""
-        needed = _needs_at(path or request.path_info).changing
-        if person.role >= needed:
-            return form[0]
-        reason = escape(refusal(person, needed))
+        required_role = _required_roles(path or request.path_info).changing  # the role for POST
+        if person.role >= required_role:
+            return form_match[0]
+        reason = escape(refusal(person, required_role))
         fieldset = f'<fieldset class="not-allowed" disabled title="{reason}">{content}</fieldset>'
         return f"{start_tag}{fieldset}{end_tag}"
 
-    text = response.content.decode()
-    changed = _POST_FORM.sub(disable_if_forbidden, text)
-    if changed != text:
-        response.content = changed.encode()
+    html = response.content.decode()
+    new_html = _POST_FORM.sub(disable_if_forbidden, html)
+    if new_html != html:
+        response.content = new_html.encode()
 
 
 @lru_cache(maxsize=1_000)
-def _needs_at(path: str) -> Needs:
+def _required_roles(path: str) -> Needs:
+    """The lowest roles that may read ``path`` and post to it. An unknown path requires an admin."""
     try:
         return needs_of(resolve(path).func)
     except Resolver404:

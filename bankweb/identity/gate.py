@@ -1,8 +1,11 @@
 """Access control for the whole site: a middleware that enforces the role that each view requires.
 
 The URLconf marks each view with its role, using the ``open_to_…`` functions of :mod:`bankweb.identity.roles`.
-A request needs a session or a token in its ``Authorization`` header. If a page's URL has ``?token=…``, the
-middleware opens a session and redirects to the URL without the token.
+
+A request identifies its user with a session cookie, or with a token in the ``Authorization`` header. That
+token is either a user's personal token or the *bank's token*, a shared secret that gives admin rights.
+If a page's URL has the bank's token in ``?token=…``, the middleware opens a session and redirects to the same
+URL without the token.
 """
 
 from __future__ import annotations
@@ -20,12 +23,15 @@ from django.urls import reverse
 from bankweb.identity import disabled_forms, sign_in, tokens
 from bankweb.identity.roles import Person, Role, needs_of, refusal
 from bankweb.middleware import Handler
-from bankweb.rest.body_limit import refusal as body_refusal
+from bankweb.rest.body_limit import refusal as body_too_large_response
 from bankweb.rest.problems import Problem, to_response
 
 
 class Gate:
-    """Sets ``request.actor`` to the name of the user, or "", and ``request.role`` to the role."""
+    """Authenticates each request, and refuses it if the user's role is too low for the view.
+
+    Sets ``request.role`` to the user's role and ``request.actor`` to the user's name ("" if anonymous).
+    """
 
     async_capable = True
     sync_capable = False
@@ -41,34 +47,35 @@ class Gate:
             person = await sign_in.holder_of(token)
             if person is not None:
                 if person.user is sign_in.BANK_TOKEN_USER and request.path_info.startswith("/admin/"):
-                    # Django's admin checks permissions and logs who made each change, so it needs a user row.
+                    # This stand-in user is not in the database. Django's admin needs a stored user, because
+                    # it checks permissions and logs who made each change.
                     person = person._replace(user=await sign_in.bank_token_user_row())
                 _set_user(request, person)
                 # A page of another site cannot make a browser send this header, so CSRF is impossible.
                 request._dont_enforce_csrf_checks = True
             else:
-                # Public views still run, and they read ``request.user``.
+                # The token is invalid. Public views still run, and they read ``request.user``.
                 request.user = AnonymousUser()
         elif "token" in request.GET and request.method == "GET" and not is_api(request):
             if await sign_in.sign_in(request, request.GET["token"]):
-                return redirect(_without_token(request))
+                return redirect(_url_without_token(request))
         else:
             person = await sign_in.signed_in(request)
             if person is not None:
                 _set_user(request, person)
         response = await self.get_response(request)
-        if Role.NOBODY < request.role < Role.ADMIN:
+        if Role.NOBODY < request.role < Role.ADMIN:  # a viewer or an operator
             disabled_forms.disable(request, response, Person(request.user, request.role))
         return response
 
     async def process_view(
         self, request: HttpRequest, view: Any, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> HttpResponse | None:
-        needed = needs_of(view).of(request.method or "")
-        if request.role >= needed:
+        required_role = needs_of(view).of(request.method or "")
+        if request.role >= required_role:
             return None
         if request.actor:
-            raise PermissionDenied(refusal(Person(request.user, request.role), needed))
+            raise PermissionDenied(refusal(Person(request.user, request.role), required_role))
         if is_api(request):
             has_header = "HTTP_AUTHORIZATION" in request.META
             detail = (
@@ -79,7 +86,7 @@ class Gate:
             return to_response(Problem("unauthenticated", detail, headers={"WWW-Authenticate": "Token"}))
         sign_in_url = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request)})}"
         if request.headers.get("HX-Request"):
-            # The browser would follow a redirect and insert the page in place of the fragment.
+            # After a normal redirect, htmx would insert the whole sign-in page where a fragment belongs.
             return HttpResponse(status=401, headers={"HX-Redirect": sign_in_url})
         return redirect(sign_in_url)
 
@@ -90,8 +97,8 @@ def is_api(request: HttpRequest) -> bool:
 
 def page_of(request: HttpRequest) -> str:
     """The URL of the page that a request came from. For a plain GET, that is the request's own URL."""
-    is_fragment = "HX-Request" in request.headers
-    if request.method in ("GET", "HEAD") and not is_fragment:
+    is_htmx = "HX-Request" in request.headers
+    if request.method in ("GET", "HEAD") and not is_htmx:
         return request.get_full_path()
     page_url = urlsplit(request.headers.get("HX-Current-URL") or request.headers.get("Referer", ""))
     if page_url.netloc != request.get_host():
@@ -102,11 +109,15 @@ def page_of(request: HttpRequest) -> str:
 
 
 def _url_after_sign_in(request: HttpRequest) -> str:
-    """The URL to open after sign-in. It keeps the values of a transfer form sent without JavaScript."""
+    """The URL to open after sign-in.
+
+    If the request is a transfer form that was submitted without JavaScript, the URL contains the form's
+    values, so that the user need not type them again.
+    """
     from bankweb.ledger.unsent import is_transfer, resume_url  # needs Django's apps to be loaded
 
     is_htmx = "HX-Request" in request.headers
-    if is_htmx or body_refusal(request) is not None or not is_transfer(request):
+    if is_htmx or body_too_large_response(request) is not None or not is_transfer(request):
         return page_of(request)
     return resume_url(request)
 
@@ -116,7 +127,7 @@ def _set_user(request: HttpRequest, person: Person) -> None:
     request.actor = person.user.username
 
 
-def _without_token(request: HttpRequest) -> str:
+def _url_without_token(request: HttpRequest) -> str:
     """The same URL on this site, without the token."""
     query = request.GET.copy()
     del query["token"]

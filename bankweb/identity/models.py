@@ -1,4 +1,4 @@
-"""The tables of the action log and of personal tokens."""
+"""The Django models for the log of user actions and for personal API tokens."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from knox.models import AbstractAuthToken
 
 
 class Action(models.Model):
-    """An action of a user that changed something, or tried to."""
+    """A log entry: the user named ``actor`` changed something, or tried to, at the time ``at``."""
 
     at = models.DateTimeField(db_index=True)
     actor = models.CharField(max_length=150)

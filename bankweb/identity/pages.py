@@ -12,31 +12,35 @@ from bankweb.identity import sign_in as sessions
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def sign_in(request: HttpRequest) -> HttpResponse:
-    """``/sign-in/``: a form for ``username`` and ``password`` or the bank's ``token``; ``next`` is hidden.
+    """``/sign-in/``: show the sign-in form, or sign the user in.
+
+    The user enters either ``username`` and ``password``, or ``token``, the bank's shared admin secret. The
+    hidden field ``next`` holds the path to open afterwards.
 
     Template ``sign_in.html``, context:
-        error: why it was refused (status 403), or "".
+        error: why the sign-in was refused (status 403), or "".
         username: the name that was refused, or "".
-        next: the path to open afterwards.
+        next: the value of the hidden field.
     """
-    form = request.POST
-    next_path = _local_path(request, form.get("next") or request.GET.get("next") or "/")
-    token, error = form.get("token", "").strip(), ""
-    name = "" if token else form.get("username", "").strip()
+    form_data = request.POST
+    next_path = _local_path(request, form_data.get("next") or request.GET.get("next") or "/")
+    error = ""
+    token = form_data.get("token", "").strip()
+    username = "" if token else form_data.get("username", "").strip()
     if request.method == "POST":
-        if name:
-            error = await sessions.sign_in_by_password(request, name, form.get("password", ""))
+        if username:
+            error = await sessions.sign_in_by_password(request, username, form_data.get("password", ""))
         elif not await sessions.sign_in(request, token):
             error = "This is not the token of this bank."
         if not error:
             return redirect(next_path)
-    context = {"error": error, "username": name, "next": next_path}
+    context = {"error": error, "username": username, "next": next_path}
     return render(request, "sign_in.html", context, status=403 if error else 200)
 
 
 @require_POST
 async def sign_out(request: HttpRequest) -> HttpResponse:
-    """``/sign-out/``: ends the session and goes to ``sign-in``. No fields."""
+    """``/sign-out/``: close the session and redirect to the sign-in page. The POST has no form fields."""
     await sessions.sign_out(request)
     return redirect("sign-in")
 

@@ -1,6 +1,7 @@
 """Personal API tokens, built on django-rest-knox.
 
-A token has the role of its owner, expires, and is shown once: the database stores only its digest.
+A token grants the role of its owner until it expires. The database stores only the token's digest, so the
+site can show the token only once, when it is created.
 """
 
 from __future__ import annotations
@@ -19,36 +20,37 @@ from bankweb.identity.models import PersonalToken
 from bankweb.identity.roles import Person, role_of
 
 DAYS_MAX: Final = 365
+"""Maximum lifetime of a token."""
 TOKENS_MAX: Final = 50
 """Maximum number of tokens per user."""
 
 
 def is_personal(token: str) -> bool:
-    """Whether ``token`` looks like a personal token; other strings need no database query."""
+    """Whether ``token`` looks like a personal token. This check saves a database query for other strings."""
     return token.startswith(settings.REST_KNOX["TOKEN_PREFIX"])
 
 
 async def holder_of(token: str) -> Person | None:
-    """The person who made ``token``; None if it is no longer valid."""
-    return await store.read(_holder_of, token) if is_personal(token) else None
+    """The owner of ``token``; None if the token is not valid or its owner has no role."""
+    return await store.read(_read_holder, token) if is_personal(token) else None
 
 
-def _holder_of(token: str) -> Person | None:
+def _read_holder(token: str) -> Person | None:
     try:
         user, _ = TokenAuthentication().authenticate_credentials(token.encode())
     except AuthenticationFailed:
         return None
-    return _person(user)
+    return _person_if_has_role(user)
 
 
 def holder_of_digest(digest: str) -> Person | None:
     """Like :func:`holder_of`, but takes the token's digest (:func:`digest_of`). It reads the database."""
     query = PersonalToken.objects.filter(digest=digest, expiry__gt=timezone.now()).select_related("user")
     row = query.first()
-    return _person(row.user) if row else None
+    return _person_if_has_role(row.user) if row else None
 
 
-def _person(user: Any) -> Person | None:
+def _person_if_has_role(user: Any) -> Person | None:
     role = role_of(user)
     return Person(user, role) if role else None
 
@@ -64,7 +66,7 @@ def of(user: Any) -> list[PersonalToken]:
 
 
 def make(user: Any, name: str, days: int) -> str:
-    """A new token for ``user``; writes to the database."""
+    """Create and return a token for ``user`` that is valid for ``days`` days; writes to the database."""
     _, token = PersonalToken.objects.create(user, expiry=datetime.timedelta(days=days), name=name)
     return str(token)
 

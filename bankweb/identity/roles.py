@@ -1,9 +1,12 @@
 """User roles, and the role that each URL requires.
 
-A **viewer** sees everything and changes nothing. An **operator** also uses the bank: transfers, faults,
-benchmarks, test sets, redistributions, recordings, the lab. An **admin** may do everything, and manages
-people in ``/admin/``. Superusers are admins, and so is anyone who has the bank's shared token. Viewers and
-operators are the members of the Django groups ``viewer`` and ``operator``.
+* A **viewer** sees everything and changes nothing.
+* An **operator** may also use the bank: make transfers, inject faults, redistribute accounts, make
+  recordings, and run benchmarks, test sets and lab experiments.
+* An **admin** may do everything, including managing users in ``/admin/``.
+
+Viewers and operators are the members of the Django groups ``viewer`` and ``operator``. Superusers are admins,
+and so is anyone who has the bank's shared token.
 
 The URLconfs and the websocket routes mark each URL with one of the ``open_to_…`` functions. An unmarked URL
 is open to admins only.
@@ -40,10 +43,12 @@ class Needs(NamedTuple):
     """For all other methods."""
 
     def of(self, method: str) -> Role:
+        """The lowest role that may use the HTTP ``method``."""
         return self.reading if method in ("GET", "HEAD") else self.changing
 
 
 UNMARKED: Final = Needs(Role.ADMIN, Role.ADMIN)
+"""The roles that a view requires if no ``open_to_…`` function has marked it."""
 
 
 class Person(NamedTuple):
@@ -58,26 +63,26 @@ def open_to_all(view: Any) -> Any:
 
     Django's own ``login_not_required`` cannot be used, since DRF sets it on all of its views.
     """
-    return _marked(view, Needs(Role.NOBODY, Role.NOBODY))
+    return _mark_view(view, Needs(Role.NOBODY, Role.NOBODY))
 
 
 def open_to_signed_in(view: Any) -> Any:
-    """Let any signed-in user call ``view`` with any method: it changes only that user's own data."""
-    return _marked(view, Needs(Role.VIEWER, Role.VIEWER))
+    """Let any signed-in user call ``view`` with any method. For views that change only the caller's data."""
+    return _mark_view(view, Needs(Role.VIEWER, Role.VIEWER))
 
 
 def open_to_viewers(view: Any) -> Any:
     """Let viewers read ``view``; methods that may change something need an operator."""
-    return _marked(view, Needs(Role.VIEWER, Role.OPERATOR))
+    return _mark_view(view, Needs(Role.VIEWER, Role.OPERATOR))
 
 
 def open_to_operators(view: Any) -> Any:
     """Let operators use ``view``; viewers cannot even read it."""
-    return _marked(view, Needs(Role.OPERATOR, Role.OPERATOR))
+    return _mark_view(view, Needs(Role.OPERATOR, Role.OPERATOR))
 
 
 def needs_of(view: Any) -> Needs:
-    """The roles that a view or an ASGI application was marked with by an ``open_to_…`` function."""
+    """The roles that a view or an ASGI application requires, as set by an ``open_to_…`` function."""
     needs: Needs = getattr(view, "needs", UNMARKED)
     return needs
 
@@ -88,24 +93,26 @@ def refusal(person: Person, needed: Role) -> str:
 
 
 def role_of(user: Any) -> Role:
-    """The role of a Django user; reads the database unless it is a superuser."""
+    """The role of a Django user; reads the database unless the user is a superuser."""
     if not user.is_active:
         return Role.NOBODY
     if user.is_superuser:
         return Role.ADMIN
     group_names = set(user.groups.values_list("name", flat=True))
-    return next(
-        (role for role in (Role.OPERATOR, Role.VIEWER) if role.name.lower() in group_names), Role.NOBODY
-    )
+    for role in (Role.OPERATOR, Role.VIEWER):
+        if role.name.lower() in group_names:
+            return role
+    return Role.NOBODY
 
 
 async def person_of(user: Any) -> Person | None:
     """``user`` with its role; None if the user has no role, which counts as not signed in."""
+    # A superuser needs no database query, and therefore no switch to a thread.
     role = Role.ADMIN if user.is_active and user.is_superuser else await sync_to_async(role_of)(user)
     return Person(user, role) if role else None
 
 
-def _marked(view: Any, needs: Needs) -> Any:
+def _mark_view(view: Any, needs: Needs) -> Any:
     if getattr(view, "needs", needs) != needs:
         raise ValueError(f"{view} already has another mark: {view.needs}")
     view.needs = needs

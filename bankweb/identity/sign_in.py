@@ -1,4 +1,8 @@
-"""Browser sessions, opened with the bank's token or with a name and a password."""
+"""Opens and closes browser sessions, and finds the user behind a session or a token.
+
+A user signs in either with a name and a password, or with the *bank's token*, a shared secret that gives
+admin rights. A *personal token* belongs to one user. It authenticates requests, but cannot open a session.
+"""
 
 from __future__ import annotations
 
@@ -18,14 +22,17 @@ from bankweb.identity.roles import Person, Role, person_of, role_of
 from bankweb.identity.tokens import digest, is_token
 
 OPENED_WITH: Final = "opened_with"
-"""The session key that records how the user signed in: the bank token's digest, or :data:`PASSWORD`."""
+"""The session entry that records how the user signed in: with :data:`PASSWORD` or the bank's token.
+
+In the second case, the entry holds the token's digest.
+"""
 PASSWORD: Final = "password"
 _TOKEN_KEY_PREFIX: Final = "token:"
-"""Distinguishes the key of a personal token from a session key (see :func:`key_of`)."""
+"""Marks a lookup key (see :func:`key_of`) as that of a personal token rather than of a Django session."""
 
 
 class Holder:
-    """The user of a request that has the bank's token in its header. It needs no database row."""
+    """A stand-in for a Django user, for requests with the bank's token in their header. It is not stored."""
 
     is_authenticated = True
     is_anonymous = False
@@ -55,8 +62,9 @@ async def sign_in(request: HttpRequest, token: str) -> bool:
         return False
     person = await signed_in(request)
     if person is not None and person.user.username == settings.BANK_ACTOR:
-        # The ``?token=…`` URL was opened again in another tab, so keep the session. With a new session, the
-        # site would refuse the first tab's forms, and signing out would not end that tab's session.
+        # The ``?token=…`` URL was opened again in another tab. Keep the existing session. If it were
+        # replaced, the site would refuse the forms that are open in the first tab, and signing out would
+        # not close the first tab's session.
         return True
     await _open_session(request, await bank_token_user_row(), digest())
     return True
@@ -80,13 +88,16 @@ async def _open_session(request: HttpRequest, user: Any, opened_with: str) -> No
 
 
 async def bank_token_user_row() -> Any:
-    """The user row of the bank token's holder; always an admin, regardless of edits in ``/admin/``."""
-    rights = {"is_staff": True, "is_superuser": True, "is_active": True}
+    """Get or create the stored Django user that represents anyone who has the bank's token.
+
+    If the user's admin rights were removed in ``/admin/``, this function restores them.
+    """
+    admin_flags = {"is_staff": True, "is_superuser": True, "is_active": True}
     user, is_new = await get_user_model().objects.aget_or_create(
-        username=settings.BANK_ACTOR, defaults=rights
+        username=settings.BANK_ACTOR, defaults=admin_flags
     )
-    if is_new or any(not getattr(user, name) for name in rights):
-        vars(user).update(rights)
+    if is_new or any(not getattr(user, flag) for flag in admin_flags):
+        vars(user).update(admin_flags)
         # A password set while this user had fewer rights must not grant admin access.
         user.set_unusable_password()
         await user.asave()
@@ -100,7 +111,7 @@ async def sign_out(request: HttpRequest) -> None:
 
 
 async def signed_in(request: HttpRequest) -> Person | None:
-    """The person of the request's session, or None."""
+    """The person who is signed in with the request's session, or None."""
     if settings.SESSION_COOKIE_NAME not in request.COOKIES:
         return None
     user = await aget_user(request)
@@ -117,15 +128,15 @@ async def person_of_cookies(cookies: Mapping[str, str]) -> tuple[Person | None, 
 
 
 def key_of(token: str) -> str:
-    """The key under which :func:`person_of_key` finds a personal token.
+    """A lookup key with which :func:`person_of_key` can check later that a personal token is still valid.
 
-    It is "" for the bank's token, which does not expire.
+    Returns "" for the bank's token, which does not expire and so needs no later check.
     """
     return "" if is_token(token) else _TOKEN_KEY_PREFIX + personal_tokens.digest_of(token)
 
 
 def person_of_key(session_key: str) -> Person | None:
-    """The person of a stored session, or of a token (:func:`key_of`); reads the database."""
+    """The person behind a Django session key or a key from :func:`key_of`; reads the database."""
     if session_key.startswith(_TOKEN_KEY_PREFIX):
         return personal_tokens.holder_of_digest(session_key.removeprefix(_TOKEN_KEY_PREFIX))
     session = import_module(settings.SESSION_ENGINE).SessionStore(session_key)

@@ -16,6 +16,7 @@ from django.urls import URLPattern
 from bankweb.identity import sign_in, tokens
 from bankweb.identity.roles import Role, needs_of, refusal
 
+# Websocket close codes, modelled on the HTTP statuses 401 and 403.
 CLOSE_NOT_SIGNED_IN: Final = 4401
 CLOSE_FORBIDDEN: Final = 4403
 
@@ -28,27 +29,29 @@ class SocketGate(URLRouter):
     """Routes websockets, and accepts a connection only if its user has the required role.
 
     Unless a route is ``open_to_all``, its application gets ``scope["session_key"]``. That key identifies the
-    session or personal token, so that the socket can be closed when it expires or is revoked. It is "" if the
-    bank's token opened the socket.
+    user's session or personal token. The application uses it to close the socket when the session or token
+    expires or is revoked. The key is "" if the client sent the bank's shared admin token.
     """
 
     def __init__(self, routes: list[URLPattern]) -> None:
-        super().__init__([_guarded(route) for route in routes])
+        super().__init__([_add_role_check(route) for route in routes])
 
 
-def _guarded(route: URLPattern) -> URLPattern:
-    needed = needs_of(route.callback).reading
-    if needed == Role.NOBODY:
+def _add_role_check(route: URLPattern) -> URLPattern:
+    required_role = needs_of(route.callback).reading
+    if required_role == Role.NOBODY:
         return route
-    return URLPattern(route.pattern, _Guarded(route.callback, needed), route.default_args, route.name)
+    return URLPattern(
+        route.pattern, _RoleCheck(route.callback, required_role), route.default_args, route.name
+    )
 
 
-class _Guarded:
+class _RoleCheck:
     """Wraps an ASGI application in a role check."""
 
-    def __init__(self, application: Any, needed: Role) -> None:
+    def __init__(self, application: Any, required_role: Role) -> None:
         self._application = application
-        self._needed = needed
+        self._required_role = required_role
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
         headers = dict(scope["headers"])
@@ -57,28 +60,30 @@ class _Guarded:
         if token is not None and person is not None:
             session_key = sign_in.key_of(token)
         else:
-            if not _same_site(headers):
+            # There is no valid token, so fall back to the session cookie.
+            if not _is_same_origin(headers):
                 # A page of another site must not find out whether a user is signed in.
                 await receive()  # the "websocket.connect" event
                 await send({"type": "websocket.close"})
                 return
             cookies = parse_cookie(headers.get(b"cookie", b"").decode("latin-1"))
             person, session_key = await sign_in.person_of_cookies(cookies)
-        if person is not None and person.role >= self._needed:
+        if person is not None and person.role >= self._required_role:
             await self._application({**scope, "session_key": session_key}, receive, send)
             return
-        # Accept the connection first, because a rejected handshake cannot carry a close code.
+        # Access is denied. Accept the connection before closing it, because a rejected handshake cannot
+        # carry a close code.
         await receive()  # the "websocket.connect" event
         await send({"type": "websocket.accept"})
         if person is not None:
-            document = {"type": "refused", "text": refusal(person, self._needed)}
-            await send({"type": "websocket.send", "text": msgspec.json.encode(document).decode()})
+            refusal_message = {"type": "refused", "text": refusal(person, self._required_role)}
+            await send({"type": "websocket.send", "text": msgspec.json.encode(refusal_message).decode()})
         code = CLOSE_NOT_SIGNED_IN if person is None else CLOSE_FORBIDDEN
         await send({"type": "websocket.close", "code": code})
 
 
-def _same_site(headers: dict[bytes, bytes]) -> bool:
-    """Whether the Origin header has a host of this site."""
+def _is_same_origin(headers: dict[bytes, bytes]) -> bool:
+    """Whether the Origin header matches the Host header and names one of the allowed hosts."""
     origin = urlsplit(headers.get(b"origin", b"").decode("latin-1"))
     host, _ = split_domain_port(origin.netloc.lower())
     matches_host_header = headers.get(b"host", b"").decode("latin-1").lower() == origin.netloc.lower()

@@ -27,29 +27,35 @@ class TokenForm(forms.Form):
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def tokens(request: HttpRequest) -> HttpResponse:
-    """``/tokens/``: the person's tokens, and a form to create one. Template ``tokens.html``.
+    """``/tokens/``: the user's tokens, and a form to create one. Template ``tokens.html``.
 
     Context:
         form: fields ``name`` and ``days``.
-        made: the new token, shown only in this response; else "".
+        made: the token that this request created, or "". It is never shown again.
         rows: the valid tokens (``name``, ``created``, ``expiry``, ``digest``).
-        is_shared: whether this session was opened with the bank's shared token, whose holder needs no
-            personal one.
+        is_shared: whether the user signed in with the bank's shared admin token. Such a user needs no
+            personal token.
     """
-    is_shared = actor_of(request) == settings.BANK_ACTOR
+    is_bank_token_user = actor_of(request) == settings.BANK_ACTOR
     form, new_token = TokenForm(), ""
-    rows = [] if is_shared else await sync_to_async(personal_tokens.of)(request.user)
+    valid_tokens = [] if is_bank_token_user else await sync_to_async(personal_tokens.of)(request.user)
     if request.method == "POST":
-        _require_session(request, is_shared)
+        _require_password_session(request, is_bank_token_user)
         form = TokenForm(request.POST)
-        if form.is_valid() and len(rows) >= personal_tokens.TOKENS_MAX:
-            form.add_error(None, f"You have {len(rows)} tokens; revoke one first.")
+        if form.is_valid() and len(valid_tokens) >= personal_tokens.TOKENS_MAX:
+            form.add_error(None, f"You have {len(valid_tokens)} tokens; revoke one first.")
         if form.is_valid():
             name, days = form.cleaned_data["name"], form.cleaned_data["days"]
             new_token = await sync_to_async(personal_tokens.make)(request.user, name, days)
             await action_log.record(actor_of(request), "token", {"name": name, "days": days}, "ok")
-            rows, form = await sync_to_async(personal_tokens.of)(request.user), TokenForm()
-    context: dict[str, Any] = {"form": form, "made": new_token, "rows": rows, "is_shared": is_shared}
+            valid_tokens = await sync_to_async(personal_tokens.of)(request.user)
+            form = TokenForm()
+    context: dict[str, Any] = {
+        "form": form,
+        "made": new_token,
+        "rows": valid_tokens,
+        "is_shared": is_bank_token_user,
+    }
     response = render(request, "tokens.html", context)
     response["Cache-Control"] = "no-store"
     return response
@@ -57,8 +63,11 @@ async def tokens(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
-    """``/tokens/<digest>/revoke/``: revokes one of the user's tokens and goes to ``tokens``. No fields."""
-    _require_session(request, actor_of(request) == settings.BANK_ACTOR)
+    """``/tokens/<digest>/revoke/``: revoke one of the user's tokens and redirect to the list of tokens.
+
+    The POST has no form fields.
+    """
+    _require_password_session(request, is_bank_token_user=actor_of(request) == settings.BANK_ACTOR)
     name = await sync_to_async(personal_tokens.revoke)(request.user, digest)
     if not name:
         raise Http404("you have no such token")
@@ -67,7 +76,10 @@ async def revoke(request: HttpRequest, digest: str) -> HttpResponse:
     return redirect("tokens")
 
 
-def _require_session(request: HttpRequest, is_shared: bool) -> None:
-    """Require a password session: a token must not create another token, which could outlive it."""
-    if is_shared or from_header(request.META.get("HTTP_AUTHORIZATION", "")) is not None:
+def _require_password_session(request: HttpRequest, is_bank_token_user: bool) -> None:
+    """Refuse the request unless the user signed in with a password.
+
+    Otherwise a token could be used to create a second token that stays valid longer than the first.
+    """
+    if is_bank_token_user or from_header(request.META.get("HTTP_AUTHORIZATION", "")) is not None:
         raise PermissionDenied("tokens are made and revoked by people who sign in with their password")

@@ -16,10 +16,10 @@ def is_token(text: str) -> bool:
 
 
 def from_header(header: str) -> str | None:
-    """The token in an ``Authorization`` header; None if the header has something else."""
+    """The token in an ``Authorization`` header; None if the header does not start with ``Token``."""
     return header[len(_PREFIX) :].strip() if header.startswith(_PREFIX) else None
 
 
 def digest() -> str:
-    """The digest of the token, which sessions store."""
+    """The digest of the bank's token. A session stores it, and becomes invalid when the token changes."""
     return salted_hmac(__name__, settings.BANK_TOKEN, algorithm="sha256").hexdigest()

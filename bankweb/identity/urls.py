@@ -1,4 +1,4 @@
-"""URLs of the pages."""
+"""URLs of the pages for signing in and out, and for managing personal API tokens."""
 
 from __future__ import annotations
 

@@ -1,7 +1,10 @@
 """REST views for the lab's runs.
 
-A *verdict* is one run (a simulation, verification, scenario or report) together with its result. A *private*
-bank is a temporary one started for the run. The *live* bank is the one that the site shows.
+The lab is the part of the site that runs simulations, verifications, scenarios and reports. The API calls one
+such run, together with its result, a *verdict*.
+
+A scenario runs either on a *private* bank, which is started just for that run, or on the *live* bank, which
+the site shows. A view calls ``read_query(request)`` to reject any query parameters.
 """
 
 from __future__ import annotations
@@ -15,7 +18,8 @@ from bankweb.identity.action_log import actor_of
 from bankweb.lab import requests, schemas
 from bankweb.lab.lessons import lessons
 from bankweb.lab.models import SCENARIO, Verdict
-from bankweb.lab.records import KEPT_MAX, records
+from bankweb.lab.records import KEPT_MAX as STORED_RUNS_MAX
+from bankweb.lab.records import records
 from bankweb.lab.service import lab
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import read_body
@@ -36,7 +40,7 @@ def summary(row: Verdict) -> dict[str, Any]:
     return {
         **row.to_json(),
         "kind": row.kind,
-        "verdict": row.verdict or None,
+        "verdict": row.verdict or None,  # the outcome: "ok" or "violation"
         "recording": row.recording or None,
     }
 
@@ -84,30 +88,29 @@ class VerdictDetail(BankView):
 class ScenarioList(BankView):
     @documented("List scenarios", schemas.Scenarios)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """The built-in scenarios in their recommended order, then uploaded ones (lessons).
+        """The built-in scenarios in their recommended order, then the uploaded ones, called lessons.
 
-        Each comes with its last run.
+        Each entry includes the most recent run of its scenario.
         """
         read_query(request)
-        last_runs: dict[str, Verdict] = {}
-        for row in await records.newest(KEPT_MAX):
+        latest_run_by_scenario: dict[str, Verdict] = {}
+        for row in await records.newest(STORED_RUNS_MAX):
             if row.kind == SCENARIO:
-                last_runs.setdefault(row.parameters["scenario"], row)
+                latest_run_by_scenario.setdefault(row.parameters["scenario"], row)
         all_lessons = await asyncio.to_thread(lessons)
-        uploaded = {lesson.name: lesson.scenario for lesson in all_lessons if lesson.scenario}
+        uploaded_scenarios = {lesson.name: lesson.scenario for lesson in all_lessons if lesson.scenario}
         results = [
             {
                 "name": name,
                 "title": scenario.title,
                 "about": scenario.about,
                 "next": scenario.next,
-                "steps": [
-                    without_placeholders(step.caption) for step in scenario.steps
-                ],  # without node placeholders
+                "steps": [without_placeholders(step.caption) for step in scenario.steps],
+                # The reason why the scenario cannot run on this bank's topology, if there is one.
                 "misfit": misfit(scenario, topology()) or None,
-                "last": summary(last_runs[name]) if name in last_runs else None,
+                "last": summary(latest_run_by_scenario[name]) if name in latest_run_by_scenario else None,
             }
-            for name, scenario in {**scenarios(), **uploaded}.items()
+            for name, scenario in {**scenarios(), **uploaded_scenarios}.items()
         ]
         return answer({"results": results})
 
@@ -118,7 +121,9 @@ class ScenarioList(BankView):
         errors=(409, 503),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """Runs on a private bank, or on the live one, which is reset first and reserved during the run.
+        """Runs a scenario on a temporary private bank or on the live bank.
+
+        The live bank is reset first, and is reserved for the scenario during the run.
 
         The response is a verdict; `GET verdicts/ID/` shows its progress.
         """
@@ -135,10 +140,14 @@ class VerdictNext(BankView):
         errors=(404, 409),
     )
     async def post(self, request: HttpRequest, verdict: int) -> HttpResponse:
-        """Only for a scenario that was started with `by_step`. The pending step is in `progress.waits`."""
+        """Continues a scenario that was started with `by_step`, and so pauses before each step.
+
+        The field `progress.waits` of the verdict describes the step that runs next.
+        """
         read_query(request)
         step = read_body(request, schemas.StepRequest).step
         row = await records.find(verdict)
-        if not lab().go_on(row, step):
+        has_resumed = lab().go_on(row, step)
+        if not has_resumed:
             raise Problem("conflict", f"verdict {verdict} is not waiting for step {step}; see progress.waits")
         return answer(summary(row))

@@ -1,4 +1,7 @@
-"""URLs under ``/api/``."""
+"""URLs of the lab's REST API, under ``/api/``.
+
+A *verdict* is one run in the lab (a simulation, verification, scenario or report) together with its result.
+"""
 
 from __future__ import annotations
 

@@ -16,5 +16,5 @@ class Card(NamedTuple):
 
 
 def cards() -> tuple[Card, ...]:
-    """All cards, in the order of the scenarios."""
+    """One card for each built-in scenario, in the recommended order of the scenarios."""
     return tuple(Card(name, scenario.title, scenario.about) for name, scenario in scenarios().items())

@@ -17,11 +17,13 @@ from django.urls import reverse
 from consensus.simulation.stepping.failed_run import FailedRun
 
 KEPT_MAX: Final = 1_000
-_NAME: Final = re.compile(r"[0-9a-f]{12}")
+"""Maximum number of stored runs."""
+_NAME_PATTERN: Final = re.compile(r"[0-9a-f]{12}")
+"""A run's name is the first 12 hex digits of the SHA-256 hash of its JSON."""
 
 
 def keep(run: FailedRun) -> str:
-    """Store ``run``, evicting the oldest run if there are too many. Returns its URL.
+    """Store ``run`` and return the URL that replays it. Deletes the oldest runs if there are too many.
 
     Raises:
         OSError: the data folder is not writable.
@@ -38,8 +40,8 @@ def keep(run: FailedRun) -> str:
 
 
 def find(name: str) -> FailedRun | None:
-    """The run stored under ``name``; None if it is missing or has another version's format."""
-    if not _NAME.fullmatch(name):
+    """The run stored under ``name``; None if it is missing or was stored in an incompatible format."""
+    if not _NAME_PATTERN.fullmatch(name):
         return None
     try:
         return msgspec.json.decode((_folder() / f"{name}.json").read_bytes(), type=FailedRun)

@@ -1,6 +1,7 @@
-"""Lessons: the users' own scenarios, stored as files in ``lessons/`` of the data folder.
+"""Stores and reads lessons. A lesson is a scenario (a scripted demonstration) that a user has written.
 
-Files are uploaded on the lab's page or copied by hand. A lesson's name is its file name without ``.yaml``.
+Each lesson is a YAML file in the subfolder ``lessons/`` of the data folder. Users upload the file on the
+lab's page, or copy it there by hand. A lesson's name is its file name without ``.yaml``.
 Files are read on each use, so changes take effect immediately.
 """
 
@@ -38,14 +39,14 @@ def lessons() -> list[Lesson]:
         files = sorted(path for path in _folder().iterdir() if path.suffix == SUFFIX)
     except FileNotFoundError:
         return []
-    return [_read(path) for path in files[:LESSONS_MAX] if _is_valid_name(path.stem)]
+    return [_read_lesson(path) for path in files[:LESSONS_MAX] if _is_valid_name(path.stem)]
 
 
 def find(name: object) -> Scenario | None:
     """Find a built-in scenario or a lesson by name; None when there is none.
 
     Raises:
-        Problem: the lesson's file has mistakes (409).
+        Problem: the lesson's file has errors (409).
     """
     if type(name) is not str:
         return None
@@ -54,7 +55,7 @@ def find(name: object) -> Scenario | None:
     path = path_of(name)
     if not _is_valid_name(name) or not path.is_file():
         return None
-    lesson = _read(path)
+    lesson = _read_lesson(path)
     if lesson.scenario is None:
         raise Problem("conflict", f"this lesson cannot run. {lesson.errors}")
     return lesson.scenario
@@ -69,8 +70,8 @@ def save(file_name: str, data: bytes) -> str:
     """Store a lesson and return its name. It replaces a lesson with the same name.
 
     Raises:
-        Problem: the file has mistakes, or its name is empty or taken by a built-in scenario (400); the disk
-            is full or there are too many lessons (503).
+        Problem: with status 400 if the file has errors, or if its name is empty or that of a built-in
+            scenario. With status 503 if the file cannot be written or there are too many lessons.
     """
     slug = re.sub(r"[^a-z0-9]+", "-", Path(file_name).stem.lower()).strip("-")
     name = slug[:NAME_MAX].strip("-")
@@ -89,14 +90,15 @@ def save(file_name: str, data: bytes) -> str:
         raise Problem("overloaded", f"there are {LESSONS_MAX} lessons; delete one first")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
+        # Write a temporary file and rename it, so that readers never see a partly written lesson.
         with tempfile.NamedTemporaryFile(dir=path.parent, suffix=".new", delete=False) as file:
-            temporary = Path(file.name)
+            temporary_path = Path(file.name)
             try:
                 file.write(data)
                 file.flush()
-                temporary.replace(path)
+                temporary_path.replace(path)
             finally:
-                temporary.unlink(missing_ok=True)
+                temporary_path.unlink(missing_ok=True)
     except OSError as error:
         raise Problem("unavailable", f"the lesson could not be stored: {error.strerror}") from error
     return name
@@ -113,12 +115,14 @@ def remove(name: str) -> bool:
     return True
 
 
-def _read(path: Path) -> Lesson:
+def _read_lesson(path: Path) -> Lesson:
     try:
         with path.open("rb") as file:
-            return Lesson(path.stem, parse(file.read(BYTES_MAX + 1), path.name), "")
+            # Read one byte more than the limit, so that ``parse`` can tell that a file is too large.
+            scenario = parse(file.read(BYTES_MAX + 1), path.name)
+        return Lesson(path.stem, scenario, errors="")
     except (OSError, ScenarioError) as error:
-        return Lesson(path.stem, None, str(error))
+        return Lesson(path.stem, scenario=None, errors=str(error))
 
 
 def _is_valid_name(text: str) -> bool:

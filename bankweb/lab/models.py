@@ -8,6 +8,7 @@ from django.db import models
 
 from bankweb.runs.records import Run
 
+# The values of ``Verdict.kind``.
 SIMULATION: Final = "simulation"
 VERIFY: Final = "verify"
 SCENARIO: Final = "scenario"
@@ -20,9 +21,9 @@ class Verdict(Run):
     kind = models.CharField(max_length=10)
     """The name of the command, except that ``simulate`` is stored as ``simulation``."""
     recording = models.CharField(max_length=80, default="")
-    """The id of the run's recording, or empty if it has none."""
+    """The id of the recording with which the site can play the run back, or empty if it has none."""
     verdict = models.CharField(max_length=10, default="")
-    """``ok`` or ``violation``, or empty until there is a result.
+    """The outcome of the run: ``ok`` or ``violation``, or empty until there is a result.
 
     It is a separate column so that lists can show it without loading the whole result.
     """

@@ -1,4 +1,7 @@
-"""The lab's pages: start simulated runs, verify a real bank under faults, and show the results."""
+"""The lab's pages: start simulated runs, verify a real bank under faults, and show the results.
+
+Each run is stored with its result as a ``Verdict``. In URLs and view arguments, ``verdict`` is the run's id.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +30,12 @@ from bankweb.lab.scenario_panel import scenario_panel
 from bankweb.lab.schemas import ScenarioRequest, VerdictRequest
 from bankweb.lab.service import PRIVATE, shell_line
 from bankweb.lab.service import lab as service
-from bankweb.lab.story_pages import page_of
+from bankweb.lab.story_pages import page_of as redirect_to_run
 from bankweb.observatory import recordings
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
-from bankweb.runs.records import OVER, QUEUED
+from bankweb.runs.records import OVER as FINISHED_STATUSES
+from bankweb.runs.records import QUEUED
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
 from consensus.simulation.stepping.rules import RULES
@@ -40,6 +44,7 @@ RUNS_LISTED_MAX: Final = 100
 FAILURES_MAX: Final = 20
 """How many failing seeds a page shows with their faults. The REST API returns all of them."""
 COUNTER_NAMES: Final = ("committed", "aborted", "cross", "migrated", "elections", "crashes", "messages_lost")
+"""The counters of a simulation that a page shows. ``cross`` counts cross-shard transfers."""
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -50,23 +55,23 @@ async def lab(request: HttpRequest) -> HttpResponse:
     ``partials/verdict_rows.html``. The context has:
 
     * ``simulation`` and ``verify``: the two forms.
-    * ``scheduled``: the kinds of fault that a schedule may contain.
-    * ``troubles``: the simulator's fault profiles.
+    * ``scheduled``: the kinds of fault that a schedule (a list of faults with their times) may contain.
+    * ``troubles``: the name and the description of each of the simulator's fault profiles.
     * ``stories`` and ``lessons``: the built-in and the uploaded scenarios.
     * ``rules``: the safety rules that a visitor can switch off.
     * ``rows``: the runs, newest first (:func:`bankweb.lab.api.summary`).
-    * ``unfinished``: whether any of them is queued or running.
+    * ``unfinished``: whether any of these runs is queued or running.
     """
-    return await _start_page(request, SimulationForm, "simulation")
+    return await _lab_page(request, SimulationForm, "simulation")
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def verify(request: HttpRequest) -> HttpResponse:
     """``/lab/verify/``: the lab's start page. POST starts a temporary bank and verifies it under faults."""
-    return await _start_page(request, VerifyForm, "verify")
+    return await _lab_page(request, VerifyForm, "verify")
 
 
-async def _start_page(
+async def _lab_page(
     request: HttpRequest, form_class: type[SimulationForm | VerifyForm], form_name: str
 ) -> HttpResponse:
     page_forms: dict[str, forms.Form] = {"simulation": SimulationForm(), "verify": VerifyForm()}
@@ -77,10 +82,10 @@ async def _start_page(
                 return redirect("verdict", await _start_run(request, form.body()))
             except Problem as problem:
                 form.add_error(problem.field if problem.field in form.fields else None, problem.detail)
-    rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
+    run_summaries = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
     context = {
-        "rows": rows,
-        "unfinished": any(row["status"] not in OVER for row in rows),
+        "rows": run_summaries,
+        "unfinished": any(run["status"] not in FINISHED_STATUSES for run in run_summaries),
         "scheduled": SCHEDULE_FAULT_KINDS,
         "troubles": [(name, scenario.about) for name, scenario in SCENARIOS.items()],
         "stories": cards(),
@@ -104,49 +109,53 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
 
     An htmx request gets only ``partials/verdict_state.html``. The context includes:
 
-    * ``row``: the run (:func:`bankweb.lab.api.detail`); ``over`` is true once it has finished.
-    * ``ahead``: the runs that it waits for.
-    * ``percent``: its progress, or None.
+    * ``row``: the run (:func:`bankweb.lab.api.detail`).
+    * ``over``: whether the run has finished.
+    * ``ahead``: the runs that this run waits for.
+    * ``percent``: the run's progress, or None.
     * ``faults``: the rendered timeline of faults (:mod:`bankweb.lab.timeline`).
     * ``hits``: how many faults a verification has injected.
     * ``verified``: a verification's faults by kind (:func:`_fault_summary`).
     * ``single``: whether the run is a simulation of one seed.
     * ``counts``: the event counts of a simulation.
     * ``failures``: the failing seeds that are shown; ``failures_left`` counts the rest.
-    * ``shell`` and ``body``: the command line and the POST body that repeat the run.
-    * ``cases``: the cases of a report (:func:`reports.cases`).
+    * ``shell``: the command line that repeats the run.
+    * ``path`` and ``body``: the REST endpoint and the POST body that repeat the run.
+    * ``cases``: the test cases of a course report (:func:`reports.cases`).
     * ``recorded``: whether the run's recording still exists.
-    * ``panel``: the panel of a scenario (:func:`bankweb.lab.scenario_panel.scenario_panel`).
+    * ``panel``: the panel with a scenario's steps (:func:`bankweb.lab.scenario_panel.scenario_panel`).
     """
     try:
-        stored = await records.find(verdict)
+        row = await records.find(verdict)
     except Problem as problem:
         raise Http404(problem.detail) from problem
-    row = api.detail(stored)
+    run_json = api.detail(row)
+    kind, parameters = run_json["kind"], run_json["parameters"]
+    failure_count = len((run_json["result"] or {}).get("failures", ()))
     context = {
-        "row": row,
-        "over": row["status"] in OVER,
-        "ahead": ahead(stored) if row["status"] == QUEUED else [],
-        "percent": _percent(row),
-        "faults": await asyncio.to_thread(_fault_timeline, row),
-        "counts": _event_counts(row),
-        "failures": await asyncio.to_thread(_shown_failures, row),
-        "failures_left": max(0, len((row["result"] or {}).get("failures", ())) - FAILURES_MAX),
-        "hits": sum(fault["phase"] == "begin" for fault in row["progress"].get("faults", ())),
-        "verified": _fault_summary(row),
-        "panel": scenario_panel(stored, visitor(request)) if row["kind"] == SCENARIO else None,
-        "recorded": bool(row["recording"]) and recordings.find(row["recording"]) is not None,
-        "shell": shell_line(stored),
-        "path": "scenarios" if row["kind"] == SCENARIO else "verdicts",
-        "body": json.dumps(_repeat_body(row["kind"], row["parameters"])),
-        "cases": reports.cases(row["progress"], row["result"]) if row["kind"] == REPORT else [],
-        "single": row["kind"] == SIMULATION and row["parameters"]["seed"] == row["parameters"]["last"],
+        "row": run_json,
+        "over": run_json["status"] in FINISHED_STATUSES,
+        "ahead": ahead(row) if run_json["status"] == QUEUED else [],
+        "percent": _percent_done(run_json),
+        "faults": await asyncio.to_thread(_fault_timeline, run_json),
+        "counts": _event_counts(run_json),
+        "failures": await asyncio.to_thread(_failures_to_show, run_json),
+        "failures_left": max(0, failure_count - FAILURES_MAX),
+        "hits": sum(fault["phase"] == "begin" for fault in run_json["progress"].get("faults", ())),
+        "verified": _fault_summary(run_json),
+        "panel": scenario_panel(row, visitor(request)) if kind == SCENARIO else None,
+        "recorded": bool(run_json["recording"]) and recordings.find(run_json["recording"]) is not None,
+        "shell": shell_line(row),
+        "path": "scenarios" if kind == SCENARIO else "verdicts",
+        "body": json.dumps(_body_to_repeat_run(kind, parameters)),
+        "cases": reports.cases(run_json["progress"], run_json["result"]) if kind == REPORT else [],
+        "single": kind == SIMULATION and parameters["seed"] == parameters["last"],
     }
     template = "partials/verdict_state.html" if request.headers.get("HX-Request") else "verdict.html"
     return render(request, template, context)
 
 
-def _repeat_body(kind: str, parameters: dict[str, Any]) -> dict[str, Any]:
+def _body_to_repeat_run(kind: str, parameters: dict[str, Any]) -> dict[str, Any]:
     """The body of a POST that repeats the run."""
     if kind == SCENARIO:
         by_step = {"by_step": True} if parameters.get("by_step") else {}
@@ -154,48 +163,61 @@ def _repeat_body(kind: str, parameters: dict[str, Any]) -> dict[str, Any]:
     return {"kind": kind, **{name: value for name, value in parameters.items() if value != ""}}
 
 
-def _percent(row: dict[str, Any]) -> int | None:
-    progress = row["progress"]
-    if not progress or row["kind"] == SCENARIO:
+def _percent_done(run_json: dict[str, Any]) -> int | None:
+    progress = run_json["progress"]
+    if not progress or run_json["kind"] == SCENARIO:
         return None
-    if row["kind"] == VERIFY:
-        return min(100, round(100 * float(progress["seconds"]) / float(row["parameters"]["duration"])))
+    if run_json["kind"] == VERIFY:
+        return min(100, round(100 * float(progress["seconds"]) / float(run_json["parameters"]["duration"])))
     return round(100 * int(progress["done"]) / int(progress["of"]))
 
 
-def _fault_timeline(row: dict[str, Any]) -> SafeString | None:
-    if row["kind"] == VERIFY:
-        faults = row["progress"].get("faults")
-        return _render_timeline(timeline.of_verify(faults, row["progress"]["seconds"])) if faults else None
-    schedule = row["parameters"].get("schedule")
+def _fault_timeline(run_json: dict[str, Any]) -> SafeString | None:
+    if run_json["kind"] == VERIFY:
+        faults = run_json["progress"].get("faults")
+        if not faults:
+            return None
+        return _render_timeline(timeline.of_verify(faults, run_json["progress"]["seconds"]))
+    schedule = run_json["parameters"].get("schedule")
     return _render_timeline(timeline.of_schedule(schedule)) if schedule else None
 
 
 def _render_timeline(picture: dict[str, Any]) -> SafeString:
-    """Render a timeline. Callers use a thread, since hundreds of faults are slow to render."""
+    """Render a timeline. Call this in a worker thread, since hundreds of faults are slow to render."""
     return render_to_string("partials/fault_timeline.html", {"picture": picture})
 
 
-def _event_counts(row: dict[str, Any]) -> list[tuple[str, int, int]]:
+def _event_counts(run_json: dict[str, Any]) -> list[tuple[str, int, int]]:
     """For each kind of event in a simulation: its name, its total, and how many seeds had at least one."""
-    if row["kind"] != SIMULATION or row["result"] is None:
+    if run_json["kind"] != SIMULATION or run_json["result"] is None:
         return []
-    per_seed = [{**run["coverage"], **run["seen"]} for run in row["result"]["runs"]]
-    table = [(name, [int(counters[name]) for counters in per_seed]) for name in COUNTER_NAMES]
-    table.append(("faults", [sum(counters["faults"].values()) for counters in per_seed]))
-    return [(name.replace("_", " "), sum(counts), sum(map(bool, counts))) for name, counts in table]
+    # The result of each seed has its counters in two dicts, "coverage" and "seen".
+    counters_by_seed = [{**seed["coverage"], **seed["seen"]} for seed in run_json["result"]["runs"]]
+    counts_by_event = [
+        (name, [int(counters[name]) for counters in counters_by_seed]) for name in COUNTER_NAMES
+    ]
+    counts_by_event.append(("faults", [sum(counters["faults"].values()) for counters in counters_by_seed]))
+    return [(name.replace("_", " "), sum(counts), sum(map(bool, counts))) for name, counts in counts_by_event]
 
 
-def _fault_summary(row: dict[str, Any]) -> list[tuple[str, int, float | None]]:
-    """Each kind of fault with its count and the longest cluster outage during it, in ms."""
-    if row["kind"] != VERIFY or row["result"] is None:
+def _fault_summary(run_json: dict[str, Any]) -> list[tuple[str, int, float | None]]:
+    """For each kind of fault: its name, how often it was injected, and the longest cluster outage in ms."""
+    if run_json["kind"] != VERIFY or run_json["result"] is None:
         return []
-    injected, outage_ms = row["result"]["faults_injected"], row["result"]["unavailable_ms"]
-    return [(kind, injected.get(kind, 0), outage_ms.get(kind)) for kind in sorted({*injected, *outage_ms})]
+    injection_counts = run_json["result"]["faults_injected"]
+    outage_ms = run_json["result"]["unavailable_ms"]
+    return [
+        (kind, injection_counts.get(kind, 0), outage_ms.get(kind))
+        for kind in sorted({*injection_counts, *outage_ms})
+    ]
 
 
-def _shown_failures(row: dict[str, Any]) -> list[dict[str, Any]]:
-    if row["kind"] != SIMULATION or row["result"] is None:
+def _failures_to_show(run_json: dict[str, Any]) -> list[dict[str, Any]]:
+    """The first failures of a simulation, each with two more keys for the template.
+
+    ``picture`` is the rendered timeline of its faults, and ``kept`` is the content of its schedule file.
+    """
+    if run_json["kind"] != SIMULATION or run_json["result"] is None:
         return []
     return [
         {
@@ -205,7 +227,7 @@ def _shown_failures(row: dict[str, Any]) -> list[dict[str, Any]]:
             else None,
             "kept": _schedule_file(failure),
         }
-        for failure in row["result"]["failures"][:FAILURES_MAX]
+        for failure in run_json["result"]["failures"][:FAILURES_MAX]
     ]
 
 
@@ -217,24 +239,25 @@ def _schedule_file(failure: dict[str, Any]) -> str:
 
 @require_POST
 async def cancel(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/cancel/``: cancel a run and redirect to its page. No fields."""
+    """``/lab/<id>/cancel/``: cancel a run and redirect to its page. The POST has no form fields."""
     try:
         row = await records.find(verdict)
         await service().cancel(row, actor_of(request))
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("verdict", verdict)
-    return page_of(row)
+    return redirect_to_run(row)
 
 
 @require_POST
 async def repeat(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/again/``: repeat a run and redirect to the new one. No fields."""
+    """``/lab/<id>/again/``: repeat a run and redirect to the new one. The POST has no form fields."""
     try:
         row = await records.find(verdict)
-        body = _repeat_body(row.kind, row.parameters)
+        body = _body_to_repeat_run(row.kind, row.parameters)
         if row.kind == SCENARIO:
-            return page_of(await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request)))
+            new_row = await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request))
+            return redirect_to_run(new_row)
         return redirect("verdict", await _start_run(request, body))
     except Problem as problem:
         messages.error(request, problem.detail)
@@ -243,16 +266,16 @@ async def repeat(request: HttpRequest, verdict: int) -> HttpResponse:
 
 @require_POST
 async def again(request: HttpRequest, verdict: int, seed: int) -> HttpResponse:
-    """``/lab/<id>/seeds/<seed>/``: repeat one seed under the same faults and record it."""
+    """``/lab/<id>/seeds/<seed>/``: rerun and record one seed of a simulation, under the same faults."""
     try:
         row = await records.find(verdict)
-        return redirect("verdict", await _start_run(request, _body_of_seed(row, seed)))
+        return redirect("verdict", await _start_run(request, _body_to_repeat_seed(row, seed)))
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("verdict", verdict)
 
 
-def _body_of_seed(row: Verdict, seed: int) -> dict[str, Any]:
+def _body_to_repeat_seed(row: Verdict, seed: int) -> dict[str, Any]:
     parameters = row.parameters
     body = {"kind": SIMULATION, "seed": seed, "steps": parameters.get("steps")}
     body["scenario"] = parameters.get("scenario") or None

@@ -1,6 +1,7 @@
-"""Stores visitors' answers to the questions that a scenario asks before a step.
+"""Stores the visitors' guesses about what will happen in a scenario.
 
-The answers are stored per browser session and only in memory.
+Before a step, a scenario may ask the visitor to predict the outcome. The guesses are stored per browser
+session, and only in memory.
 """
 
 from __future__ import annotations
@@ -13,29 +14,31 @@ from django.http import HttpRequest
 
 RUNS_MAX: Final = 50
 GUESSES_MAX: Final = 5_000
-"""Maximum number of answers per run, across all visitors."""
+"""Maximum number of guesses per run, across all visitors."""
 CHARS_MAX: Final = 40
+"""A longer guess is cut to this length."""
 
 
 class Guesses:
-    """The visitors' answers, by run, visitor and step index."""
+    """The visitors' guesses, by run id, visitor and step index."""
 
     def __init__(self) -> None:
-        self._runs: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
+        self._guesses_by_run: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
 
     def keep(self, run: int, visitor: str, step: int, value: str) -> None:
-        """Store an answer unless it is empty. Only the newest ``RUNS_MAX`` runs keep their answers."""
-        answers = self._runs.setdefault(run, {})
+        """Store a guess unless it is empty. Only the guesses of the newest ``RUNS_MAX`` runs are retained."""
+        run_guesses = self._guesses_by_run.setdefault(run, {})
         value = value.strip()
-        if value and visitor and (len(answers) < GUESSES_MAX or (visitor, step) in answers):
-            answers[visitor, step] = value[:CHARS_MAX]
-        while len(self._runs) > RUNS_MAX:
-            self._runs.popitem(last=False)
+        has_room = len(run_guesses) < GUESSES_MAX or (visitor, step) in run_guesses
+        if value and visitor and has_room:
+            run_guesses[visitor, step] = value[:CHARS_MAX]
+        while len(self._guesses_by_run) > RUNS_MAX:
+            self._guesses_by_run.popitem(last=False)
 
     def of(self, run: int, visitor: str) -> dict[int, str]:
-        """The answers of one visitor by step."""
-        answers = self._runs.get(run, {})
-        return {step: value for (session, step), value in answers.items() if session == visitor}
+        """The guesses of one visitor in one run, by step index."""
+        run_guesses = self._guesses_by_run.get(run, {})
+        return {step: guess for (guesser, step), guess in run_guesses.items() if guesser == visitor}
 
 
 def visitor(request: HttpRequest) -> str:
@@ -46,5 +49,5 @@ def visitor(request: HttpRequest) -> str:
 
 @cache
 def guesses() -> Guesses:
-    """The process-wide store of answers."""
+    """The process-wide store of guesses."""
     return Guesses()

@@ -1,4 +1,8 @@
-"""Builds the ``progress`` field of a scenario's run from the lines that ``manage.py scenario`` prints."""
+"""Builds the ``progress`` field of a scenario's run from the lines that ``manage.py scenario`` prints.
+
+A scenario is a scripted sequence of steps. Before a step, it may ask the visitor to predict the outcome, and
+it may wait until the visitor clicks to continue.
+"""
 
 from __future__ import annotations
 
@@ -6,22 +10,23 @@ from typing import Any
 
 
 def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
-    """Return ``progress`` updated with one output line.
+    """Return ``progress`` updated with one line of output, which has been parsed from JSON.
 
     The result may have the keys below. A name in parentheses is the class in
     :mod:`consensus.scenarios.runner` whose JSON form is stored under that key.
 
     * ``steps``: the finished steps (``Done``).
-    * ``answers``: the true answers to the questions so far (``Answer``).
+    * ``answers``: the correct answers to the questions asked so far (``Answer``).
     * ``prepares``: a sentence about the preparations before the first step.
     * ``begins``: the caption of the running step.
     * ``doing``: a sentence about that step's progress.
-    * ``waits``: the step that waits for a click (``WaitingStep``). ``clicked`` is added once the click is
-      sent.
+    * ``waits``: the step that waits for a click (``WaitingStep``). The lab's service adds the key
+      ``clicked`` to it once the visitor has clicked.
     * ``first``: the index of the step that the last click started.
     * ``of``: the total number of steps.
     * ``looked``: the state of the nodes before the next step (``NodesSnapshot``).
     """
+    # "prepares", "begins" and "doing" describe only the current moment, so they are not carried over.
     carried_over = {"steps": progress.get("steps", [])}
     carried_over |= {
         name: progress[name] for name in ("answers", "looked", "first", "of", "waits") if name in progress
@@ -33,10 +38,10 @@ def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
             return carried_over | {"begins": caption}
         case {"doing": text}:
             return progress | {"doing": text}
-        case {"step": step}:
-            return carried_over | {"steps": [*carried_over["steps"], step]}
-        case {"waits": wait}:
-            return carried_over | {"waits": wait, "of": wait["of"]}
+        case {"step": finished_step}:
+            return carried_over | {"steps": [*carried_over["steps"], finished_step]}
+        case {"waits": waiting_step}:
+            return carried_over | {"waits": waiting_step, "of": waiting_step["of"]}
         case {"answer": answer}:
             return carried_over | {"answers": [*progress.get("answers", ()), answer]}
     return carried_over | {name: line[name] for name in ("prepares", "looked") if name in line}

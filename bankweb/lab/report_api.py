@@ -1,4 +1,8 @@
-"""REST views that download a finished course report (see :mod:`bankweb.lab.reports`) as HTML or JSON."""
+"""REST views that download a finished report as HTML or JSON.
+
+A report holds the results of a university course's fixed test cases (see :mod:`bankweb.lab.reports`). It is
+the result of a lab run, which the API calls a *verdict*. The argument ``verdict`` is the id of that run.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +22,13 @@ from bankweb.rest.views import BankView
 from consensus.course.report import htmlfile
 
 
-async def _document(request: HttpRequest, verdict: int) -> dict[str, Any]:
-    """The document that ``manage.py report --json`` printed.
+async def _load_report(request: HttpRequest, verdict: int) -> dict[str, Any]:
+    """The report of a run, as ``manage.py report --json`` printed it.
 
     Raises:
         Problem: there is no such verdict (404), or it has no report (409).
     """
-    read_query(request)
+    read_query(request)  # rejects any query parameters
     row = await records.find(verdict)
     if row.kind != REPORT or row.result is None:
         raise Problem("conflict", f"verdict {verdict} is {row.status} and has no report")
@@ -40,15 +44,15 @@ def _attachment(content: str, content_type: str, verdict: int, suffix: str) -> H
 class ReportHtml(BankView):
     @documented("A report as one HTML file", {(200, "text/html"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
-        """The completed report form. The verdict must be of kind `report`."""
-        document = await _document(request, verdict)
-        return _attachment(await asyncio.to_thread(htmlfile.text, document), "text/html", verdict, "html")
+        """The course's report form, filled in with the results. The verdict must be of kind `report`."""
+        report = await _load_report(request, verdict)
+        return _attachment(await asyncio.to_thread(htmlfile.text, report), "text/html", verdict, "html")
 
 
 class ReportJson(BankView):
     @documented("A report as JSON", {(200, "application/json"): OpenApiTypes.OBJECT}, errors=(404, 409))
     async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
-        """The document of `report --json`, as a file."""
-        document = await _document(request, verdict)
-        content = await asyncio.to_thread(json.dumps, document, ensure_ascii=False, indent=1)
+        """The output of `manage.py report --json`, as a file."""
+        report = await _load_report(request, verdict)
+        content = await asyncio.to_thread(json.dumps, report, ensure_ascii=False, indent=1)
         return _attachment(content, "application/json", verdict, "json")

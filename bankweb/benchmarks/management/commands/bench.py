@@ -1,4 +1,4 @@
-"""``manage.py bench``: throughput and latency of a bank."""
+"""``manage.py bench``: measure the throughput and latency of a bank."""
 
 from __future__ import annotations
 

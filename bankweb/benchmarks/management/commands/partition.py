@@ -1,4 +1,7 @@
-"""``manage.py partition``: split a hypergraph in hMETIS format into blocks."""
+"""``manage.py partition``: split a hypergraph in hMETIS format into blocks.
+
+The command runs the partitioner that the bank uses to assign accounts to shards.
+"""
 
 from __future__ import annotations
 
