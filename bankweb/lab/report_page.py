@@ -1,6 +1,7 @@
 """The page that fills in the university course's report form by running the form's test cases.
 
-A visitor may upload a file of test sets to run instead of the built-in ones.
+The cases run *test sets*: lists of transactions in the course's CSV format. A visitor may upload a file of
+test sets to replace the built-in ones.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from consensus.course.report.cases import CASES
 
 
 class ReportForm(forms.Form):
-    """A file of test sets; without one, the built-in sets are run."""
+    """The options of a report: a file of test sets and the number of accounts. Both are optional."""
 
     file = forms.FileField(
         required=False,
@@ -40,17 +41,21 @@ class ReportForm(forms.Form):
     )
 
     async def queue_report(self, actor: str) -> int | None:
-        """Queue the report and return its verdict's id; on failure, add a form error and return None."""
+        """Queue the report and return the id of its run.
+
+        If the uploaded file is invalid, add an error to the form and return None.
+        """
         upload, accounts = self.cleaned_data["file"], self.cleaned_data["accounts"]
         parameters: dict[str, Any] = {} if accounts is None else {"accounts": accounts}
         try:
             if upload is not None:
                 parameters |= await reports.keep(upload.read(), upload.name)
         except Problem as problem:
+            # The message starts with the REST API's name for the file, which this form does not use.
             self.add_error("file", problem.detail.removeprefix("content: "))
             return None
-        row = await requests.queue(REPORT, parameters, actor)
-        return int(row.pk)
+        run = await requests.queue(REPORT, parameters, actor)
+        return int(run.pk)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -70,20 +75,22 @@ async def report(request: HttpRequest) -> HttpResponse:
         form = ReportForm(request.POST, request.FILES)
         if form.is_valid():
             try:
-                verdict = await form.queue_report(actor_of(request))
-                if verdict is not None:
-                    return redirect("verdict", verdict)
+                run_id = await form.queue_report(actor_of(request))
+                if run_id is not None:
+                    return redirect("verdict", run_id)
             except Problem as problem:
                 messages.error(request, problem.detail)
-    rows = [row for row in await records.newest(KEPT_MAX) if row.kind == REPORT]
-    complete = next((row for row in rows if row.verdict and row.progress.get("of") == len(CASES)), None)
-    seconds = None
-    if complete and complete.started and complete.ended:
-        seconds = (complete.ended - complete.started).seconds
+    report_runs = [run for run in await records.newest(KEPT_MAX) if run.kind == REPORT]
+    # A run is complete if it has a verdict and covered all cases. "of" is the run's number of cases.
+    complete_runs = (run for run in report_runs if run.verdict and run.progress.get("of") == len(CASES))
+    last_complete_run = next(complete_runs, None)
+    duration_s = None
+    if last_complete_run and last_complete_run.started and last_complete_run.ended:
+        duration_s = (last_complete_run.ended - last_complete_run.started).seconds
     context = {
         "form": form,
-        "row": api.detail(await records.find(rows[0].pk)) if rows else None,
-        "seconds": seconds,
+        "row": api.detail(await records.find(report_runs[0].pk)) if report_runs else None,
+        "seconds": duration_s,
         "cases": CASES,
     }
     return render(request, "report.html", context, status=422 if form.errors else 200)

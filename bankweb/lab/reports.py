@@ -1,7 +1,8 @@
 """Supports lab runs of ``manage.py report``, which fills in the university course's report form.
 
-The form is a fixed list of test cases. This module stores an uploaded file of test sets, builds the command
-line, and lists the state of each case for the run's page.
+The form is a fixed list of test cases. They run *test sets*: lists of transactions in the course's CSV
+format. This module stores an uploaded file of test sets, builds the command line, and lists the state of
+each case for the run's page.
 """
 
 from __future__ import annotations
@@ -25,66 +26,72 @@ ACCOUNTS_DEFAULT: Final = 9_000
 ACCOUNTS_MIN: Final = 25
 """The minimum number of accounts. The report's largest bank has five clusters, which all need accounts."""
 FILES_KEPT: Final = 50
+"""The number of uploaded files to keep; the oldest are deleted."""
 NAME_CHARS_MAX: Final = 100
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
 
 async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
-    """The parameters of a report: its file, and the number of accounts per bank.
+    """Convert the fields of a request (``given``) to a report's parameters: its file and number of accounts.
+
+    A request supplies the file in one of two ways. ``content`` is the text of a new file, and ``upload`` is
+    the id of a file that was stored for an earlier run. ``name`` is the file name to display, which defaults
+    to "content".
 
     Raises:
         Problem: a field is wrong, or the file is malformed; the message gives the line and column (400).
     """
     parameters = {"accounts": given["accounts"]} if "accounts" in given else {}
-    content, name, upload = given.get("content"), given.get("name"), given.get("upload")
+    content, name, upload_id = given.get("content"), given.get("name"), given.get("upload")
     if content is not None:
         try:
             data = content.encode()
         except UnicodeEncodeError:
             raise invalid("content", "cannot be encoded as UTF-8") from None
         return parameters | await keep(data, name or "")
-    if upload is not None:
-        if not _UPLOAD_ID.fullmatch(upload) or not _path(upload).is_file():
+    if upload_id is not None:
+        if not _UPLOAD_ID.fullmatch(upload_id) or not _upload_path(upload_id).is_file():
             raise invalid("upload", "this file is no longer stored; send its content again")
-        return parameters | {"name": (name or "")[:NAME_CHARS_MAX] or "content", "upload": upload}
+        return parameters | {"name": (name or "")[:NAME_CHARS_MAX] or "content", "upload": upload_id}
     if name is not None:
         raise invalid("name", "can only be used with content")
     return parameters
 
 
 async def keep(data: bytes, name: str) -> dict[str, Any]:
-    """Check a file of test sets and store it for its run; returns the parameters that refer to it.
+    """Check a file of test sets and store it for a run. Return the parameters that refer to it.
 
     Raises:
-        Problem: it is malformed; the message gives the line and column (400).
-        OSError: it cannot be written.
+        Problem: the file is malformed; the message gives the line and column (400).
+        OSError: the file cannot be written.
     """
-    await read_sets(data)
-    upload = hashlib.sha256(data).hexdigest()[:16]
-    await asyncio.to_thread(_write, _path(upload), data)
-    return {"name": name[:NAME_CHARS_MAX] or "content", "upload": upload}
+    await read_sets(data)  # only to validate the file
+    upload_id = hashlib.sha256(data).hexdigest()[:16]
+    await asyncio.to_thread(_write_and_delete_oldest, _upload_path(upload_id), data)
+    return {"name": name[:NAME_CHARS_MAX] or "content", "upload": upload_id}
 
 
-def _write(path: Path, data: bytes) -> None:
+def _write_and_delete_oldest(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)
     newest_first = sorted(path.parent.iterdir(), key=lambda file: file.stat().st_mtime, reverse=True)
-    for old in newest_first[FILES_KEPT:]:
-        old.unlink(missing_ok=True)
+    for old_file in newest_first[FILES_KEPT:]:
+        old_file.unlink(missing_ok=True)
 
 
-def _path(upload: str) -> Path:
-    return Path(settings.BANK_DATA) / "lab" / "reports" / f"{upload}.csv"
+def _upload_path(upload_id: str) -> Path:
+    return Path(settings.BANK_DATA) / "lab" / "reports" / f"{upload_id}.csv"
 
 
 def options(parameters: dict[str, Any]) -> list[str]:
     """The options of ``manage.py report``."""
-    file_option = ["--file", str(_path(parameters["upload"]))] if "upload" in parameters else []
-    return file_option + (["--accounts", str(parameters["accounts"])] if "accounts" in parameters else [])
+    file_option = ["--file", str(_upload_path(parameters["upload"]))] if "upload" in parameters else []
+    accounts_option = ["--accounts", str(parameters["accounts"])] if "accounts" in parameters else []
+    return file_option + accounts_option
 
 
 def shell_line(parameters: dict[str, Any]) -> str:
-    """The shell command for the same report."""
+    """The shell command with which a user can run this report without the site."""
     arguments = [project.command("report")]
     if "upload" in parameters:
         arguments.append("--file FILE")
@@ -96,8 +103,11 @@ def shell_line(parameters: dict[str, Any]) -> str:
 class CaseState(NamedTuple):
     """One test case as the run's page lists it.
 
-    ``asks`` is what the case requires. ``state`` is ``ok``, ``not ok``, ``running`` or ``waits``. ``wrong``
-    lists what failed.
+    Attributes:
+        asks: what the case requires.
+        state: ``ok``, ``not ok``, ``running``, or ``waits`` if the case has not started.
+        seconds: how long the case took, or how long it has been running.
+        wrong: descriptions of what failed.
     """
 
     number: int
@@ -109,22 +119,23 @@ class CaseState(NamedTuple):
 
 
 def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseState]:
-    """The cases of a running or finished report."""
-    finished = {case["case"]: case for case in (result or {}).get("cases") or progress.get("over", ())}
-    running = {case["case"]: case for case in progress.get("running", ())}
+    """The state of each case of a report. ``result`` is None until the report has finished."""
+    # Until there is a result, the progress lists the finished cases under "over".
+    outcomes = (result or {}).get("cases") or progress.get("over", ())
+    outcome_by_number = {outcome["case"]: outcome for outcome in outcomes}
+    running_by_number = {entry["case"]: entry for entry in progress.get("running", ())}
     states = []
     for case in CASES:
-        outcome = finished.get(case.number)
-        title, asks = case.title, case.asks
+        outcome = outcome_by_number.get(case.number)
+        title, requirement = case.title, case.asks
         if outcome is not None:
             title = outcome.get("title", title)
             state = "ok" if outcome["ok"] else "not ok"
-            states.append(
-                CaseState(case.number, title, asks, state, outcome["seconds"], outcome.get("wrong", []))
-            )
-        elif case.number in running and result is None:
-            elapsed_s = max(0.0, time.time() - running[case.number]["since"])
-            states.append(CaseState(case.number, title, asks, "running", elapsed_s, []))
+            failures = outcome.get("wrong", [])
+            states.append(CaseState(case.number, title, requirement, state, outcome["seconds"], failures))
+        elif case.number in running_by_number and result is None:
+            elapsed_s = max(0.0, time.time() - running_by_number[case.number]["since"])
+            states.append(CaseState(case.number, title, requirement, "running", elapsed_s, []))
         elif result is None:
-            states.append(CaseState(case.number, title, asks, "waits", None, []))
+            states.append(CaseState(case.number, title, requirement, "waits", None, []))
     return states

@@ -1,4 +1,8 @@
-"""Validates requests for lab runs, from REST or from forms, and queues the runs."""
+"""Validates requests for lab runs, from REST or from forms, and queues the runs.
+
+A run is a simulation, a verification (``manage.py verify``), a report or a scenario. Each run is stored as a
+:class:`Verdict` row.
+"""
 
 from __future__ import annotations
 
@@ -29,10 +33,12 @@ FIELDS_BY_KIND: Final = {
 }
 """The fields of a :class:`VerdictRequest` that are allowed for each kind of run."""
 SEEDS_MAX: Final = 2_000
+"""The maximum number of seeds in one simulation run."""
+_RUN_NAME_CHARS_MAX: Final = 100
 
 
 async def start(request: VerdictRequest, actor: str) -> Verdict:
-    """Check a request beyond its field types, and queue its run.
+    """Check the values of a request and queue its run. The types of the fields have already been checked.
 
     Raises:
         Problem: fields conflict or one is invalid (400), or the queue is full (503).
@@ -49,7 +55,11 @@ async def start(request: VerdictRequest, actor: str) -> Verdict:
 
 
 def _simulation_parameters(fields: dict[str, Any]) -> dict[str, Any]:
-    """The parameters of a simulation, with defaults for missing ones."""
+    """The parameters of a simulation, with defaults for missing ones.
+
+    The simulation runs the seeds from ``seed`` to ``last``. Its ``scenario`` selects one kind of fault, and
+    is unrelated to the scripted scenarios of :func:`start_scenario`.
+    """
     parameters: dict[str, Any] = {
         name: fields.get(name, NUMBER_LIMITS[name].default) for name in ("seed", "last", "steps")
     }
@@ -68,16 +78,16 @@ def _simulation_parameters(fields: dict[str, Any]) -> dict[str, Any]:
     return parameters
 
 
-def _checked_schedule(value: Any) -> list[dict[str, Any]]:
+def _checked_schedule(schedule: Any) -> list[dict[str, Any]]:
     try:
-        faults = msgspec.convert(value, list[Fault])
+        faults = msgspec.convert(schedule, list[Fault])
     except msgspec.ValidationError as error:
         raise invalid("schedule", f"is not a list of faults: {error}") from error
     for fault in faults:
         if fault.kind not in SCHEDULE_FAULT_KINDS:
             raise invalid("schedule", f"has an unknown kind {brief(fault.kind)}")
-    plain: list[dict[str, Any]] = msgspec.to_builtins(faults)
-    return plain
+    faults_as_dicts: list[dict[str, Any]] = msgspec.to_builtins(faults)
+    return faults_as_dicts
 
 
 def _verify_parameters(fields: dict[str, Any]) -> dict[str, Any]:
@@ -93,20 +103,20 @@ def _verify_parameters(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 async def start_scenario(request: ScenarioRequest, actor: str) -> Verdict:
-    """Queue a scenario.
+    """Queue a scenario, which is a scripted demonstration on a real bank.
 
     Raises:
-        Problem: there is no such scenario (400), it does not fit the live bank (409), or the queue is full
-            (503).
+        Problem: there is no such scenario (400), the scenario cannot run on the live bank (409), or the
+            queue is full (503).
     """
     name, bank = request.name, request.bank
     scenario = await asyncio.to_thread(lessons.find, name)
     if scenario is None:
         raise invalid("name", f"must be one of {', '.join(scenarios())}, or a lesson, not {brief(name)}")
-    if bank == SHOWN:
-        reason = misfit(scenario, topology())
-        if reason:
-            raise Problem("conflict", f"cannot run on the live bank: {reason}")
+    if bank == SHOWN:  # the live bank, which the site shows
+        misfit_reason = misfit(scenario, topology())
+        if misfit_reason:
+            raise Problem("conflict", f"cannot run on the live bank: {misfit_reason}")
     parameters = {"scenario": name, "bank": bank} | ({"by_step": True} if request.by_step else {})
     row = Verdict(actor=actor, kind=SCENARIO, name=scenario.title, parameters=parameters)
     return await lab().queue(row)
@@ -126,9 +136,9 @@ def name_of(kind: str, parameters: dict[str, Any]) -> str:
     """The name under which a run is listed."""
     if kind == REPORT:
         suffix = f" for {parameters['name']}" if "name" in parameters else ""
-        return f"the course's report form{suffix}"[:100]
+        return f"the course's report form{suffix}"[:_RUN_NAME_CHARS_MAX]
     if kind == VERIFY:
-        return f"{parameters['duration']} s of {', '.join(parameters['faults'])}"[:100]
-    first, last = parameters["seed"], parameters["last"]
-    seeds = f"seed {first}" if first == last else f"seeds {first} to {last}"
+        return f"{parameters['duration']} s of {', '.join(parameters['faults'])}"[:_RUN_NAME_CHARS_MAX]
+    first_seed, last_seed = parameters["seed"], parameters["last"]
+    seeds = f"seed {first_seed}" if first_seed == last_seed else f"seeds {first_seed} to {last_seed}"
     return f"{parameters['scenario'] or 'mixed faults'}, {seeds}"

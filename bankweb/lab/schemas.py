@@ -1,6 +1,9 @@
 """Request and response bodies of the lab's REST API.
 
 A *verdict* is one run (a simulation, verification, scenario or report) together with its result.
+
+The annotations ``about``, ``example`` and ``words`` give a field its description, its example and its allowed
+values in the OpenAPI document.
 """
 
 from __future__ import annotations
@@ -19,9 +22,12 @@ from consensus.simulation.scenarios import SCENARIOS
 from consensus.verification.nemesis.faults import ALL_KINDS
 
 SCHEDULE_MAX: Final = 1_000
+"""The maximum number of faults in the schedule of a simulation."""
 
 
 class Limits(NamedTuple):
+    """The default, the minimum (``least``) and the maximum (``most``) of a number."""
+
     default: int | None
     least: int
     most: int
@@ -35,7 +41,7 @@ NUMBER_LIMITS: Final = {
     "clients": Limits(12, 1, 200),
     "accounts": Limits(reports.ACCOUNTS_DEFAULT, reports.ACCOUNTS_MIN, reports.ACCOUNTS_MAX),
 }
-"""Default, minimum and maximum value of each number in a request."""
+"""The limits of each number in a request. ``seed`` and ``last`` are the first and the last seed."""
 
 
 class Verdict(Body):
@@ -73,20 +79,27 @@ class VerdictDetail(Verdict):
 VerdictPage = page_of(Verdict)
 
 
-def _limits(name: str) -> Meta:
-    default, least, most = NUMBER_LIMITS[name]
-    return Meta(ge=least, le=most, extra_json_schema=None if default is None else {"default": default})
+def _bounds(name: str) -> Meta:
+    """The annotation that gives the field ``name`` its limits from :data:`NUMBER_LIMITS`."""
+    default, minimum, maximum = NUMBER_LIMITS[name]
+    return Meta(ge=minimum, le=maximum, extra_json_schema=None if default is None else {"default": default})
 
 
 class VerdictRequest(RequestBody):
-    """A request for a run. Fields for other kinds of run must be null or missing."""
+    """A request for a run.
+
+    The description of each optional field starts with the kinds of run that it applies to. For any other
+    kind, the field must be null or missing.
+    """
 
     kind: Annotated[Literal["simulation", "verify", "report"], example("simulation")]
-    seed: Annotated[int, _limits("seed"), about("simulation, verify: the first seed.")] | None = None
+    seed: Annotated[int, _bounds("seed"), about("simulation, verify: the first seed.")] | None = None
     last: (
-        Annotated[int, _limits("last"), about("simulation: the last seed; by default the first.")] | None
+        Annotated[int, _bounds("last"), about("simulation: the last seed; by default the first.")] | None
     ) = None
-    steps: Annotated[int, _limits("steps"), about("simulation: steps under faults.")] | None = None
+    steps: Annotated[int, _bounds("steps"), about("simulation: the number of steps with faults.")] | None = (
+        None
+    )
     scenario: (
         Annotated[str, words(SCENARIOS), about("simulation: one kind of fault; by default mixed ones.")]
         | None
@@ -99,8 +112,10 @@ class VerdictRequest(RequestBody):
         ]
         | None
     ) = None
-    duration: Annotated[int, _limits("duration"), about("verify: seconds under faults.")] | None = None
-    clients: Annotated[int, _limits("clients"), about("verify: operations in flight.")] | None = None
+    duration: (
+        Annotated[int, _bounds("duration"), about("verify: for how many seconds to inject faults.")] | None
+    ) = None
+    clients: Annotated[int, _bounds("clients"), about("verify: operations in flight.")] | None = None
     faults: (
         Annotated[
             list[Annotated[str, words(ALL_KINDS)]],
@@ -111,8 +126,10 @@ class VerdictRequest(RequestBody):
     ) = None
     content: Annotated[str, about("report: a file of test sets; by default the built-in one.")] | None = None
     name: Annotated[str, about("report: the name of that file.")] | None = None
-    upload: Annotated[str, about("report: the file of an earlier run, from its `parameters`.")] | None = None
-    accounts: Annotated[int, _limits("accounts"), about("report: accounts per bank.")] | None = None
+    upload: (
+        Annotated[str, about("report: the id of an earlier run's file, from that run's `parameters`.")] | None
+    ) = None
+    accounts: Annotated[int, _bounds("accounts"), about("report: accounts per bank.")] | None = None
 
 
 class Scenario(Body):
@@ -122,7 +139,7 @@ class Scenario(Body):
     next: Annotated[str, about("Name of the recommended next scenario.")]
     steps: Annotated[list[str], about("Caption of each step.")]
     misfit: Annotated[str | None, about("Why it cannot run on the live bank, or null if it can.")]
-    last: Annotated[Verdict | None, about("Its last run on this site.")]
+    last: Annotated[Verdict | None, about("The scenario's last run on this site.")]
 
 
 class Scenarios(Body):
@@ -133,8 +150,10 @@ class ScenarioRequest(RequestBody):
     name: Annotated[
         str, Meta(max_length=NAME_MAX), about("A scenario or a lesson."), example("kill-the-leader")
     ]
-    bank: Annotated[Bank, about("`shown`: the live bank, which is reset first.")] = "private"
-    by_step: Annotated[bool, about("Wait for `verdicts/{id}/next/` before each step.")] = False
+    bank: Annotated[
+        Bank, about("`private`: a temporary bank. `shown`: the live bank, which is reset first.")
+    ] = "private"
+    by_step: Annotated[bool, about("Wait for a POST to `verdicts/{id}/next/` before each step.")] = False
 
 
 class StepRequest(RequestBody):

@@ -1,8 +1,8 @@
 """The lab's queue. It runs simulations, verifications, scenarios and reports, one at a time.
 
-Each run is a ``manage.py`` subprocess that prints its progress as JSON lines, and is stored as a
-:class:`Verdict` row. A scenario runs either on the live bank, which is the one that the site shows, or on a
-private bank that is started just for it.
+Each run is a ``manage.py`` subprocess that prints its progress as JSON lines. The run is stored as a
+:class:`Verdict` row. A *scenario* is a scripted demonstration. It runs either on the live bank, which is the
+one that the site shows, or on a private bank that is started just for it.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ from consensus.scenarios.scenario import scenarios
 from consensus.trace.events import TraceError
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
-# The values of a scenario's ``bank`` parameter: the live bank, or a temporary one.
+# The values of a scenario's ``bank`` parameter: the live bank, or a private one.
 SHOWN: Final = "shown"
 PRIVATE: Final = "private"
 PAUSE_S: Final = "1.5"
-"""Seconds between the steps of a scenario on the live bank, so that people can follow."""
+"""Seconds between the steps of a live or step-by-step scenario, so that people can follow."""
 CLICK_TIMEOUT_S: Final = 300
 """If a step-by-step scenario gets no click for this long, it runs its remaining steps to free the queue."""
 RECORDING_PREFIX: Final = "scenario-"
 RECORDINGS_MAX: Final = 20
-"""Recordings of scenarios to keep; the oldest are deleted."""
+"""The number of scenario recordings to keep; the oldest are deleted."""
 FAULTS_SHOWN_MAX: Final = 600
 FAILED_SEEDS_SHOWN_MAX: Final = 100
 
@@ -49,7 +49,7 @@ FAILED_SEEDS_SHOWN_MAX: Final = 100
 class Lab(Processes[Verdict]):
     """The lab's queue of runs."""
 
-    noun = "run of the lab"
+    noun = "run of the lab"  # what messages call a run
     word = "lab"  # the name in the action log
 
     def __init__(self) -> None:
@@ -69,14 +69,14 @@ class Lab(Processes[Verdict]):
                 if on_show(row)
                 else ["--trace", str(_recording_path(row))]
             )
-            pause = ["--pause", PAUSE_S] if on_show(row) or by_step(row) else []
-            steps = ["--steps", str(CLICK_TIMEOUT_S)] if by_step(row) else []
+            pause_options = ["--pause", PAUSE_S] if on_show(row) or by_step(row) else []
+            by_step_options = ["--steps", str(CLICK_TIMEOUT_S)] if by_step(row) else []
             return [
                 "scenario",
                 _scenario_argument(row),
                 *bank_options,
-                *pause,
-                *steps,
+                *pause_options,
+                *by_step_options,
                 "--json",
                 "--progress",
             ]
@@ -108,11 +108,12 @@ class Lab(Processes[Verdict]):
 
         Returns False if the scenario is not waiting at that step.
         """
-        current = self.current(row)
-        waits = current.progress.get("waits", {})
-        if current is not self.running or waits.get("step") != step or waits.get("clicked"):
+        current_row = self.current(row)
+        waiting_step = current_row.progress.get("waits", {})
+        is_waiting_at_step = waiting_step.get("step") == step and not waiting_step.get("clicked")
+        if current_row is not self.running or not is_waiting_at_step:
             return False
-        current.progress = {**current.progress, "waits": {**waits, "clicked": True}}
+        current_row.progress = {**current_row.progress, "waits": {**waiting_step, "clicked": True}}
         # The command reads a line before each step. Once its input is closed, it no longer waits.
         if rest:
             self.close_input()
@@ -121,20 +122,21 @@ class Lab(Processes[Verdict]):
         return True
 
     def on_progress(self, row: Verdict, line: dict[str, Any]) -> None:
-        before = row.progress
+        previous_progress = row.progress
         if row.kind == SCENARIO:
-            row.progress = progress.after(before, line)
+            row.progress = progress.after(previous_progress, line)
+            # On the live bank, mark the start ("begins") and the result ("step") of each step in the trace.
             if "begins" in line and (experiment := self.experiment(row)) is not None:
                 experiments().mark_started(experiment)  # from now on, resets of the bank are refused
-                connections().on_event({"k": "mark", "n": 0, "ts": line["at_us"], "text": line["begins"]})
+                _mark_in_trace(line["begins"], at_us=line["at_us"])
             elif "step" in line and on_show(row):
                 step = line["step"]
-                text = f"{RESULT_PREFIX}{step['told']}"
-                connections().on_event({"k": "mark", "n": 0, "ts": step["over_us"], "text": text})
+                result_text = step["told"]
+                _mark_in_trace(f"{RESULT_PREFIX}{result_text}", at_us=step["over_us"])
             return
         if row.kind == VERIFY:
             fault = line["fault"]
-            faults = [*before.get("faults", ()), fault]
+            faults = [*previous_progress.get("faults", ()), fault]
             row.progress = {
                 "seconds": fault["at_s"],
                 "operations": fault["operations"],
@@ -146,10 +148,10 @@ class Lab(Processes[Verdict]):
             return
         # A simulation prints one line per seed.
         seed_result = line["progress"]
-        failed_seeds = before.get("failed", [])
+        failed_seeds = previous_progress.get("failed", [])
         if seed_result["failed"] and len(failed_seeds) < FAILED_SEEDS_SHOWN_MAX:
             failed_seeds = [*failed_seeds, seed_result["seed"]]
-        committed = before.get("committed", 0) + seed_result["committed"]
+        committed = previous_progress.get("committed", 0) + seed_result["committed"]
         row.progress = {
             "done": seed_result["done"],
             "of": seed_result["of"],
@@ -169,19 +171,26 @@ class Lab(Processes[Verdict]):
         row.verdict = verdict_of(row.kind, result)
         if row.kind == REPORT and "name" in row.parameters:
             result["file"] = row.parameters["name"]
+        # Only a scenario on a private bank and a simulation of a single seed write a recording file.
         if row.kind == SCENARIO and not on_show(row):
             await asyncio.to_thread(recordings.trim_saved, RECORDING_PREFIX, RECORDINGS_MAX)
         elif not _is_single_seed(row):
             return ""
         path = _recording_path(row)
+        recording_name = row.name if row.kind == SCENARIO else ""
         try:
-            saved = await asyncio.to_thread(_import_recording, path, row.name if row.kind == SCENARIO else "")
+            saved_path = await asyncio.to_thread(_import_recording, path, recording_name)
         except (OSError, TraceError, recordings.FullError) as error:
             return f"the run is over, but its recording could not be stored: {error}"
         finally:
             path.unlink(missing_ok=True)
-        row.recording = saved.name.removesuffix(SEGMENT_SUFFIX)
+        row.recording = saved_path.name.removesuffix(SEGMENT_SUFFIX)
         return ""
+
+
+def _mark_in_trace(text: str, at_us: int) -> None:
+    """Add a note to the live bank's trace. ``k`` is the kind of event, and ``n`` its node (0 for none)."""
+    connections().on_event({"k": "mark", "n": 0, "ts": at_us, "text": text})
 
 
 def by_step(row: Verdict) -> bool:
@@ -190,7 +199,7 @@ def by_step(row: Verdict) -> bool:
 
 
 def _scenario_argument(row: Verdict) -> str:
-    """The argument of the command: a scenario's name, or the path of a lesson."""
+    """The argument of the command: a scenario's name, or the path of a lesson (an uploaded scenario)."""
     name = str(row.parameters["scenario"])
     return name if name in scenarios() else str(lessons.path_of(name))
 
@@ -205,12 +214,12 @@ def _recording_path(row: Verdict) -> Path:
 
 
 def _import_recording(path: Path, name: str) -> Path:
-    """Add a recording to the site's recordings as ``name``. If that is empty, it gets a default name."""
+    """Add a recording to the site's recordings as ``name``. An empty name selects a default."""
     with path.open("rb") as file:
-        saved = recordings.upload(file)
+        saved_path = recordings.upload(file)
     if name:
-        labels.rename(saved, name)
-    return saved
+        labels.rename(saved_path, name)
+    return saved_path
 
 
 def _is_single_seed(row: Verdict) -> bool:
@@ -233,17 +242,17 @@ def _verify_options(parameters: dict[str, Any]) -> list[str]:
 
 
 def shell_line(row: Verdict) -> str:
-    """The shell command for the same run."""
+    """The shell command with which a user can repeat the run."""
     if row.kind == VERIFY:
         return " ".join([project.command("verify"), *_verify_options(row.parameters)])
     if row.kind == SCENARIO:
-        site = ' --site "$SITE" --token "$TOKEN"' if on_show(row) else ""
-        steps = " --steps" if by_step(row) and not site else ""
-        return f"{project.command('scenario')} {_scenario_argument(row)}{site}{steps}"
+        site_options = ' --site "$SITE" --token "$TOKEN"' if on_show(row) else ""
+        by_step_option = " --steps" if by_step(row) and not site_options else ""
+        return f"{project.command('scenario')} {_scenario_argument(row)}{site_options}{by_step_option}"
     if row.kind == REPORT:
         return reports.shell_line(row.parameters)
-    line = " ".join([project.command("simulate"), *_simulate_options(row.parameters)])
-    return f"{line} --schedule schedule.json" if "schedule" in row.parameters else line
+    command = " ".join([project.command("simulate"), *_simulate_options(row.parameters)])
+    return f"{command} --schedule schedule.json" if "schedule" in row.parameters else command
 
 
 def _run_file(row: Verdict, suffix: str) -> Path:

@@ -1,6 +1,7 @@
 """Computes the state that ``/lab/step/`` shows, by playing a visitor's moves on a simulated cluster.
 
-This runs in a separate process, because it switches off safety rules in the consensus core.
+A move is one action, such as delivering a message. The moves are played in a subprocess, because a visitor
+may switch off a safety rule of the consensus core, which must not affect the site's process.
 """
 
 from __future__ import annotations
@@ -18,13 +19,16 @@ from consensus.simulation.stepping.process import Request
 from consensus.simulation.stepping.view import View
 
 TIMEOUT_S: Final = 10.0
-RUN_TIMEOUT_S: Final = 120.0
+FAILED_RUN_TIMEOUT_S: Final = 120.0
 """The timeout for replaying a failed simulation, which may have up to 200,000 steps before its violation."""
 COMMAND: Final = (sys.executable, "-m", "consensus.simulation.stepping.process")
 
 
 class Player:
-    """A subprocess that plays requests one at a time. It starts on first use and exits when idle."""
+    """Sends requests to a subprocess, one at a time.
+
+    The subprocess is started on first use, and exits when it is idle.
+    """
 
     def __init__(self, timeout_s: float | None = None) -> None:
         self._timeout_s = timeout_s
@@ -37,20 +41,20 @@ class Player:
         Raises:
             Problem: the process exited or timed out.
         """
-        line = msgspec.json.encode(request) + b"\n"
+        request_line = msgspec.json.encode(request) + b"\n"
         with self._lock:
             # Try twice, because an idle process may exit just as we write to it.
-            answer = self._exchange(line) or self._exchange(line)
-        if not answer:
+            reply = self._exchange(request_line) or self._exchange(request_line)
+        if not reply:
             raise Problem(
                 "unavailable", "These moves could not be played. Undo the last one, or start again."
             )
-        return msgspec.json.decode(answer, type=View)
+        return msgspec.json.decode(reply, type=View)
 
-    def _exchange(self, line: bytes) -> bytes:
-        """Send a line to the process, starting it if needed.
+    def _exchange(self, request_line: bytes) -> bytes:
+        """Send a request to the process, which is started first if necessary.
 
-        Returns the reply, or b"" if the process exits.
+        Returns the reply, or b"" if the process exits or times out.
         """
         process = self._process
         if process is None:
@@ -59,18 +63,18 @@ class Player:
             )
         assert process.stdin is not None
         assert process.stdout is not None
-        timer = threading.Timer(self._timeout_s or TIMEOUT_S, process.kill)
-        timer.start()
+        kill_timer = threading.Timer(self._timeout_s or TIMEOUT_S, process.kill)
+        kill_timer.start()
         try:
-            process.stdin.write(line)
+            process.stdin.write(request_line)
             process.stdin.flush()
-            answer = process.stdout.readline()
+            reply = process.stdout.readline()
         except BrokenPipeError:
-            answer = b""
+            reply = b""
         finally:
-            timer.cancel()
-        if answer.endswith(b"\n"):
-            return answer
+            kill_timer.cancel()
+        if reply.endswith(b"\n"):
+            return reply
         self._process = None
         process.kill()
         process.communicate()
@@ -78,5 +82,5 @@ class Player:
 
 
 player: Final = Player()
-failed_run_player: Final = Player(RUN_TIMEOUT_S)
-"""The player for failed simulations. Its process caches the last one that it replayed."""
+failed_run_player: Final = Player(FAILED_RUN_TIMEOUT_S)
+"""The player for failed simulations. Its process caches the simulation that it replayed last."""

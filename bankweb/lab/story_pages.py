@@ -2,6 +2,8 @@
 
 A scenario is a scripted demonstration on a real bank. A lesson is a scenario that a user has uploaded. The
 bank is either ``private`` (started for this run) or ``shown`` (the live bank that the site displays).
+
+Each run is stored as a :class:`Verdict` row. The views' ``verdict`` argument is the id of that row.
 """
 
 from __future__ import annotations
@@ -38,15 +40,21 @@ from consensus.scenarios.steps import without_placeholders
 async def scenario(request: HttpRequest, name: str) -> HttpResponse:
     """``/lab/scenarios/<name>/``: a scenario and its start buttons (``scenario.html``).
 
-    POST starts it step by step on the bank in the field ``bank``, and redirects to the run.
+    POST starts the scenario in step-by-step mode and redirects to the run. The field ``bank`` selects the
+    bank to run on.
 
-    In the context, ``steps`` are the captions and ``questions`` is the number of questions. ``misfit`` is the
-    reason why the scenario cannot run on the live bank, if any. ``own`` is true for a lesson.
+    The context includes:
+
+    * ``steps``: the captions of the steps.
+    * ``questions``: the number of steps that ask the visitor a question.
+    * ``misfit``: the reason why the scenario cannot run on the live bank, if there is one.
+    * ``own``: whether this is a lesson rather than a built-in scenario.
     """
     if request.method == "POST":
         try:
             body = {"name": name, "bank": request.POST.get("bank", PRIVATE), "by_step": True}
-            return page_of(await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request)))
+            row = await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request))
+            return page_of(row)
         except Problem as problem:
             messages.error(request, problem.detail)
             return redirect("lab")
@@ -69,7 +77,7 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
 
 
 def page_of(row: Verdict) -> HttpResponseRedirect:
-    """Redirect to the page of a scenario's run: the Cluster page for the live bank, else its own page."""
+    """Redirect to the Cluster page if the scenario runs on the live bank, and otherwise to the run's page."""
     if not on_show(row):
         return redirect("verdict", row.pk)
     return HttpResponseRedirect(f"{reverse('cluster')}?{urlencode({'scenario': row.pk})}#story")
@@ -79,10 +87,11 @@ def page_of(row: Verdict) -> HttpResponseRedirect:
 async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/panel/?seen=``: the progress of a scenario. Template ``partials/scenario_panel.html``.
 
-    Context: ``panel``, from :func:`bankweb.lab.scenario_panel.scenario_panel`. ``seen`` is the checksum of
-        the panel that the browser is showing. The response is 204 if the panel has not changed.
+    The query parameter ``seen`` is the checksum of the panel that the browser is showing. The response is 204
+    if the panel has not changed. Otherwise the context has ``panel``, from
+    :func:`bankweb.lab.scenario_panel.scenario_panel`.
     """
-    row = await _scenario_run(verdict)
+    row = await _scenario_run_or_404(verdict)
     context = scenario_panel(row, visitor(request))
     if request.GET.get("seen") == str(context["seen"]):
         return HttpResponse(status=204)
@@ -91,12 +100,12 @@ async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
 
 @require_POST
 async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
-    """``/lab/<id>/next/``: run the step in the field ``step``.
+    """``/lab/<id>/next/``: run the step whose index is in the field ``step``.
 
     The field ``answer`` is the visitor's answer to the step's question. ``do=rest`` runs all remaining steps.
     A second request for the same step has no effect. An htmx request gets the updated panel.
     """
-    row = await _scenario_run(verdict)
+    row = await _scenario_run_or_404(verdict)
     step = _store_answer(request, row)
     if step is not None:
         lab().go_on(row, step, rest=request.POST.get("do") == "rest")
@@ -110,18 +119,21 @@ async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
 @require_POST
 async def answer(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/answer/``: store the ``answer`` to the question of ``step``, without running the step."""
-    row = await _scenario_run(verdict)
+    row = await _scenario_run_or_404(verdict)
     _store_answer(request, row)
     return HttpResponse(status=204) if request.headers.get("HX-Request") else page_of(row)
 
 
 def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
-    """Store the submitted answer and return its step; None if that step is not waiting for a click."""
+    """Store the submitted answer and return the index of its step.
+
+    If that step is not waiting for a click, store nothing and return None.
+    """
     step_text = request.POST.get("step", "")
     waiting_step: dict[str, Any] = lab().current(row).progress.get("waits") or {}
     if (
         not step_text.isdecimal()
-        or waiting_step.get("step") != int(step_text[:9])
+        or waiting_step.get("step") != int(step_text[:9])  # truncated, because int() rejects huge numbers
         or waiting_step.get("clicked")
     ):
         return None
@@ -130,13 +142,13 @@ def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
     return int(waiting_step["step"])
 
 
-async def _scenario_run(verdict: int) -> Verdict:
+async def _scenario_run_or_404(verdict_id: int) -> Verdict:
     try:
-        row = await records.find(verdict)
+        row = await records.find(verdict_id)
     except Problem as problem:
         raise Http404(problem.detail) from problem
     if row.kind != SCENARIO:
-        raise Http404(f"verdict {verdict} is not a run of a scenario")
+        raise Http404(f"verdict {verdict_id} is not a run of a scenario")
     return row
 
 
@@ -167,7 +179,7 @@ async def example(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def delete_lesson(request: HttpRequest, name: str) -> HttpResponse:
-    """``/lab/lessons/<name>/delete/``. No fields."""
+    """``/lab/lessons/<name>/delete/``: delete a lesson. The POST needs no form fields."""
     if await asyncio.to_thread(lessons.remove, name):
         await action_log.record(actor_of(request), "lesson-delete", {"name": name}, "ok")
         messages.success(request, f"The lesson {name} is deleted.")

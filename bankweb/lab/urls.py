@@ -1,4 +1,4 @@
-"""URLs of the pages."""
+"""URLs of the lab's pages. ``<int:verdict>`` is the id of a run, such as a simulation or a scenario."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ urlpatterns = [
     path("lab/<int:verdict>/next/", open_to_operators(story_pages.go_on), name="verdict-next"),
     path("lab/<int:verdict>/answer/", open_to_operators(story_pages.answer), name="verdict-answer"),
     path("lab/<int:verdict>/cancel/", open_to_operators(pages.cancel), name="verdict-cancel"),
+    # The first of these repeats a whole run. The second repeats one seed of a simulation.
     path("lab/<int:verdict>/again/", open_to_operators(pages.repeat), name="verdict-repeat"),
     path("lab/<int:verdict>/seeds/<int:seed>/", open_to_operators(pages.again), name="verdict-again"),
 ]

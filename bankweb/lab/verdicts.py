@@ -11,13 +11,14 @@ VIOLATION: Final = "violation"
 
 
 def verdict_of(kind: str, result: dict[str, Any]) -> str:
-    """``ok`` or ``violation``."""
+    """Return ``ok`` if the run passed, and ``violation`` otherwise."""
     if kind == VERIFY:
-        passed = result["verdict"] == "ok" and result["available"]
+        # "available" is false if the bank was unavailable for longer than the allowed time.
+        has_passed = result["verdict"] == "ok" and result["available"]
     elif kind == SCENARIO:
-        passed = result["ok"]
+        has_passed = result["ok"]
     elif kind == REPORT:
-        passed = result["passed"] == len(result["cases"])
+        has_passed = result["passed"] == len(result["cases"])
     else:  # a simulation
-        passed = not result["failures"]
-    return OK if passed else VIOLATION
+        has_passed = not result["failures"]
+    return OK if has_passed else VIOLATION

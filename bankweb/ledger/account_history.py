@@ -1,8 +1,8 @@
 """The history of an account's balance, from the transactions that this site has stored.
 
-Each committed transaction records the account's balance and version after it. The version counts every change
-of the account, so the site can tell how many changes it has not stored. Those come from benchmarks, batches,
-test sets and the site's own background traffic.
+Each committed transaction records the account's resulting balance and version. The site does not store the
+transactions of benchmarks, batches, test sets or its own background traffic. But the version counts every
+change of the account, so the site can tell how many changes are missing.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from consensus.protocol.types import AccountId
 from consensus.trace.words import in_words
 
 ROWS_MAX: Final = 200
-"""The number of most recent transactions that the chart is drawn from."""
+"""The number of most recent transactions from which a history is built."""
 
 
 class Change(NamedTuple):
-    """A committed change: ``version`` and ``balance`` after it."""
+    """A committed change of an account. ``balance`` and ``version`` are the values after the change."""
 
     at: datetime.datetime
     delta: int
@@ -37,9 +37,9 @@ class History(NamedTuple):
     Attributes:
         rows: the transactions, newest first, in the form of :func:`with_effect_on`. Each also has
             ``reset_follows``, which is true if the bank was reset between this row and the next newer one.
-        next: the cursor for older rows, "" at the end.
+        next: the cursor for older rows, or "" if there are none.
         changes: the committed changes since the bank was last reset, oldest first.
-        oldest: when the oldest stored transaction of any account was answered; None if none is stored.
+        oldest: the time of the site's oldest stored transaction, on any account; None if there is none.
     """
 
     rows: list[dict[str, Any]]
@@ -57,28 +57,32 @@ async def history_of(account: AccountId) -> History:
     page = await history.page({"account": account}, "", ROWS_MAX)
     rows = [with_effect_on(account, row) for row in page.rows]
     _mark_resets(rows)
-    return History(rows, page.next, _changes(rows), await read(records.oldest))
+    return History(rows, page.next, _changes_since_reset(rows), await read(records.oldest))
 
 
 def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
     """A transaction (see :func:`bankweb.ledger.history.describe`), plus its effect on ``account``.
 
-    ``why`` is the reason why it did not commit, or "". ``delta`` is the change to this account, and
-    ``others`` lists the other accounts. ``balance`` and ``version`` are the account's values after the
-    transaction, or None if it did not commit.
+    These keys are added:
+
+    * ``why``: the reason why the transaction did not commit, or "".
+    * ``delta``: the change to this account's balance.
+    * ``others``: the other accounts of the transaction.
+    * ``balance``, ``version``: the account's values after the transaction, or None if it did not commit.
     """
-    after = row["accounts"].get(str(account)) if row["outcome"] == COMMITTED else None
+    account_after = row["accounts"].get(str(account)) if row["outcome"] == COMMITTED else None
     return {
         **row,
         "why": in_words(row["reason"]) if row["reason"] else "",
         "delta": sum(delta for leg_account, delta in row["legs"] if leg_account == account),
         "others": [leg_account for leg_account, _ in row["legs"] if leg_account != account],
-        "balance": None if after is None else after["balance"],
-        "version": None if after is None else after["version"],
+        "balance": None if account_after is None else account_after["balance"],
+        "version": None if account_after is None else account_after["version"],
     }
 
 
 def _mark_resets(rows: list[dict[str, Any]]) -> None:
+    """Set ``reset_follows`` in each row. Every reset of the bank increases its incarnation number."""
     newer_incarnation = incarnation()
     for row in rows:
         row_incarnation = row["incarnation"] or newer_incarnation  # missing in rows of older releases
@@ -86,15 +90,15 @@ def _mark_resets(rows: list[dict[str, Any]]) -> None:
         newer_incarnation = row_incarnation
 
 
-def _changes(rows: list[dict[str, Any]]) -> list[Change]:
+def _changes_since_reset(rows: list[dict[str, Any]]) -> list[Change]:
     """The changes since the last reset, sorted by version.
 
     Rows that were stored together may be in any order, so the order of ``rows`` cannot be used.
     """
-    current = incarnation()
-    by_version = {
+    current_incarnation = incarnation()
+    change_by_version = {
         row["version"]: Change(row["created"], row["delta"], row["balance"], row["version"], row["url"])
         for row in rows
-        if row["version"] is not None and row["incarnation"] == current
+        if row["version"] is not None and row["incarnation"] == current_incarnation
     }
-    return [by_version[version] for version in sorted(by_version)]
+    return [change_by_version[version] for version in sorted(change_by_version)]

@@ -40,22 +40,23 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
 
     Context:
         account: its number.
-        now: the result of :func:`bankweb.ledger.replicas.replicas_of`. Each replica also has ``missed``, the
-            changes that it has not applied.
+        now: the account's current state, from :func:`bankweb.ledger.replicas.replicas_of`. Each replica also
+            has ``missed``, the changes that it has not applied.
         seen: a digest of ``now``. The page sends it back as ``?seen=`` when it polls for changes.
-        history: :class:`bankweb.ledger.account_history.History`; ``rows``, its first rows.
+        history: :class:`bankweb.ledger.account_history.History`.
+        rows: the newest transactions of ``history``.
         chart: :class:`bankweb.ledger.balance_chart.Chart` or None.
         unlisted: how many changes of the account are missing from ``history``.
         is_whole: whether ``history`` has all stored transactions of the account.
         more: whether there are more transactions than ``rows``.
         kept_max: the maximum number of transactions that the site stores.
         run: the id of the site's current recording.
-        moves: the result of :func:`bankweb.redistribution.account_moves.moves_of`.
+        moves: the account's moves between clusters (:func:`bankweb.redistribution.account_moves.moves_of`).
 
     The page also requests these parts:
 
-    * With ``HX-Request`` alone, the response is ``partials/account_now.html`` with
-      ``HX-Trigger: account-changed``, or 204 if the digest has not changed.
+    * An htmx request without ``?part=`` is a poll. It returns 204 if the digest has not changed. Otherwise it
+      returns ``partials/account_now.html`` with the header ``HX-Trigger: account-changed``.
     * ``?part=history`` returns ``partials/account_history.html``. The page loads it after that trigger.
     * ``?part=home`` returns a sentence about the account's cluster. It is loaded separately because it
       needs traffic counts from all nodes.
@@ -72,22 +73,23 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     if request.GET.get("part") == "home":
         return HttpResponse(escape(await describe_placement(account)))
     if request.GET.get("part") == "recorded":
-        recorded = {
+        recorded_context = {
             "account": account,
             "run": live_feed().run,
             "recorded": await changes_from_recording(account),
         }
-        return render(request, "partials/account_recorded.html", recorded)
+        return render(request, "partials/account_recorded.html", recorded_context)
     digest = _digest(current_state)
     is_htmx = bool(request.headers.get("HX-Request"))
     wants_history = request.GET.get("part") == "history"
-    if is_htmx and not wants_history and request.GET.get("seen") == digest:
+    is_poll = is_htmx and not wants_history
+    if is_poll and request.GET.get("seen") == digest:
         return HttpResponse(status=204)
     history = await history_of(account)
-    for row in current_state["replicas"]:
-        row["missed"] = _missed_changes(history, row["version"], current_state["version"])
+    for replica in current_state["replicas"]:
+        replica["missed"] = _missed_changes(history, replica["version"], current_state["version"])
     context = {"account": account, "now": current_state, "seen": digest}
-    if is_htmx and not wants_history:
+    if is_poll:
         response = render(request, "partials/account_now.html", context)
         response["HX-Trigger"] = "account-changed"
         return response
@@ -113,16 +115,16 @@ def _history_context(account: int, current_state: dict[str, Any], history: Histo
 
 def _digest(current_state: dict[str, Any]) -> str:
     """A digest that changes whenever the page's table of replicas would change."""
-    rows = [
-        (row["node"], row["state"], row["role"], row["version"], row["balance"])
-        for row in current_state["replicas"]
+    replica_rows = [
+        (replica["node"], replica["state"], replica["role"], replica["version"], replica["balance"])
+        for replica in current_state["replicas"]
     ]
-    text = f"{rows}{current_state['cluster']}{current_state['moving_to']}{current_state['trouble']}"
+    text = f"{replica_rows}{current_state['cluster']}{current_state['moving_to']}{current_state['trouble']}"
     return f"{zlib.crc32(text.encode()):08x}"
 
 
-def _missed_changes(history: History, version: int | None, newest: int | None) -> list[Any]:
-    """The latest changes that a replica at ``version`` lacks."""
-    if version is None or newest is None or version >= newest:
+def _missed_changes(history: History, replica_version: int | None, newest_version: int | None) -> list[Any]:
+    """The latest changes that a replica at ``replica_version`` has not applied, newest first."""
+    if replica_version is None or newest_version is None or replica_version >= newest_version:
         return []
-    return [change for change in reversed(history.changes) if change.version > version][:MISSED_MAX]
+    return [change for change in reversed(history.changes) if change.version > replica_version][:MISSED_MAX]

@@ -1,4 +1,4 @@
-"""REST: accounts."""
+"""The REST API for accounts: list them, summarise a range, read one, and compare its replicas."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId
 from consensus.trace.words import in_words
 
-FROM: Final = Param("from", "int", "First account of the range.", 1, 1)
+FROM: Final = Param("from", "int", "First account of the range.", default=1, least=1)
 TO: Final = Param("to", "int", "Last account of the range; by default the bank's last account.", least=1)
 CONSISTENCY: Final = Param(
     "consistency",
     "str",
-    "`linearizable`: sees every transaction answered before the read. `lease`: the same guarantee, but "
-    "relies on the leader's clock if the topology allows leases. `bounded`: sees every transaction "
+    "`linearizable`: sees every transaction answered before the read. `lease`: the same guarantee; if "
+    "the topology allows leases, it relies on the leader's clock. `bounded`: sees every transaction "
     "answered at least `max_age_ms` ago. `ryw` (read your writes): sees at least the versions in the "
     "request's Session-Position header. `eventual`: returns whatever some node has applied.",
-    "linearizable",
+    default="linearizable",
     choices=tuple(level.name.lower() for level in Level),
 )
 MAX_AGE: Final = Param(
@@ -68,37 +68,41 @@ class Accounts(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Balances that the leaders have applied. For a linearizable read, use the account's URL."""
+        """Lists balances from each leader's applied state. For a linearizable read, read a single account."""
         query = read_query(request, FROM, TO, CURSOR, LIMIT)
-        last, limit = min(query["to"] or INT64_MAX, topology().accounts), query["limit"]
-        after = max(query["from"] - 1, query["cursor"] or 0)
-        owners = _owners(after + 1, min(last, after + limit))
-        answers = await asyncio.gather(
+        last_account, limit = min(query["to"] or INT64_MAX, topology().accounts), query["limit"]
+        after_account = max(query["from"] - 1, query["cursor"] or 0)
+        owners = _possible_owners(after_account + 1, min(last_account, after_account + limit))
+        node_replies = await asyncio.gather(
             *(
-                connections().call(best_node(owner.id), "accounts", after=after, limit=limit)
+                connections().call(best_node(owner.id), "accounts", after=after_account, limit=limit)
                 for owner in owners
             )
         )
-        # A truncated answer has no account above its `next`, so the page ends at the lowest `next`.
-        complete_up_to = min((body["next"] for body in answers if body["next"] is not None), default=last)
-        # Each account is a list that starts with its number.
+        # A node that truncates its reply sets `next` and omits all accounts above that number. So the merged
+        # list is complete only up to the lowest `next`.
+        complete_up_to = min(
+            (reply["next"] for reply in node_replies if reply["next"] is not None), default=last_account
+        )
         rows = [
-            _row(owner, account)
-            for owner, body in zip(owners, answers, strict=True)
-            for account in body["accounts"]
-            if after < account[0] <= min(complete_up_to, last)
+            _account_row(owner, number, *values)
+            for owner, reply in zip(owners, node_replies, strict=True)
+            for number, *values in reply["accounts"]
+            if after_account < number <= min(complete_up_to, last_account)
         ]
         rows = sorted(rows, key=lambda row: row["id"])[:limit]
-        more = bool(rows) and rows[-1]["id"] < last
-        return answer(listed(request, rows, rows[-1]["id"] if more else None))
+        has_more = bool(rows) and rows[-1]["id"] < last_account
+        next_cursor = rows[-1]["id"] if has_more else None
+        return answer(listed(request, rows, next_cursor))
 
 
-def _owners(first: AccountId, last: AccountId) -> list[Cluster]:
-    """Clusters that may own accounts of a range, in the order of their ranges; none for an empty range."""
+def _possible_owners(first: AccountId, last: AccountId) -> list[Cluster]:
+    """The clusters that may own an account from ``first`` to ``last``, sorted by their initial ranges."""
     if first > last:
         return []
+    # Leave out the clusters whose initial range is empty.
     owners = [cluster for cluster in topology().clusters if cluster.first_account <= cluster.last_account]
-    # Once any account has moved, the clusters' initial ranges no longer rule out an owner.
+    # Once any account has moved between clusters, a cluster may own accounts outside its initial range.
     if not has_moved():
         owners = [
             cluster for cluster in owners if cluster.first_account <= last and cluster.last_account >= first
@@ -107,14 +111,15 @@ def _owners(first: AccountId, last: AccountId) -> list[Cluster]:
 
 
 def _range_within(owner: Cluster, first: AccountId, last: AccountId) -> dict[str, AccountId]:
-    """The part of a range in which a cluster may own accounts."""
+    """The part of the range from ``first`` to ``last`` in which ``owner`` may have accounts."""
     if has_moved():
         return {"from": first, "to": last}
     return {"from": max(first, owner.first_account), "to": min(last, owner.last_account)}
 
 
-def _row(cluster: Cluster, account: list[int]) -> dict[str, Any]:
-    number, balance, version, epoch = account
+def _account_row(
+    cluster: Cluster, number: AccountId, balance: int, version: int, epoch: int
+) -> dict[str, Any]:
     return {"id": number, "cluster": cluster.id, "balance": balance, "version": version, "epoch": epoch}
 
 
@@ -126,21 +131,24 @@ class AccountSummary(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Summarises a range from each leader's applied state; not a consistent cut across clusters."""
+        """Summarises a range from each leader's applied state.
+
+        The clusters are read independently, so the result is not a consistent snapshot.
+        """
         query = read_query(request, FROM, TO)
         first, last = query["from"], min(query["to"] or INT64_MAX, topology().accounts)
         calls = [
             connections().call(best_node(owner.id), "summary", **_range_within(owner, first, last))
-            for owner in _owners(first, last)
+            for owner in _possible_owners(first, last)
         ]
-        parts = [part for part in await asyncio.gather(*calls) if part["count"]]
-        summary = {
-            "count": sum(part["count"] for part in parts),
-            "min": min((part["min"] for part in parts), default=None),
-            "max": max((part["max"] for part in parts), default=None),
-            "total": sum(part["total"] for part in parts),
+        cluster_summaries = [summary for summary in await asyncio.gather(*calls) if summary["count"]]
+        body = {
+            "count": sum(summary["count"] for summary in cluster_summaries),
+            "min": min((summary["min"] for summary in cluster_summaries), default=None),
+            "max": max((summary["max"] for summary in cluster_summaries), default=None),
+            "total": sum(summary["total"] for summary in cluster_summaries),
         }
-        return answer(summary)
+        return answer(body)
 
 
 class AccountDetail(BankView):
@@ -161,12 +169,12 @@ class AccountDetail(BankView):
         level = Level[query["consistency"].upper()]
         if query["max_age_ms"] is not None and level != Level.BOUNDED:
             raise invalid("max_age_ms", "goes with consistency=bounded only")
-        min_versions = _versions_of_header(request.headers.get("Session-Position", ""))
-        versions = (min_versions.get(account, 0),) if level == Level.RYW else ()
+        min_version_by_account = _parse_position_header(request.headers.get("Session-Position", ""))
+        min_versions = (min_version_by_account.get(account, 0),) if level == Level.RYW else ()
         bound_ms = query["max_age_ms"] or BOUND_MS_DEFAULT
-        result = await gateway().read(account, level, bound_ms if level == Level.BOUNDED else 0, versions)
+        result = await gateway().read(account, level, bound_ms if level == Level.BOUNDED else 0, min_versions)
         if result.outcome != "ok":
-            raise _read_problem(result, account)
+            raise _problem_for_failed_read(result, account)
         version, balance = result.values[account]
         body = {
             "id": account,
@@ -182,7 +190,7 @@ class AccountDetail(BankView):
         return answer(body, headers={"Session-Position": f"{account}={version}"})
 
 
-def _versions_of_header(header: str) -> dict[int, int]:
+def _parse_position_header(header: str) -> dict[int, int]:
     """Parse a Session-Position header into a map from account to version."""
     if not header:
         return {}
@@ -193,7 +201,7 @@ def _versions_of_header(header: str) -> dict[int, int]:
     return {int(match[1]): int(match[2]) for match in matches if match}
 
 
-def _read_problem(result: ReadValues, account: AccountId) -> Problem:
+def _problem_for_failed_read(result: ReadValues, account: AccountId) -> Problem:
     reason = result.reason or "unavailable"
     if reason == "unknown_account":
         return Problem("not_found", f"there is no account {account}", "account")

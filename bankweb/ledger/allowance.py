@@ -1,7 +1,7 @@
 """Decides which transactions are traced in full, so that their pages can show every step.
 
-All transactions from forms are recorded. REST calls with a single transaction are recorded up to a rate
-limit, because recording them all would slow the site down (ADR 75).
+All transactions from forms are traced. REST calls with a single transaction are traced up to a rate limit,
+because tracing them all would slow the site down (ADR 75).
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ import time
 from typing import Final
 
 RATE_PER_S: Final = 50.0
-"""Single REST calls per second whose steps are recorded, on average."""
+"""The average number of REST calls per second that can be traced."""
 BURST: Final = 100.0
-"""The number of REST calls that can be recorded in a burst after an idle period."""
+"""The number of REST calls that can be traced in a burst after an idle period."""
 
 
 class Allowance:
@@ -23,7 +23,7 @@ class Allowance:
         self._refilled_at_s = 0.0
 
     def takes(self, source: str, now_s: float | None = None) -> bool:
-        """Whether to record a transaction from ``source``. A recorded REST call uses up one token.
+        """Whether to trace a transaction from ``source``. A traced REST call uses up one token.
 
         ``now_s`` overrides the monotonic clock.
         """

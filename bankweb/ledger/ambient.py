@@ -1,8 +1,10 @@
 """Ambient traffic: background transfers that the site sends, so that its pages always show activity.
 
 The transfers use a few accounts near the end of each cluster's range. The richer of two accounts pays, so no
-account runs empty. Their ids start with ``types.AMBIENT_PREFIX``. The traffic pauses during experiments (such
-as benchmarks) and while there is a lot of other traffic. It skips clusters that do not answer.
+account runs empty. The transaction ids start with ``types.AMBIENT_PREFIX``.
+
+The traffic pauses during experiments (such as benchmarks) and while there is a lot of other traffic. It skips
+clusters that do not answer.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ _log = logging.getLogger(__name__)
 
 RATE_TPS: Final = 10.0
 ACCOUNTS_PER_CLUSTER: Final = 20
-"""The number of accounts that take part in each cluster; fewer in a small cluster."""
+"""The number of accounts that ambient traffic uses in each cluster; fewer in a small cluster."""
 UNUSED_AT_END: Final = 30
 """The number of accounts at the end of a cluster's range that are never used.
 
@@ -56,15 +58,16 @@ SWITCH_POLL_S: Final = 1.0
 
 OFF, ON, SILENT, YIELDING, WAITING = "off", "on", "silent", "yielding", "waiting"
 MODES: Final = (OFF, ON, SILENT, YIELDING, WAITING)
-"""Three modes mean "switched on, but paused".
+"""The states of the traffic. The last three mean that it is switched on, but paused:
 
-``silent``: an experiment is running. ``yielding``: there is a lot of other traffic. ``waiting``: no cluster
-answers.
+* ``silent``: an experiment is running.
+* ``yielding``: there is a lot of other traffic.
+* ``waiting``: no cluster answers.
 """
 
 
 class Range(NamedTuple):
-    """The accounts of one cluster that take part."""
+    """The accounts of one cluster that ambient traffic uses."""
 
     cluster: ClusterId
     first: AccountId
@@ -72,14 +75,15 @@ class Range(NamedTuple):
 
 
 def ranges() -> list[Range]:
-    """The accounts that take part."""
-    return [_range(cluster) for cluster in topology().clusters]
+    """The accounts that ambient traffic uses, as one range per cluster."""
+    return [_ambient_range(cluster) for cluster in topology().clusters]
 
 
-def _range(cluster: Cluster) -> Range:
-    third = (cluster.last_account - cluster.first_account + 1) // 3
-    count = min(ACCOUNTS_PER_CLUSTER, max(2, third))
-    last = cluster.last_account - min(UNUSED_AT_END, third)
+def _ambient_range(cluster: Cluster) -> Range:
+    third_of_cluster = (cluster.last_account - cluster.first_account + 1) // 3
+    # In a small cluster, the used accounts and the unused end each shrink to a third of the cluster.
+    count = min(ACCOUNTS_PER_CLUSTER, max(2, third_of_cluster))
+    last = cluster.last_account - min(UNUSED_AT_END, third_of_cluster)
     first = max(cluster.first_account, last - count + 1)
     return Range(cluster.id, first, last)
 
@@ -111,7 +115,9 @@ class Ambient:
 
     def __init__(self, seed: int = 0) -> None:
         self.switched_on = False
-        self.mode, self.why = OFF, ""
+        self.mode = OFF
+        self.why = ""
+        """The reason for a pause, or "" if the traffic is not paused."""
         self.sent = self.committed = 0
         self._rng = random.Random(seed)
         self._balances: dict[AccountId, int] = {}
@@ -126,30 +132,31 @@ class Ambient:
     async def begin(self) -> None:
         """Set the switch at startup.
 
-        If the setting ``BANK_AMBIENT`` is ``on`` or ``off``, it decides. Otherwise the value in the database
-        applies. If there is none, the traffic is on only if the setting is ``fresh``.
+        If the setting ``BANK_AMBIENT`` is ``on`` or ``off``, that value applies. Otherwise the value in the
+        database applies. If the database has no value, the traffic is on only if the setting is ``fresh``.
         """
         setting = settings.BANK_AMBIENT
-        stored = None if setting in ("on", "off") else await switches.read(SWITCH_NAME)
-        self._set_switch(setting in ("on", "fresh") if stored is None else stored)
+        stored_value = None if setting in ("on", "off") else await switches.read(SWITCH_NAME)
+        self._set_switch(setting in ("on", "fresh") if stored_value is None else stored_value)
 
     async def switch(self, *, on: bool, actor: str) -> None:
-        """Turn it on or off; the setting survives a restart of the site.
+        """Turn the traffic on or off. The choice survives a restart of the site.
 
         Raises:
             StoreError: the change could not be stored and has no effect.
         """
-        await finish(self._switch(on, actor))
+        await finish(self._store_and_set_switch(on, actor))  # completes even if the caller is cancelled
 
-    async def _switch(self, on: bool, actor: str) -> None:
+    async def _store_and_set_switch(self, on: bool, actor: str) -> None:
         try:
             await switches.write(SWITCH_NAME, on=on, actor=actor)
         except StoreError:
-            # The connection may have broken after the commit; the stored value is authoritative.
-            polling = start(self._apply_if_stored(on))
-            self._in_flight.add(polling)
-            polling.add_done_callback(self._in_flight.discard)
-            await asyncio.wait((polling,), timeout=SWITCH_POLL_S)
+            # The write may have committed before the connection broke. So read the value back in the
+            # background, and report the error only if the new value is not confirmed in time.
+            polling_task = start(self._apply_if_stored(on))
+            self._in_flight.add(polling_task)
+            polling_task.add_done_callback(self._in_flight.discard)
+            await asyncio.wait((polling_task,), timeout=SWITCH_POLL_S)
             if self.switched_on is not on:
                 raise
         else:
@@ -159,11 +166,11 @@ class Ambient:
         """Wait until the database can be read, then apply ``on`` if that is the stored value."""
         while True:
             try:
-                stored = await switches.read(SWITCH_NAME)
+                stored_value = await switches.read(SWITCH_NAME)
             except DatabaseError:
                 await asyncio.sleep(SWITCH_POLL_S)
             else:
-                if stored is on:
+                if stored_value is on:
                     self._set_switch(on)
                 return
 
@@ -202,11 +209,11 @@ class Ambient:
     # --- sending -----------------------------------------------------------------------
 
     async def _run(self) -> None:
-        due = time.monotonic()
+        next_send_at = time.monotonic()
         while True:
-            # Missed transfers are not made up for.
-            due = max(due + self._rng.uniform(0.5, 1.5) / RATE_TPS, time.monotonic())
-            await asyncio.sleep(due - time.monotonic())
+            # If the loop falls behind, it does not send extra transfers to catch up.
+            next_send_at = max(next_send_at + self._rng.uniform(0.5, 1.5) / RATE_TPS, time.monotonic())
+            await asyncio.sleep(next_send_at - time.monotonic())
             self._announce_mode(*self._current_mode())
             if self.mode == ON and len(self._in_flight) < IN_FLIGHT_MAX:
                 task = asyncio.ensure_future(self._transfer(*self._pick_accounts()))
@@ -214,10 +221,10 @@ class Ambient:
                 task.add_done_callback(self._in_flight.discard)
 
     def _current_mode(self) -> tuple[str, str]:
-        """Whether to send now, and the reason if not."""
-        holders = experiments().holders
-        if holders:
-            return SILENT, ", ".join(holder.title for holder in holders)
+        """The mode that applies now, and the reason if that mode is a pause."""
+        running_experiments = experiments().holders
+        if running_experiments:
+            return SILENT, ", ".join(experiment.title for experiment in running_experiments)
         if self.others_tps() > OTHER_TRAFFIC_MAX_TPS:
             return YIELDING, "there is much other traffic"
         if not self._available_ranges():
@@ -233,15 +240,18 @@ class Ambient:
         return [accounts for accounts in ranges() if self._skipped_until.get(accounts.cluster, 0.0) <= now]
 
     def _pick_accounts(self) -> tuple[AccountId, AccountId]:
-        """Payer and payee: of two accounts, the one with more money pays."""
-        available, rng = self._available_ranges(), self._rng
-        if len(available) > 1 and rng.random() < CROSS_SHARE:
-            one, other = (rng.randint(accounts.first, accounts.last) for accounts in rng.sample(available, 2))
+        """Pick two random accounts and return them as (sender, receiver). The richer one is the sender."""
+        available_ranges, rng = self._available_ranges(), self._rng
+        if len(available_ranges) > 1 and rng.random() < CROSS_SHARE:
+            two_ranges = rng.sample(available_ranges, 2)
+            sender, receiver = (rng.randint(accounts.first, accounts.last) for accounts in two_ranges)
         else:
-            home = rng.choice(available)
-            one, other = rng.sample(range(home.first, home.last + 1), 2)
+            cluster_range = rng.choice(available_ranges)
+            sender, receiver = rng.sample(range(cluster_range.first, cluster_range.last + 1), 2)
         balances = self._balances
-        return (other, one) if balances.get(other, 0) > balances.get(one, 0) else (one, other)
+        if balances.get(receiver, 0) > balances.get(sender, 0):
+            sender, receiver = receiver, sender
+        return sender, receiver
 
     async def _transfer(self, sender: AccountId, receiver: AccountId) -> None:
         balances = self._balances
@@ -253,8 +263,8 @@ class Ambient:
             result = await gateway().submit_ambient(legs)
             self._own_traffic.add(1)
             if result.outcome == UNKNOWN:
-                # While a transaction is unresolved, the bank must keep all later outcomes of its session. So
-                # try once to resolve it.
+                # Until the client learns this outcome, the bank must also keep the outcomes of all later
+                # transactions in the same client session. So try once to learn it.
                 self._back_off(result)
                 result = await gateway().resolve(result.id, legs)
         except Problem as problem:
@@ -264,8 +274,8 @@ class Ambient:
         if result.outcome == REFUSED:
             self._back_off(result)
         self.committed += result.outcome == COMMITTED
-        for account, after in result.accounts.items():
-            balances[account] = after["balance"]
+        for account, account_after in result.accounts.items():
+            balances[account] = account_after["balance"]
 
     def _back_off(self, result: TxResult) -> None:
         for cluster in result.clusters:
@@ -274,6 +284,7 @@ class Ambient:
     def _announce_mode(self, mode: str, why: str = "") -> None:
         if (mode, why) != (self.mode, self.why):
             self.mode, self.why = mode, why
+            # A trace event: "k" is its kind, and "n" its node (0 for none).
             event = {"k": "ambient", "n": 0, "mode": mode, "rate": RATE_TPS, "why": why}
             connections().on_event({name: value for name, value in event.items() if value != ""})
 

@@ -1,4 +1,4 @@
-"""REST: ambient traffic and its switch."""
+"""The REST API for ambient traffic: the background transfers that the site itself sends."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class AmbientTraffic(BankView):
     @documented("Ambient traffic", schemas.Ambient)
     async def get(self, request: HttpRequest) -> HttpResponse:
         """The site itself sends ten transfers per second, so that pages always show activity."""
-        read_query(request)
+        read_query(request)  # rejects any query parameter
         return answer(ambient().row())
 
     @documented(
@@ -27,7 +27,7 @@ class AmbientTraffic(BankView):
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """The state is kept when the site restarts."""
+        """The choice is stored, so it survives a restart of the site."""
         read_query(request)
         switch = read_body(request, schemas.AmbientSwitch)
         await ambient().switch(on=switch.on, actor=actor_of(request))

@@ -1,4 +1,4 @@
-"""URLs under ``/api/``."""
+"""The REST URLs under ``/api/`` for transactions, accounts, ambient (background) traffic and audits."""
 
 from __future__ import annotations
 

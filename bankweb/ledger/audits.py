@@ -1,4 +1,4 @@
-"""REST: the audit of all money."""
+"""The REST API for an audit, which counts all money in a *cut*: a consistent snapshot of all clusters."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ from bankweb.rest.fields import Param, read_query
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
-TOTALS_ONLY: Final = Param("totals", "bool", "Leave out the accounts.", default=False)
+TOTALS_ONLY: Final = Param(
+    "totals", "bool", "Return only the totals, without the list of accounts.", default=False
+)
 
 
 class Audit(BankView):
@@ -24,11 +26,13 @@ class Audit(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Each cluster logs a cut marker. A transaction counts in all of its clusters or in none.
+        """Each cluster appends a marker to its log, and together the markers define the cut.
 
-        The total is exact even during transfers. The cut does not preserve real-time order: if two
-        transactions share no account, it may include either one without the other. Returns 503 while a
-        cluster has no majority.
+        A transaction counts in all of its clusters or in none, so the total is exact even during transfers.
+        The cut does not preserve real-time order: if two transactions share no account, the cut may include
+        either one without the other.
+
+        Returns 503 while a cluster has no majority.
         """
         query = read_query(request, TOTALS_ONLY)
         cut = await cuts.take(accounts=not query["totals"])

@@ -1,4 +1,7 @@
-"""Template tags that let the Cluster page show the scenario that runs on the live bank."""
+"""Template tags that let the Cluster page show the scenario that runs on the live bank.
+
+A scenario is a scripted demonstration. The live bank is the one that the site shows.
+"""
 
 from __future__ import annotations
 
@@ -18,18 +21,18 @@ register = template.Library()
 def shown_scenario(context: dict[str, Any]) -> dict[str, Any] | None:
     """The panel of a running or queued scenario on the live bank, or None if there is none.
 
-    The scenario in ``?scenario=`` is preferred. Otherwise it is the first in the queue.
+    If there are several, choose the run whose id is in ``?scenario=``, or else the first in the queue.
     """
-    service = lab()
-    running = [service.running] if service.running is not None else []
-    unfinished = [row for row in [*running, *service.waiting] if on_show(row)]
-    first = unfinished[0] if unfinished else None
-    row = next((row for row in unfinished if row.pk == asked_scenario(context)), first)
+    lab_queue = lab()
+    running = [lab_queue.running] if lab_queue.running is not None else []
+    live_bank_runs = [row for row in [*running, *lab_queue.waiting] if on_show(row)]
+    first_run = live_bank_runs[0] if live_bank_runs else None
+    row = next((row for row in live_bank_runs if row.pk == asked_scenario(context)), first_run)
     return None if row is None else scenario_panel(row, visitor(context["request"]))
 
 
 @register.simple_tag(takes_context=True)
 def asked_scenario(context: dict[str, Any]) -> int:
-    """The id in ``?scenario=``; 0 without one."""
-    text = context["request"].GET.get("scenario", "")
-    return int(text) if re.fullmatch(r"[0-9]{1,18}", text) else 0
+    """The run id in the query parameter ``scenario``, or 0 if it is missing or invalid."""
+    id_text = context["request"].GET.get("scenario", "")
+    return int(id_text) if re.fullmatch(r"[0-9]{1,18}", id_text) else 0
