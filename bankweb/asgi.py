@@ -1,4 +1,8 @@
-"""The ASGI application that Daphne serves: HTTP through Django, and websockets of nodes and browsers."""
+"""The ASGI application that Daphne serves.
+
+Django handles HTTP requests, and Channels handles the websockets of nodes and browsers. Importing this module
+also starts the site's background services.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,8 @@ django.setup()
 # The imports below need settings and apps, so Django is set up first.
 from bankweb import lazy_imports
 
-# DRF needs these only for tests, for its HTML pages and for field types that the site does not use.
+# Keep Django REST framework from importing these optional packages. It needs them only for tests, for its
+# HTML pages and for field types that the site does not use.
 with lazy_imports.without("requests", "pygments", "django.contrib.postgres"):
     import rest_framework.compat  # noqa: F401
 
@@ -63,16 +68,18 @@ SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 CLOSE_UNKNOWN_PATH: Final = 4404
 """The websocket close code that corresponds to HTTP 404."""
 GC_THRESHOLDS: Final = (50_000, 20, 50)
-"""High GC thresholds: the live state has many acyclic objects, and scanning them wastes time."""
+"""Thresholds that make garbage collection rare. The site holds many objects without reference cycles, and
+scanning them wastes time."""
 
 
 class Handler(ASGIHandler):
     """Django's handler, without a new thread for each request.
 
     Django starts a thread for the synchronous code of each request and waits for it to finish. That takes
-    longer than the rest of a small request. Here, all requests share asgiref's single thread instead. So that
-    a response does not have to wait for that thread, unusable database connections are closed only at the end
-    of a request, not also at its start.
+    longer than the rest of a small request. Here, all requests share asgiref's single thread instead.
+
+    Django also closes unusable database connections, in that thread, at the start and at the end of each
+    request. This handler does so only at the end, so that the response does not have to wait for the thread.
     """
 
     def __init__(self) -> None:
@@ -100,7 +107,10 @@ class Handler(ASGIHandler):
 
 
 def _is_api_call_with_token(scope: Scope) -> bool:
-    """Whether an ASGI scope is a REST request with a token (see :func:`bankweb.middleware.is_program`)."""
+    """Whether an ASGI scope is a REST request with a token.
+
+    :func:`bankweb.middleware.is_program` makes the same check on a Django request.
+    """
     return scope["path"].startswith("/api/") and any(
         name == b"authorization" and value.startswith(b"Token ") for name, value in scope["headers"]
     )
@@ -134,13 +144,16 @@ async def close() -> None:
 
 
 def _close_with_daphne() -> None:
-    """Daphne does not support ASGI's lifespan, so its reactor calls :func:`close` when it stops."""
+    """Make Daphne's Twisted reactor call :func:`close` at shutdown.
+
+    This is needed because Daphne does not support the ASGI lifespan protocol.
+    """
     if "twisted.internet.reactor" not in sys.modules:
         return
     from twisted.internet import reactor
     from twisted.internet.defer import Deferred
 
-    # Twisted declares its interfaces without ``self``.
+    # Twisted declares its interfaces without ``self``, so mypy reports a false error here.
     reactor.addSystemEventTrigger(
         "before",
         "shutdown",  # type: ignore[arg-type]
@@ -149,7 +162,7 @@ def _close_with_daphne() -> None:
 
 
 def _adapt_daphne() -> None:
-    """Limit the requests that Daphne accepts, and skip Twisted processing whose result Daphne ignores.
+    """Limit the requests that Daphne accepts, and turn off work in Twisted whose results Daphne ignores.
 
     This does nothing unless Daphne is already loaded. Importing it would install a Twisted reactor, which
     only the serving process may have.
@@ -168,22 +181,28 @@ def _adapt_daphne() -> None:
 
 
 async def _tune_garbage_collector() -> None:
-    """Exempt the objects that exist after startup from garbage collection; requests create few cycles."""
+    """Exempt the objects that exist after startup from garbage collection, and collect less often.
+
+    Rare collections are enough, because requests create few reference cycles.
+    """
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
 
 
-# The store's writer thread needs the GIL while the event loop is busy. The default wait, 5 ms, is too long.
+# The store's writer thread needs the GIL while the event loop is busy. By default it would wait 5 ms for
+# the GIL, which is too long.
 sys.setswitchinterval(0.001)
-# These three calls create the objects that listen to the nodes' reports.
+# Each of these three functions creates a singleton that listens to the nodes' reports.
 live_feed()
 steps.steps()
 owners.watch()
+
 redistributions().start()
 runs.runs().restore()
-# These run when the first node (a "worker") connects.
-at_first_worker(lazy_imports.import_soon)
+
+# These functions run when the first node (a "worker") connects.
+at_first_worker(lazy_imports.preload_packages)
 at_first_worker(_tune_garbage_collector)
 at_first_worker(trigger().begin)
 at_first_worker(benchmark_records.fail_unfinished)
@@ -192,12 +211,14 @@ at_first_worker(partition_records.fail_unfinished)
 at_first_worker(live_feed().record)
 at_first_worker(clocks().begin)
 at_first_worker(ambient().begin)
-at_first_worker(resolver.resolve_inherited)  # resolves the outcomes that earlier site processes left unknown
+# Find out the outcomes of transactions that were still unknown when the site last stopped.
+at_first_worker(resolver.resolve_inherited)
+
 _close_with_daphne()
 _adapt_daphne()
 
 SOCKETS: Final = [
-    path("ws/worker/", open_to_all(WorkerConsumer.as_asgi())),  # requires the secret of the nodes
+    path("ws/worker/", open_to_all(WorkerConsumer.as_asgi())),  # the consumer checks the nodes' secret
     path("ws/live/", open_to_viewers(Paced(LiveConsumer.as_asgi()))),
     re_path(r"", open_to_all(Nowhere.as_asgi())),
 ]

@@ -1,7 +1,7 @@
 """Describes errors of the site's database and their remedies, in texts that any visitor may read.
 
 The driver's own messages contain hosts, ports and user names, so only the log and signed-in users get them.
-In the texts below, "it" is the database.
+Each text below completes a sentence such as "The site's database failed: ...", so "it" means the database.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ _FULL: Final = "its disk is full; free some space there, and it will resume by i
 _LOCKED: Final = "another process holds it locked; it will resume when the lock is released"
 _READ_ONLY: Final = "it is read-only; let the site's user write to its file and folder"
 _DAMAGED: Final = "its file is damaged; stop the site and put a copy from a backup in its place"
-_BY_SQLITE: Final = {
+_TEXT_BY_SQLITE_CODE: Final = {
     "SQLITE_FULL": _FULL,
     "SQLITE_BUSY": _LOCKED,
     "SQLITE_LOCKED": _LOCKED,
@@ -24,31 +24,33 @@ _BY_SQLITE: Final = {
     "SQLITE_IOERR": "its device reports an input/output error; check the disk",
 }
 """Texts by SQLite's primary result code. The suffix of an extended code is ignored."""
-_BY_SQLSTATE: Final = {
+_TEXT_BY_SQLSTATE: Final = {
     "53100": _FULL,
     "53300": "it has no connection left for the site; close other connections or raise its limit",
     "28": "it refuses the site's user or password; compare PAXOS_BANK_DATABASE with the server's accounts",
     "25006": "it accepts only reads; the site needs the primary",
     "55P03": _LOCKED,
 }
-"""Texts by PostgreSQL's SQLSTATE, or by its class."""
+"""Texts by PostgreSQL's SQLSTATE, or by its class (the first two characters)."""
 _UNREACHABLE: Final = "it cannot be reached; start it, or wait until the network is back"
+_UNKNOWN_REASON: Final = "the site's log says why"
 
 
 def described(error: BaseException) -> str:
     """The reason for a failure and its remedy, as a clause in which "it" is the database.
 
-    ``error`` is a Django error that wraps the driver's error, or an error raised from that Django error.
+    The driver's error is at the end of the ``__cause__`` chain of ``error``.
     """
-    cause: Any = error
-    while cause.__cause__ is not None:
-        cause = cause.__cause__
-    sqlite_code = getattr(cause, "sqlite_errorname", None)
+    driver_error: Any = error
+    while driver_error.__cause__ is not None:
+        driver_error = driver_error.__cause__
+    sqlite_code = getattr(driver_error, "sqlite_errorname", None)
     if sqlite_code:
         primary_code = "_".join(sqlite_code.split("_")[:2])  # SQLITE_IOERR_WRITE becomes SQLITE_IOERR
-        return _BY_SQLITE.get(primary_code, "the site's log says why")
-    sqlstate = getattr(cause, "sqlstate", None)
+        return _TEXT_BY_SQLITE_CODE.get(primary_code, _UNKNOWN_REASON)
+    sqlstate = getattr(driver_error, "sqlstate", None)
     if sqlstate:
         error_class = sqlstate[:2]
-        return _BY_SQLSTATE.get(sqlstate) or _BY_SQLSTATE.get(error_class, "the site's log says why")
-    return _UNREACHABLE if type(cause).__name__ == "OperationalError" else "the site's log says why"
+        return _TEXT_BY_SQLSTATE.get(sqlstate) or _TEXT_BY_SQLSTATE.get(error_class, _UNKNOWN_REASON)
+    # An OperationalError without a code means that no server has answered.
+    return _UNREACHABLE if type(driver_error).__name__ == "OperationalError" else _UNKNOWN_REASON

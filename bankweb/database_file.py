@@ -1,6 +1,7 @@
-"""Detects stale database connections.
+"""Closes stale database connections, so that Django opens new ones.
 
-SQLite would keep writing to a file that has been replaced, and a PostgreSQL restart drops its connections.
+With SQLite, a connection is stale if the database file has been replaced: it would keep writing to the old
+file. With PostgreSQL, a connection is stale if the server has restarted.
 """
 
 from __future__ import annotations
@@ -13,19 +14,19 @@ from typing import Any
 from django.db import OperationalError, connection
 
 _thread_state = threading.local()
-"""``file_id``: the device and inode of the file that the thread's connection has opened."""
+"""Its attribute ``file_id`` is the device and inode of the file that the thread's connection has opened."""
 
 
 def follow() -> None:
     """Reconnect this thread if the database file has been replaced or the database server has restarted.
 
     Raises:
-        OperationalError: the file is missing. It is not created here, because it would have no tables. The
-            next start of the site creates it.
+        OperationalError: the file is missing. This function does not create a new file, which would have no
+            tables. The site creates one when it next starts.
     """
     database: Any = connection
     if database.vendor != "sqlite":
-        # Django does this between requests. It also makes the next query check the connection first.
+        # Django makes this call between requests. After it, the next query checks the connection first.
         database.close_if_unusable_or_obsolete()
         return
     if database.is_in_memory_db():
@@ -39,6 +40,7 @@ def follow() -> None:
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
         raise OperationalError("the database's file is gone") from cause
     file_id = (stat.st_dev, stat.st_ino)
-    if database.connection is not None and getattr(_thread_state, "file_id", file_id) != file_id:
+    opened_file_id = getattr(_thread_state, "file_id", file_id)
+    if database.connection is not None and opened_file_id != file_id:
         database.close()
     _thread_state.file_id = file_id

@@ -1,7 +1,7 @@
 """Helpers for storing a user's decision (such as "pause this run") before it is carried out.
 
 The database connection may break after the commit, so a write that reports an error may still have succeeded.
-These functions check whether it did, or repeat the write.
+These functions either check whether such a write succeeded, or repeat it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ CONFIRM_TIMEOUT_S: Final = 15.0
 
 
 async def stored(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
-    """Await ``write``. If it reports an error, poll ``is_there`` to learn whether it was stored anyway.
+    """Await ``write``. If it reports an error, find out whether the decision was stored anyway.
+
+    ``is_there`` is a query that returns whether the database has the decision. It is repeated until the
+    database answers.
 
     Raises:
         StoreError: the decision is not stored.
@@ -47,7 +50,7 @@ async def stored(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
 
 
 async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
-    """Repeat a write until it succeeds; it must be idempotent."""
+    """Repeat an idempotent write until it succeeds."""
     while True:
         try:
             await write()
@@ -61,16 +64,17 @@ async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
 async def decided(work: Coroutine[Any, Any, T]) -> T:
     """Run ``work``, which stores a decision and then acts on it, and return its result.
 
-    After :data:`CONFIRM_TIMEOUT_S`, this raises, but ``work`` continues in the background.
+    If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, this function raises, and ``work`` continues in
+    the background.
 
     Raises:
         Problem: it is not known yet whether the decision is stored (503).
     """
     task = start(work)
-    done, _ = await asyncio.wait((task,), timeout=CONFIRM_TIMEOUT_S)
-    if not done:
-        # Retrieve a later exception, so that asyncio does not log it as never retrieved.
-        task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+    finished_tasks, _ = await asyncio.wait((task,), timeout=CONFIRM_TIMEOUT_S)
+    if not finished_tasks:
+        # If the task fails later, retrieve its exception, so that asyncio does not log it as never retrieved.
+        task.add_done_callback(lambda finished_task: finished_task.cancelled() or finished_task.exception())
         detail = "the site's database has not confirmed this request; it will be carried out if it was stored"
         raise Problem("unavailable", detail)
     return task.result()

@@ -1,7 +1,10 @@
-"""Responses for errors outside of views: problem documents under ``/api/``, pages elsewhere.
+"""The site's handlers for errors that no view has handled.
+
+A request under ``/api/`` gets a JSON problem document. Any other request gets an error page.
 
 The templates ``403.html``, ``404.html``, ``500.html`` and ``503.html`` get two context keys. ``reason`` is a
-sentence. ``back`` is the URL of the page whose form was refused, or "".
+sentence that explains the error. ``back`` is the URL of the page whose form was refused, or "" if no form was
+involved.
 """
 
 from __future__ import annotations
@@ -26,14 +29,14 @@ _log = logging.getLogger(__name__)
 _STATUSES_WITH_TEMPLATE: Final = (403, 404, 500, 503)
 
 
-def _error_response(request: HttpRequest, code: str, detail: str, back: str = "") -> HttpResponse:
+def _error_response(request: HttpRequest, problem_code: str, detail: str, back_url: str = "") -> HttpResponse:
     if is_api(request):
-        return to_response(Problem(code, detail))
-    status = KINDS[code].status
+        return to_response(Problem(problem_code, detail))
+    status = KINDS[problem_code].status
     if status not in _STATUSES_WITH_TEMPLATE:
         return HttpResponse(detail, "text/plain; charset=utf-8", status)
     # "page": "error" keeps the template from loading the scripts of the requested page.
-    context = {"reason": detail, "back": back, "page": "error"}
+    context = {"reason": detail, "back": back_url, "page": "error"}
     return render(request, f"{status}.html", context, status=status)
 
 
@@ -46,7 +49,7 @@ def forbidden(request: HttpRequest, exception: Any = None) -> HttpResponse:
 
 
 def not_found(request: HttpRequest, exception: Any = None) -> HttpResponse:
-    # The URL resolver's exception has a dict of patterns, not a sentence.
+    # A view raises Http404 with a message, but Django's URL resolver raises it with a dict of URL patterns.
     has_message = exception and exception.args and isinstance(exception.args[0], str)
     detail = str(exception.args[0]) if has_message else ""
     return _error_response(request, "not_found", detail or "there is nothing at this address")
@@ -70,9 +73,9 @@ def internal(request: HttpRequest) -> HttpResponse:
 
 @requires_csrf_token
 def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
-    """Django's ``CSRF_FAILURE_VIEW``, mostly called for a page that is older than the session.
+    """Django's ``CSRF_FAILURE_VIEW``, usually called because the page was loaded in an earlier session.
 
-    A transfer form is shown again with its values, to be sent again.
+    If a signed-in user submitted a transfer, the form is shown again with its values, ready to be resent.
     """
     if getattr(request, "actor", "") and is_transfer(request):
         if request.headers.get("HX-Request"):

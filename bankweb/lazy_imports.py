@@ -1,4 +1,4 @@
-"""Delays imports that only a part of the site's work needs."""
+"""Speeds up the start of the site by skipping or postponing imports."""
 
 from __future__ import annotations
 
@@ -10,23 +10,26 @@ from importlib import import_module
 from typing import Final
 
 PRELOADED_PACKAGES: Final = ("numpy",)
-"""Packages whose import takes long enough to delay other requests."""
+"""Packages to import in the background, because an import during a request would delay other requests."""
 
 
 @contextmanager
 def without(*packages: str) -> Iterator[None]:
-    """Make imports of ``packages`` fail within the block, for libraries that work without them."""
-    hidden = [name for name in packages if name not in sys.modules]
-    for name in hidden:
+    """Make imports of ``packages`` fail within the ``with`` block.
+
+    This keeps a library that is imported in the block from loading its optional dependencies.
+    """
+    blocked_packages = [name for name in packages if name not in sys.modules]
+    for name in blocked_packages:
         sys.modules[name] = None  # type: ignore[assignment]  # the documented way to make an import fail
     try:
         yield
     finally:
-        for name in hidden:
+        for name in blocked_packages:
             del sys.modules[name]
 
 
-async def import_soon() -> None:
+async def preload_packages() -> None:
     """Import the packages that pages will need, in a thread, after the site has started to serve."""
     for name in PRELOADED_PACKAGES:
         await asyncio.to_thread(import_module, name)

@@ -3,8 +3,10 @@
 Under ASGI, Django runs the synchronous hooks of middlewares in a thread, twice per request for each
 middleware. The hooks here do no I/O, because sessions and users are read later, on demand. Switching threads
 therefore takes longer than the hooks themselves. With that cost, the site could not serve 300 requests a
-second while it shares two cores with nine nodes. :class:`Inline` calls the hooks on the event loop. It also
-skips browser-only middlewares for REST requests with a token.
+second while it shares two cores with nine nodes.
+
+The mixin :class:`Inline` avoids the switches by calling the hooks on the event loop. It also skips
+browser-only middlewares for REST requests with a token.
 """
 
 from __future__ import annotations
@@ -30,13 +32,13 @@ Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 
 def is_program(request: HttpRequest) -> bool:
-    """Whether the request is for REST and has a token, valid or not; then it needs no cookies."""
+    """Whether this is a REST request with a token (valid or not). Such a request needs no cookies."""
     authorization = request.META.get("HTTP_AUTHORIZATION", "")
     return request.path_info.startswith("/api/") and authorization.startswith("Token ")
 
 
 class Inline:
-    """A mixin for a ``MiddlewareMixin`` class that runs its hooks on the event loop."""
+    """Makes a Django middleware (a subclass of ``MiddlewareMixin``) run its hooks on the event loop."""
 
     browsers_only = True
     """Whether REST requests with a token skip this middleware."""
@@ -45,16 +47,19 @@ class Inline:
     async def __acall__(self, request: HttpRequest) -> Any:
         if self.browsers_only and is_program(request):
             return await self.get_response(request)
-        before = getattr(self, "process_request", None)
-        after = getattr(self, "process_response", None)
-        response = before(request) if before else None
+        request_hook = getattr(self, "process_request", None)
+        response_hook = getattr(self, "process_response", None)
+        response = request_hook(request) if request_hook else None
         if response is None:
             response = await self.get_response(request)
-        return after(request, response) if after else response
+        return response_hook(request, response) if response_hook else response
 
 
 class Sessions(Inline, SessionMiddleware):
-    """Switches to a thread only to save a session, which is rare and the only database write here."""
+    """Django's session middleware. It switches to a thread only to save a session, which is rare.
+
+    Saving a session is the only database write in these middlewares.
+    """
 
     async def __acall__(self, request: HttpRequest) -> Any:
         if is_program(request):
@@ -74,8 +79,8 @@ class Common(Inline, CommonMiddleware):
     If a URL lacks its trailing slash, only GET and HEAD are redirected, since a redirect loses the body of a
     POST. Other methods are handled as if the slash were there.
 
-    Responses of pages get ``Vary: HX-Request``. An htmx request gets a fragment under the same URL as the
-    page, so caches (including the browser's back/forward cache) must distinguish the two.
+    Responses outside ``/api/`` get ``Vary: HX-Request``. An htmx request gets a fragment under the same URL
+    as the page, so caches (including the browser's back/forward cache) must distinguish the two.
     """
 
     browsers_only = False
@@ -106,11 +111,14 @@ class Csrf(Inline, CsrfViewMiddleware):
 
 
 class Messages(Inline, MessageMiddleware):
-    """Messages live in a cookie (settings.MESSAGE_STORAGE)."""
+    """Django's messages middleware. It does no I/O, because messages are stored in a cookie."""
 
 
 class StaticFiles(WhiteNoiseMiddleware):
-    """WhiteNoise without its file iterator, which Django would read in a thread."""
+    """Serves static files through WhiteNoise, but reads each file in one piece.
+
+    WhiteNoise itself would return an iterator over the file, which Django would read in a thread.
+    """
 
     async_capable = True
     sync_capable = False
@@ -120,25 +128,25 @@ class StaticFiles(WhiteNoiseMiddleware):
         markcoroutinefunction(self)
 
     def add_files(self, root: str, prefix: str | None = None) -> None:
-        """Ignore ``STATIC_ROOT``. Django's static file finders serve the originals, which are never stale."""
+        """Ignore the copies in ``STATIC_ROOT``, which may be stale. Django's finders locate the originals."""
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
         static_file = self.files.get(request.path_info)
         if static_file is None:
             return await self.get_response(request)
-        served = static_file.get_response(request.method, request.META)
-        response = HttpResponse(status=int(served.status))
-        if served.file is not None:
-            with served.file:
-                response.content = served.file.read()
+        file_response = static_file.get_response(request.method, request.META)
+        response = HttpResponse(status=int(file_response.status))
+        if file_response.file is not None:
+            with file_response.file:
+                response.content = file_response.file.read()
         del response["Content-Type"]  # Django's default; WhiteNoise supplies all headers
-        for name, value in served.headers:
+        for name, value in file_response.headers:
             response[name] = value
         return response
 
 
 class Nonce:
-    """A random string for one page, created when a template first uses it."""
+    """The Content-Security-Policy nonce of one page: a random string, created when a template uses it."""
 
     __slots__ = ("_text",)
 
@@ -157,8 +165,8 @@ class Nonce:
 class SecureHeaders:
     """Adds security headers: pages cannot load content from other sites, or be embedded in them.
 
-    A view may set ``response.csp`` to a dict of directives that replace the default ones.
-    ``request.csp_nonce`` is the nonce of inline scripts, created when a template uses it.
+    A view may set ``response.csp`` to a dict of Content-Security-Policy directives that override the
+    defaults. Templates mark their inline scripts with ``request.csp_nonce``.
     """
 
     async_capable = True
@@ -179,14 +187,15 @@ class SecureHeaders:
         response.headers.setdefault("Cross-Origin-Opener-Policy", "same-origin")
         response.headers.setdefault("X-Frame-Options", "DENY")
         overrides = getattr(response, "csp", {})
-        policy = _policy(nonce, overrides) if nonce.used or overrides else _DEFAULT_POLICY
+        needs_custom_policy = nonce.used or overrides
+        policy = _content_security_policy(nonce, overrides) if needs_custom_policy else _DEFAULT_POLICY
         response.headers.setdefault("Content-Security-Policy", policy)
         if self._hsts_seconds and request.is_secure():
             response.headers.setdefault("Strict-Transport-Security", f"max-age={self._hsts_seconds}")
         return response
 
 
-def _policy(nonce: Nonce, overrides: dict[str, str]) -> str:
+def _content_security_policy(nonce: Nonce, overrides: dict[str, str]) -> str:
     directives = {
         "default-src": "'self'",
         "script-src": f"'self' 'nonce-{nonce}'" if nonce.used else "'self'",
@@ -200,5 +209,5 @@ def _policy(nonce: Nonce, overrides: dict[str, str]) -> str:
     return "; ".join(f"{name} {value}" for name, value in directives.items())
 
 
-_DEFAULT_POLICY: Final = _policy(Nonce(), {})
+_DEFAULT_POLICY: Final = _content_security_policy(Nonce(), {})
 """The policy for most responses: only content from this site."""

@@ -1,4 +1,7 @@
-"""The command line: ``python manage.py`` in a checkout, ``paxos-bank`` where the package is installed."""
+"""The entry point of the command line: finds the requested command and runs it.
+
+Users type ``python manage.py`` in a checkout, or ``paxos-bank`` if the package is installed.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 RUN: Final = "run"
-"""The command of ``paxos-bank`` without arguments."""
+"""The command that ``paxos-bank`` runs if none is named."""
 ALIASES: Final = {RUN: "runbank"}
 HIDDEN_COMMANDS: Final = frozenset({"runbank", "runsite"})
 """Commands not listed in the help: ``runbank`` appears as ``run``, and ``runsite`` is internal."""
@@ -20,7 +23,7 @@ COMMANDS_WITHOUT_APPS: Final = frozenset(
         *("backup", "restore", "replace", "rollout", "grow"),
     )
 )
-"""Commands that skip loading Django's apps, which takes longer than the rest of startup."""
+"""Commands that run without Django's apps. Loading the apps takes longer than the rest of startup."""
 DJANGO_OPTIONS: Final = frozenset(
     ("--version", "--verbosity", "--settings", "--pythonpath", "--traceback", "--no-color", "--force-color")
 )
@@ -30,8 +33,8 @@ DJANGO_OPTIONS: Final = frozenset(
 def data_folder(arguments: list[str]) -> str:
     """The value of ``--data-dir``, or "".
 
-    It is needed early, because the settings create secrets in that folder before the command parses its
-    options.
+    The value is needed before the command parses its options, because Django's settings are loaded first, and
+    they create secrets in that folder.
     """
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", nargs="?", default="")
@@ -39,7 +42,7 @@ def data_folder(arguments: list[str]) -> str:
 
 
 def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None) -> None:
-    """Run a command. ``arguments`` begin with the name of the program.
+    """Run a command. Like ``sys.argv``, ``arguments`` begins with the name of the program.
 
     ``run`` is the function that runs the command. The default is Django's command line, or
     :func:`run_bank_command` for the commands in :data:`COMMANDS_WITHOUT_APPS`.
@@ -61,22 +64,30 @@ def execute(arguments: list[str], run: Callable[[list[str]], None] | None = None
     try:
         run(arguments)
     except (ImproperlyConfigured, FolderError) as error:
-        sys.stderr.write(f"{arguments[1] if len(arguments) > 1 else arguments[0]}: {error}\n")
+        command_name = arguments[1] if len(arguments) > 1 else arguments[0]
+        sys.stderr.write(f"{command_name}: {error}\n")
         raise SystemExit(2) from None
 
 
 def commands() -> dict[str, str]:
-    """The bank's own commands, with the app that defines each."""
+    """Map the name of each Paxos Bank command to the app that defines it. Django's commands are left out."""
     from django.core.management import find_commands
 
     import bankweb
 
-    apps = [path.parents[1] for path in Path(bankweb.__file__).parent.glob("*/management/commands")]
-    return {name: f"bankweb.{app.name}" for app in apps for name in find_commands(str(app / "management"))}
+    app_folders = [path.parents[1] for path in Path(bankweb.__file__).parent.glob("*/management/commands")]
+    return {
+        name: f"bankweb.{folder.name}"
+        for folder in app_folders
+        for name in find_commands(str(folder / "management"))
+    }
 
 
 def run_bank_command(arguments: list[str]) -> None:
-    """Run one of the bank's own commands; its help shows the name that was typed, and its own options."""
+    """Run a Paxos Bank command.
+
+    Its help shows the name that the user typed, which may be an alias, and omits Django's common options.
+    """
     import django
     from django.core.management import load_command_class
 
@@ -89,7 +100,7 @@ def run_bank_command(arguments: list[str]) -> None:
 
 
 def overview() -> str:
-    """The commands, a line each."""
+    """The text of ``paxos-bank --help``, with one line for each command."""
     from django.core.management import load_command_class
 
     # A command's summary is the first sentence of its help.
@@ -114,7 +125,10 @@ def overview() -> str:
 
 
 def main() -> None:
-    """``paxos-bank``: the bank's own commands. Its data folder is ``var`` in the current folder."""
+    """The entry point of ``paxos-bank``, which offers only Paxos Bank's commands, not Django's.
+
+    The default data folder is ``var`` in the current folder.
+    """
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
     os.environ.setdefault("PAXOS_BANK_DATA", str(Path.cwd() / "var"))
     arguments = sys.argv[1:]

@@ -14,9 +14,9 @@ from channels.generic.websocket import AsyncWebsocketConsumer
 from consensus.net.framing import binary_header
 
 WRITE_KEY: Final = "bank.write"
-"""The key of :meth:`Outflow.write` in the scope of a websocket under Daphne."""
+"""The key under which :class:`Paced` puts :meth:`Outflow.write` into the ASGI scope of a websocket."""
 _TEXT_FRAME_BYTE: Final = b"\x81"
-"""First byte of a whole text frame (RFC 6455, 5.2)."""
+"""The first byte of an unfragmented text frame (RFC 6455, 5.2)."""
 
 
 @lru_cache(maxsize=4)
@@ -27,7 +27,7 @@ def text_frame(text: bytes) -> bytes:
 
 
 class BusySocket(AsyncWebsocketConsumer):
-    """A consumer whose messages do not use the database.
+    """A websocket consumer for heavy traffic. Its message handlers must not use the database.
 
     Channels normally closes old database connections before each message, in another thread. This class skips
     that step. While a page is open and nine nodes report, the step would take a fifth of the site's CPU time.
@@ -40,7 +40,7 @@ class BusySocket(AsyncWebsocketConsumer):
             await super().dispatch(message)
 
     async def send_encoded(self, text: bytes) -> None:
-        """Send text in UTF-8. Its frame is made once for all consumers that send the same object."""
+        """Send UTF-8 text. If several consumers send the same text, its frame is built only once."""
         write = self.scope.get(WRITE_KEY)
         if write is None:
             await self.send(text_data=text.decode())
@@ -53,23 +53,24 @@ Application = Callable[[dict[str, Any], Any, SendMessage], Awaitable[None]]
 
 
 class Paced:
-    """ASGI middleware: sending a message to a websocket waits until earlier ones have been sent.
+    """ASGI middleware that adds backpressure: sending to a websocket waits while its buffer is full.
 
-    Daphne accepts every message immediately, and buffers those for a slow reader in memory without a limit.
-    Its Twisted transport pauses a registered producer when more than 64 KiB are buffered, so this class
-    registers one (:class:`Outflow`). Other servers are left alone.
+    Daphne accepts every message immediately, so its buffer for a slow reader can grow without limit. However,
+    Daphne's Twisted transport pauses a registered "producer" object when more than 64 KiB are buffered. This
+    class registers an :class:`Outflow` as that producer, and holds messages back while it is paused. Under
+    other ASGI servers, this class does nothing.
     """
 
     def __init__(self, application: Application) -> None:
         self._application = application
 
     async def __call__(self, scope: dict[str, Any], receive: Any, send: SendMessage) -> None:
-        transport = _transport_of(send)
+        transport = _daphne_transport(send)
         if transport is None:
             await self._application(scope, receive, send)
             return
         outflow = Outflow(transport)
-        # The HTTP channel of the handshake is still registered; the transport takes one producer only.
+        # A transport can have only one producer, and the HTTP channel of the handshake is still registered.
         transport.unregisterProducer()
         transport.registerProducer(outflow, streaming=True)
 
@@ -90,11 +91,11 @@ class Outflow:
         self.writable = asyncio.Event()
         self.writable.set()
         self._transport = transport
-        # Ask the class: a TLS transport forwards unknown attributes to the TCP transport below it.
+        # Check the class, not the instance: a TLS transport forwards unknown attributes to its TCP transport.
         self._is_plain_tcp = hasattr(type(transport), "writeSomeData")
 
     async def write(self, frame: bytes) -> None:
-        """Send a whole frame once there is room. It is discarded if the connection has closed."""
+        """Send a frame once the buffer has room. The frame is discarded if the connection has closed."""
         await self.writable.wait()
         transport = self._transport
         if (
@@ -103,9 +104,9 @@ class Outflow:
             and not (transport.dataBuffer or transport._tempDataBuffer)
         ):
             # Nothing is buffered, so send directly. Twisted would first poll the socket, which is slower.
-            sent = transport.writeSomeData(frame)  # returns an exception if the connection is lost
-            if isinstance(sent, int):
-                frame = frame[sent:]
+            bytes_sent = transport.writeSomeData(frame)  # returns an exception if the connection is lost
+            if isinstance(bytes_sent, int):
+                frame = frame[bytes_sent:]
         if frame:
             transport.write(frame)
 
@@ -116,12 +117,15 @@ class Outflow:
         self.writable.set()
 
     def stopProducing(self) -> None:
-        """The connection has ended: further messages are dropped and must not wait."""
+        """The connection has closed. Let senders continue; their messages are dropped."""
         self.writable.set()
 
 
-def _transport_of(send: SendMessage) -> Any:
-    """The transport behind Daphne's ``send``, a partial of ``Server.handle_reply`` with its protocol."""
+def _daphne_transport(send: SendMessage) -> Any:
+    """The Twisted transport that ``send`` writes to, or None if the server is not Daphne.
+
+    Daphne's ``send`` is ``partial(Server.handle_reply, protocol)``, and the protocol holds the transport.
+    """
     if isinstance(send, partial) and send.args:
         return getattr(send.args[0], "transport", None)
     return None

@@ -1,8 +1,8 @@
-"""Access to the site's database off the event loop: one writer that commits in groups, one reader.
+"""Accesses the site's database without blocking the event loop, through one writer and one reader thread.
 
-A synced commit takes as long for one row as for a thousand. So the writer thread puts all writes that have
-queued up during the last commit into one transaction. Callers continue after the commit, when their data is
-synced.
+A commit that syncs to disk takes as long for one row as for a thousand. So the writer thread commits in
+groups: all writes that were queued during one commit go into the next transaction. Callers continue after the
+commit, when their data is on disk.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ _log = logging.getLogger(__name__)
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 Handler = Callable[[list[Any]], list[Any]]
-"""Writes items and returns one result for each. It runs inside a transaction, possibly more than once."""
+"""A function that writes a list of items to the database and returns one result for each item.
+
+It runs inside a transaction. If that transaction is rolled back, it may be called again with the same items.
+"""
 
 QUEUE_MAX: Final = 20_000
 """The maximum number of waiting writes. Further writes fail with :class:`StoreOverloadedError`."""
@@ -37,7 +40,7 @@ class StoreError(Exception):
     """The site's database did not confirm a write.
 
     The write had no effect, unless the connection broke during the commit: then it may have succeeded. A
-    caller that depends on it has to read it back or repeat it.
+    caller that needs to be sure has to read the data back or repeat the write.
     """
 
 
@@ -46,6 +49,8 @@ class StoreOverloadedError(StoreError):
 
 
 class _Write:
+    """A queued write, with the future on which its caller waits."""
+
     __slots__ = ("future", "handler", "item", "loop")
 
     def __init__(self, handler: Handler, item: Any, loop: asyncio.AbstractEventLoop) -> None:
@@ -60,12 +65,13 @@ class Writer:
 
     def __init__(self) -> None:
         self._waiting: list[_Write] = []
-        self._wake = threading.Condition()
+        self._queue_changed = threading.Condition()
         self._closed = False
         self._thread = threading.Thread(target=self._run, name="site-writer", daemon=True)
         self._thread.start()
         self.commits = 0
         self.items = 0
+        """The number of writes processed so far, including failed ones."""
 
     async def write(self, handler: Callable[[list[Item]], list[Result]], item: Item) -> Result:
         """Pass ``item`` to ``handler``, together with other waiting items, and return its result.
@@ -78,19 +84,19 @@ class Writer:
     def put(self, handler: Callable[[list[Item]], list[Result]], item: Item) -> asyncio.Future[Result]:
         """Like :meth:`write`, but returns a future, so that callers can limit their wait."""
         write = _Write(handler, item, asyncio.get_running_loop())
-        with self._wake:
+        with self._queue_changed:
             if self._closed:
                 write.future.set_exception(StoreError("the site is stopping"))
             elif len(self._waiting) >= QUEUE_MAX:
-                text = f"{QUEUE_MAX} writes are waiting for the site's database"
-                write.future.set_exception(StoreOverloadedError(text))
+                message = f"{QUEUE_MAX} writes are waiting for the site's database"
+                write.future.set_exception(StoreOverloadedError(message))
             else:
                 self._waiting.append(write)
-                self._wake.notify()
+                self._queue_changed.notify()
         return write.future
 
     async def write_together(self, *parts: tuple[Handler, Any]) -> None:
-        """Write items of several handlers in one transaction: all of them or none.
+        """Write several ``(handler, item)`` pairs in one transaction, so that all or none are stored.
 
         Raises:
             StoreError: the write was not confirmed.
@@ -99,16 +105,16 @@ class Writer:
 
     def close(self) -> None:
         """Complete the waiting writes, then stop the thread. Call once, from any thread but the writer's."""
-        with self._wake:
+        with self._queue_changed:
             self._closed = True
-            self._wake.notify()
+            self._queue_changed.notify()
         self._thread.join(timeout=10)
 
     def _run(self) -> None:
         while True:
-            with self._wake:
+            with self._queue_changed:
                 while not self._waiting and not self._closed:
-                    self._wake.wait()
+                    self._queue_changed.wait()
                 group, self._waiting = self._waiting[:GROUP_MAX], self._waiting[GROUP_MAX:]
             if not group:
                 break
@@ -122,45 +128,47 @@ class Writer:
         except Exception as error:
             connection.close_if_unusable_or_obsolete()
             if len(group) > 1 and not isinstance(error, OperationalError | InterfaceError):
-                # One wrong item must not make the others fail.
+                # One bad item must not make the others fail, so retry each write in a separate transaction.
                 for write in group:
                     self._commit([write])
                 return
-            # If the database is locked or missing, retrying each write separately would only fail again.
-            names = ", ".join(sorted({write.handler.__qualname__ for write in group}))
-            _log.error("%d writes failed (%s): %s", len(group), names, error)
-            results = [_failure(error) for _ in group]
+            # Give up: either a single write has failed, or the database itself is locked or unreachable.
+            handler_names = ", ".join(sorted({write.handler.__qualname__ for write in group}))
+            _log.error("%d writes failed (%s): %s", len(group), handler_names, error)
+            results = [_to_store_error(error) for _ in group]
         self.commits += 1
         self.items += len(group)
-        by_loop: dict[asyncio.AbstractEventLoop, list[tuple[_Write, Any]]] = {}
+        results_by_loop: dict[asyncio.AbstractEventLoop, list[tuple[_Write, Any]]] = {}
         for write, result in zip(group, results, strict=True):
-            by_loop.setdefault(write.loop, []).append((write, result))
-        for loop, finished in by_loop.items():
+            results_by_loop.setdefault(write.loop, []).append((write, result))
+        for loop, write_results in results_by_loop.items():
             if not loop.is_closed():
-                loop.call_soon_threadsafe(_resolve, finished)
+                loop.call_soon_threadsafe(_resolve_futures, write_results)
 
 
-def _failure(error: Exception) -> StoreError:
-    text = f"the site could not write: {type(error).__name__}"
+def _to_store_error(error: Exception) -> StoreError:
+    message = f"the site could not write: {type(error).__name__}"
     if isinstance(error, Error):
-        text = f"the site's database does not accept writes: {described(error)}"
-    failure = StoreError(text)
+        message = f"the site's database does not accept writes: {described(error)}"
+    failure = StoreError(message)
     failure.__cause__ = error
     return failure
 
 
 def _apply(group: list[_Write]) -> list[Any]:
-    """Run each handler once, over its items in order of arrival, in one transaction."""
-    by_handler: dict[Handler, list[int]] = {}
+    """Write ``group`` in one transaction. Each handler is called once, with its items in arrival order."""
+    indexes_by_handler: dict[Handler, list[int]] = {}
     for index, write in enumerate(group):
-        by_handler.setdefault(write.handler, []).append(index)
+        indexes_by_handler.setdefault(write.handler, []).append(index)
     results: list[Any] = [None] * len(group)
     with transaction.atomic():
-        for handler, indexes in by_handler.items():
-            answers = handler([group[index].item for index in indexes])
-            assert len(answers) == len(indexes), f"{handler.__qualname__} owes one result for each item"
-            for index, answer in zip(indexes, answers, strict=True):
-                results[index] = answer
+        for handler, indexes in indexes_by_handler.items():
+            handler_results = handler([group[index].item for index in indexes])
+            assert len(handler_results) == len(indexes), (
+                f"{handler.__qualname__} owes one result for each item"
+            )
+            for index, result in zip(indexes, handler_results, strict=True):
+                results[index] = result
     return results
 
 
@@ -172,8 +180,8 @@ def _write_parts(calls: list[tuple[tuple[Handler, Any], ...]]) -> list[None]:
     return [None] * len(calls)
 
 
-def _resolve(finished: list[tuple[_Write, Any]]) -> None:
-    for write, result in finished:
+def _resolve_futures(write_results: list[tuple[_Write, Any]]) -> None:
+    for write, result in write_results:
         if write.future.done():
             continue
         if isinstance(result, StoreError):
@@ -199,6 +207,7 @@ async def read(query: Callable[..., Result], *args: Any) -> Result:
 
 
 def _ask(query: Callable[..., Result], *args: Any) -> Result:
+    """The part of :func:`read` that runs on the reader's thread."""
     try:
         database_file.follow()
         return query(*args)
@@ -216,7 +225,7 @@ def close() -> None:
     if writer.cache_info().currsize:  # the writer has been started
         writer().close()
         writer.cache_clear()
-    if _reader.cache_info().currsize:
+    if _reader.cache_info().currsize:  # the reader has been started
         executor = _reader()
         executor.submit(_close_connection).result(timeout=10)
         executor.shutdown()

@@ -1,6 +1,6 @@
 """Runs work that must continue if its caller is cancelled.
 
-Django cancels a view when its client disconnects.
+Views need this, because Django cancels a view when its client disconnects.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""REST: benchmarks. They run one after the other.
+"""The REST API for benchmarks: validates requests, queues runs, and serves their progress and results.
 
-The field ``bank`` selects where a benchmark runs. ``private`` is a temporary bank that is started for the
-run. ``shown`` is the live bank: the one that the site's pages show.
+Benchmarks run one after the other. The request field ``bank`` selects where a benchmark runs. ``private`` is
+a temporary bank that is started for the run. ``shown`` is the live bank, which the site's pages show.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
@@ -39,17 +39,22 @@ from consensus.benchmark.parameters import BANK, BY_NAME, FILE, names
 from consensus.benchmark.ycsb import ANY
 from consensus.benchmark.ycsb_file import PropertyFile, parse_workload, refusal
 
+_SETTINGS_IN_NAME_MAX: Final = 4
+"""The maximum number of numeric parameters in the generated name of a run."""
+
 
 def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
-    """Check the parameters in ``body``; missing or null ones take the preset's value or the default.
+    """Validate the parameters in ``body``, and return those that are set.
+
+    Missing and null parameters are left out. The run uses the preset's value or the default for them.
 
     Raises:
         Problem: a parameter is wrong, or two exclude each other (400).
     """
-    given = members(bodies.checked(body, BenchmarkRequest))
-    parameters = {name: given[name] for name in BY_NAME if given.get(name) is not None}
+    request_fields = members(bodies.checked(body, BenchmarkRequest))
+    parameters = {name: request_fields[name] for name in BY_NAME if request_fields.get(name) is not None}
     _check_engine(parameters)
-    if given["sweep"]:
+    if request_fields["sweep"]:
         if "rate" in parameters:
             raise invalid("sweep", "derives its rates from the first run; leave the rate out")
         parameters["sweep"] = True
@@ -57,19 +62,20 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
         raise invalid("duration", "give transactions or duration, not both")
     if "skewness" in parameters and chosen(parameters).distribution != ZIPF:
         raise invalid("skewness", f"goes with distribution {ZIPF} only")
-    if given["replay"] is not None:
+    if request_fields["replay"] is not None:
         replays.check(parameters)
-        parameters["replay"] = given["replay"]
-    for name in names(FILE):
+        parameters["replay"] = request_fields["replay"]
+    for name in names(FILE):  # the parameters that say how to read a replayed file
         if name in parameters and "replay" not in parameters:
             raise invalid(name, "goes with a file to replay only")
     if "\x00" in parameters.get("columns", ""):
         raise invalid("columns", f"must be text without zero bytes, not {brief(parameters['columns'])}")
     try:
-        chosen(parameters).check()
+        load = chosen(parameters)  # fills in the preset and the defaults
+        load.check()
     except LoadError as error:
-        name, _, text = str(error).partition(": ")
-        raise invalid(name.replace("-", "_"), text) from error
+        option, _, reason = str(error).partition(": ")  # the message starts with a command-line option
+        raise invalid(option.replace("-", "_"), reason) from error
     return parameters
 
 
@@ -77,7 +83,7 @@ def _check_engine(parameters: dict[str, Any]) -> None:
     """Check that the chosen engine (the system to measure) supports the parameters.
 
     Raises:
-        Problem: it does not (400).
+        Problem: the engine does not support a parameter (400).
     """
     if parameters.get("engine", PAXOS) == PAXOS:
         return
@@ -89,14 +95,14 @@ def checked(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
     """Validate the request, and return its parameters and its ``bank`` value.
 
     Raises:
-        Problem: something is wrong, or the engine is not installed (400).
+        Problem: the body is invalid, or the engine is not installed (400).
     """
-    body, from_file = with_workload(body)
+    body, fields_from_file = with_workload(body)
     try:
         parameters = parameters_of(body)
         bank = bank_of(body, parameters)
     except Problem as problem:
-        if problem.field in from_file:
+        if problem.field in fields_from_file:
             raise invalid("workload", problem.detail) from problem
         raise
     if install_hint := missing().get(parameters.get("engine", PAXOS)):
@@ -105,39 +111,41 @@ def checked(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
 
 
 def with_workload(body: dict[str, Any]) -> tuple[dict[str, Any], set[str]]:
-    """Merge the YCSB property file in ``workload`` into the body.
+    """Replace the body's field ``workload``, the text of a YCSB property file, with the file's parameters.
 
     Returns the merged body and the names of the parameters that came from the file.
 
     Raises:
         Problem: the text is not a property file, or has operations that the bank does not offer (400).
     """
-    text = body.get("workload")
-    if text is None:
+    file_text = body.get("workload")
+    if file_text is None:
         return body, set()
-    given = {name: value for name, value in body.items() if name != "workload" and value is not None}
+    explicit_fields = {
+        name: value for name, value in body.items() if name != "workload" and value is not None
+    }
     for name in ("preset", "mix", "replay"):
-        if name in given:
+        if name in explicit_fields:
             raise invalid(name, "the property file decides the load; leave it out")
     try:
-        properties = parse_workload(text)
+        properties = parse_workload(file_text)
     except LoadError as error:
         raise invalid("workload", str(error)) from error
     if properties.impossible:  # operations that the bank does not offer
         raise invalid("workload", refusal(properties))
-    merged = merge_parameters(properties, given)
-    return merged, merged.keys() - given.keys()
+    merged_body = merge_parameters(properties, explicit_fields)
+    return merged_body, merged_body.keys() - explicit_fields.keys()
 
 
-def merge_parameters(properties: PropertyFile, given: Mapping[str, Any]) -> dict[str, Any]:
-    """The parameters of a property file, overridden by ``given``.
+def merge_parameters(properties: PropertyFile, explicit_fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The parameters of a property file, overridden by ``explicit_fields``.
 
     On the live bank, the file's number of accounts is ignored, because that bank has a fixed size.
     """
-    merged = properties.overridden_by(given)
-    if given.get("bank") == SHOWN and "accounts" not in given:
-        merged.pop("accounts", None)
-    return merged
+    parameters = properties.overridden_by(explicit_fields)
+    if explicit_fields.get("bank") == SHOWN and "accounts" not in explicit_fields:
+        parameters.pop("accounts", None)
+    return parameters
 
 
 async def started(body: dict[str, Any], actor: str) -> Benchmark:
@@ -154,7 +162,7 @@ async def started(body: dict[str, Any], actor: str) -> Benchmark:
 
 
 def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
-    """The given name of the run, or one made from its parameters.
+    """The run's name from the request, or else a name made from its parameters.
 
     Raises:
         Problem: the name has a zero byte (400).
@@ -165,22 +173,22 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
     if name:
         return name
     if "replay" in parameters:
-        kind = "replay"
+        load_kind = "replay"
     elif parameters.get("mix") == ANY:  # the mix that a YCSB property file selects
-        kind = "YCSB"
+        load_kind = "YCSB"
     else:
-        kind = "custom"
-    parts = [parameters.get("preset", kind)]
+        load_kind = "custom"
+    name_parts = [parameters.get("preset", load_kind)]
     engine = parameters.get("engine", PAXOS)
     if engine != PAXOS:
-        parts.insert(0, TITLES[engine])
+        name_parts.insert(0, TITLES[engine])
     numeric_settings = [
         f"{key.replace('_', ' ')} {value:g}"
         for key, value in parameters.items()
         if key in BY_NAME and BY_NAME[key].is_number
     ]
-    parts += numeric_settings[:4]
-    return ", ".join(parts)[:NAME_MAX]
+    name_parts += numeric_settings[:_SETTINGS_IN_NAME_MAX]
+    return ", ".join(name_parts)[:NAME_MAX]
 
 
 def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
@@ -193,7 +201,7 @@ def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
     if bank == SHOWN:
         if parameters.get("engine", PAXOS) != PAXOS:
             raise invalid("engine", "is started for the run; it cannot be the live bank")
-        for name in names(BANK):
+        for name in names(BANK):  # the parameters that set the size of a private bank
             if name in parameters:
                 raise invalid(name, "is fixed for the live bank; leave it out, or use a private bank")
     return str(bank)
@@ -215,7 +223,7 @@ def summary(row: Benchmark) -> dict[str, Any]:
 
 def _throughput_and_p99(row: Any) -> tuple[float | None, float | None]:
     if "result" in row.get_deferred_fields():
-        # The query for a list does not load the result, but adds these two values to each row.
+        # The query that lists runs skips the large result, and annotates each row with these two values.
         return row.tps, row.p99_ms
     result = row.result or {}
     return result.get("throughput_tps"), (result.get("latency_ms") or {}).get("p99")
@@ -240,19 +248,21 @@ class BenchmarkList(BankView):
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """Runs on a temporary bank, or on the site's bank if `bank` is `shown`.
+        """Runs on a temporary bank, or on the live bank if `bank` is `shown`.
 
-        Runs wait in a queue; poll the benchmark's URL for its progress.
+        The benchmark waits in a queue; poll its URL for its progress.
         """
         read_query(request)
         try:
             body = members(read_body(request, BenchmarkRequest))
         except Problem as problem:
-            # The schema rejects an engine ``command:…`` like any unknown name. Give the real reason instead.
+            # The engine ``command:…`` would run an arbitrary program, so only the command line allows it.
+            # The schema reports it as an unknown engine. Give the real reason instead.
             if problem.field == "engine" and f"'{COMMAND}" in problem.detail:
                 raise invalid("engine", COMMAND_LINE_ONLY) from problem
             raise
-        return answer(summary(await started(body, actor_of(request))))
+        row = await started(body, actor_of(request))
+        return answer(summary(row))
 
 
 class BenchmarkDetail(BankView):
@@ -271,21 +281,21 @@ class BenchmarkDetail(BankView):
         return answer(summary(row))
 
 
-async def _with_result(benchmark: int) -> Benchmark:
+async def _find_run_with_result(benchmark_id: int) -> Benchmark:
     """The row of a run that has a result.
 
     Raises:
         Problem: there is no such run (404), or it has no result (409).
     """
-    row = await records.find(benchmark)
+    row = await records.find(benchmark_id)
     if row.result is None:
-        raise Problem("conflict", f"benchmark {benchmark} is {row.status} and has no result")
+        raise Problem("conflict", f"benchmark {benchmark_id} is {row.status} and has no result")
     return row
 
 
-def _attachment(content: str, content_type: str, name: str) -> HttpResponse:
+def _attachment(content: str, content_type: str, file_name: str) -> HttpResponse:
     response = HttpResponse(content, f"{content_type}; charset=utf-8")
-    response["Content-Disposition"] = f'attachment; filename="{name}"'
+    response["Content-Disposition"] = f'attachment; filename="{file_name}"'
     return response
 
 
@@ -296,7 +306,7 @@ class BenchmarkJson(BankView):
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
         """The output of `bench --json`, as a file."""
         read_query(request)
-        row = await _with_result(benchmark)
+        row = await _find_run_with_result(benchmark)
         content = await asyncio.to_thread(json.dumps, row.result, ensure_ascii=False, indent=1)
         return _attachment(content + "\n", "application/json", f"benchmark-{benchmark}.json")
 
@@ -304,24 +314,24 @@ class BenchmarkJson(BankView):
 class BenchmarkHtml(BankView):
     @documented("A benchmark as a report", {(200, "text/html"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """A self-contained HTML file with results, tables and charts: 5 MB, most of it Plotly."""
+        """A self-contained HTML file with results, tables and charts. Most of its 5 MB is Plotly."""
         read_query(request)
-        row = await _with_result(benchmark)
-        facts = {
+        row = await _find_run_with_result(benchmark)
+        run_facts = {
             "began": row.created.isoformat(timespec="seconds"),
             "commit": row.commit,
             "machine": row.machine,
         }
         title = f"Benchmark {row.pk}: {row.name}"
-        content = await asyncio.to_thread(htmlfile.text, row.result, title, facts)
+        content = await asyncio.to_thread(htmlfile.text, row.result, title, run_facts)
         return _attachment(content, "text/html", f"benchmark-{benchmark}.html")
 
 
 class BenchmarkCsv(BankView):
     @documented("A benchmark's figures as CSV", {(200, "text/csv"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """Rows of section, name, value: parameters, metrics, latencies by kind, the timeline."""
+        """Parameters, metrics, latencies by kind and the timeline, in the columns section, name, value."""
         read_query(request)
-        row = await _with_result(benchmark)
+        row = await _find_run_with_result(benchmark)
         content = await asyncio.to_thread(csvfile.text, row.result)
         return _attachment(content, "text/csv", f"benchmark-{benchmark}.csv")

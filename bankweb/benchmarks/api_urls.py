@@ -1,4 +1,4 @@
-"""URLs under ``/api/``."""
+"""The URLs of the REST API for benchmarks, relative to ``/api/``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Compares benchmark runs: finds the parameters that differ, and sums up the result in a sentence."""
+"""Compares benchmark runs: finds the parameters that differ, and sums up the result in a sentence.
+
+A ``row`` is the JSON form of one run, as the REST API returns it.
+"""
 
 from __future__ import annotations
 
@@ -16,32 +19,37 @@ NOISE_FACTOR: Final = 1.05
 def title(row: dict[str, Any]) -> str:
     """The id and name of a run, plus the name of the measured system if that is not Paxos Bank."""
     system = TITLES[row["parameters"].get("engine", PAXOS)]
-    needs_system = system != TITLES[PAXOS] and system not in row["name"]
-    return f"{row['id']}: {row['name']} on {system}" if needs_system else f"{row['id']}: {row['name']}"
+    should_add_system = system != TITLES[PAXOS] and system not in row["name"]
+    return f"{row['id']}: {row['name']} on {system}" if should_add_system else f"{row['id']}: {row['name']}"
 
 
 def differing(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
     """Parameters in which the runs differ: the label of each, and its value for every run."""
-    per_run = [row["result"]["parameters"] for row in rows]
-    names = {name for parameters in per_run for name in parameters}
+    parameters_per_run = [row["result"]["parameters"] for row in rows]
+    names = {name for parameters in parameters_per_run for name in parameters}
     # Names listed in LABELS come first, in its order; the others follow alphabetically.
-    ordered = [*(name for name in LABELS if name in names), *sorted(names - LABELS.keys())]
-    table = [(name, [parameters.get(name) for parameters in per_run]) for name in ordered]
+    ordered_names = [*(name for name in LABELS if name in names), *sorted(names - LABELS.keys())]
+    values_by_name = {
+        name: [parameters.get(name) for parameters in parameters_per_run] for name in ordered_names
+    }
     return [
         (label(name), [meaning(name, value) for value in values])
-        for name, values in table
+        for name, values in values_by_name.items()
         if any(value != values[0] for value in values)
     ]
 
 
 def finding(rows: Sequence[dict[str, Any]]) -> str:
     """A sentence that compares the highest throughput with the lowest; empty for a single run."""
-    ordered = sorted(rows, key=lambda row: float(row["result"]["throughput_tps"]))
-    if len(ordered) < 2:
+    runs_by_throughput = sorted(rows, key=lambda row: float(row["result"]["throughput_tps"]))
+    if len(runs_by_throughput) < 2:
         return ""
-    slowest, fastest = ordered[0], ordered[-1]
-    low, high = (float(row["result"]["throughput_tps"]) for row in (slowest, fastest))
-    if high <= low * NOISE_FACTOR:
-        return f"All did about {number(high)} operations a second."
-    comparison = f", {high / low:.1f} times as many as “{title(slowest)}” ({number(low)})" if low else ""
-    return f"“{title(fastest)}” did most: {number(high)} operations a second{comparison}."
+    slowest, fastest = runs_by_throughput[0], runs_by_throughput[-1]
+    lowest_tps, highest_tps = (float(row["result"]["throughput_tps"]) for row in (slowest, fastest))
+    if highest_tps <= lowest_tps * NOISE_FACTOR:
+        return f"All did about {number(highest_tps)} operations a second."
+    comparison = ""
+    if lowest_tps:
+        ratio = highest_tps / lowest_tps
+        comparison = f", {ratio:.1f} times as many as “{title(slowest)}” ({number(lowest_tps)})"
+    return f"“{title(fastest)}” did most: {number(highest_tps)} operations a second{comparison}."

@@ -1,4 +1,8 @@
-"""The form that starts a benchmark: a field per REST parameter; empty fields use the preset's value."""
+"""The form that starts a benchmark.
+
+It has a field for each parameter of the REST API. A field that is left empty gets its value from the chosen
+preset, which is a named set of parameter values.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ TEXT_CHARS_MAX = 64 << 20
 
 
 class EngineField(forms.ChoiceField):
-    """The choice of the system to measure (the engine). A user-supplied command is refused."""
+    """The choice of the system to measure (the engine). Engines that run a user's command are refused."""
 
     def validate(self, value: Any) -> None:
         if str(value).startswith(COMMAND):
@@ -28,7 +32,10 @@ class EngineField(forms.ChoiceField):
 
 
 class BenchmarkForm(forms.Form):
-    """A field for each parameter. The REST code checks the values again; errors appear at their fields."""
+    """The form's fields. Those that are not declared here are generated from ``PARAMETERS``.
+
+    The REST API's validation checks the values again, and its errors are shown next to their fields.
+    """
 
     data: Any
     name = forms.CharField(max_length=100, required=False, label="Name")
@@ -45,7 +52,7 @@ class BenchmarkForm(forms.Form):
         widget=LimitedFileInput,
     )
     columns = forms.CharField(
-        max_length=int(BY_NAME["columns"].most),
+        max_length=int(BY_NAME["columns"].most),  # for a text parameter, ``most`` is its maximum length
         required=False,
         label=BY_NAME["columns"].label,
         widget=forms.TextInput(attrs={"placeholder": "from=…,to=…,amount=…,time=…"}),
@@ -60,8 +67,9 @@ class BenchmarkForm(forms.Form):
         super().__init__(*args, **kwargs)
         self._offer_engines()
         for parameter in PARAMETERS:
+            # Parameters without ``at_site`` exist only on the command line.
             if parameter.at_site and parameter.name not in self.fields:
-                self.fields[parameter.name] = _field(parameter)
+                self.fields[parameter.name] = _make_field(parameter)
 
     def _offer_engines(self) -> None:
         """Offer the installed engines; the help text says what to install for the others."""
@@ -77,7 +85,7 @@ class BenchmarkForm(forms.Form):
             ],
             required=False,
             label="On",
-            help_text=" ".join(f"{text}." for text in install_hints.values()),
+            help_text=" ".join(f"{hint}." for hint in install_hints.values()),
         )
 
     def show(self, plan: Plan) -> None:
@@ -99,64 +107,67 @@ class BenchmarkForm(forms.Form):
             self.fields[first_invalid].widget.attrs["autofocus"] = True
 
     @property
-    def has_unseen_preset(self) -> bool:
-        """Whether a preset was chosen whose values the page did not show.
+    def has_changed_preset(self) -> bool:
+        """Whether the user has chosen a different preset from the one whose values the page showed.
 
-        The hidden field ``shown_for`` names the preset whose values the page shows. Scripts do not send it.
+        The hidden field ``shown_for`` names the preset that the page showed. A script that posts the form
+        directly does not send that field, and then this property is false.
         """
         return "shown_for" in self.data and self.data["shown_for"] != self.data.get("preset", "")
 
     @property
     def given(self) -> dict[str, Any]:
-        """The fields that are filled in and valid."""
-        # Zero is a value. The preset applies only to empty fields and unticked boxes.
-        filled = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
-        return {name: value for name, value in filled.items() if value is not False}
+        """The values of the fields that are filled in and valid."""
+        # Drop empty fields and unticked boxes, so that the preset applies to them. Keep 0, which is a value.
+        filled_values = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
+        return {name: value for name, value in filled_values.items() if value is not False}
 
     def clean_replay(self) -> str | None:
-        """The file's text."""
+        """The text of the uploaded file, decompressed and decoded; None if there is no file."""
         upload = self.cleaned_data["replay"]
         if upload is None:
             return None
         try:
-            content = as_text(upload.file).read(TEXT_CHARS_MAX + 1)
+            raw_text = as_text(upload.file).read(TEXT_CHARS_MAX + 1)
         except NoTextError as error:
             raise forms.ValidationError(f"{upload.name} {error}") from error
         except DECOMPRESSION_ERRORS as error:
             raise forms.ValidationError(f"{upload.name} cannot be unpacked: {error}") from error
-        if len(content) > TEXT_CHARS_MAX:
+        if len(raw_text) > TEXT_CHARS_MAX:
             raise forms.ValidationError(
                 f"{upload.name} has more than {TEXT_CHARS_MAX >> 20} MB when unpacked"
             )
-        text = printable(content)
-        # If the first byte is not valid UTF-8, accept the file only if that byte is a letter in a legacy code
-        # page. Otherwise the file is probably binary.
-        starts_with_invalid_byte = "\udc80" <= content[:1] <= "\udcff"  # decoded as a surrogate escape
+        text = printable(raw_text)  # decodes as Windows-1252 if the file is not valid UTF-8
+        # If the first byte is not valid UTF-8, accept the file only if that byte is a letter in
+        # Windows-1252. Otherwise the file is probably binary.
+        starts_with_invalid_byte = "\udc80" <= raw_text[:1] <= "\udcff"  # decoded as a surrogate escape
         if starts_with_invalid_byte and not text[:1].isalpha():
             raise forms.ValidationError("must be text in UTF-8 or UTF-16")
         return text
 
-    def replace_preset(self) -> None:
+    def clear_preset(self) -> None:
         """Clear the preset in the form, because an uploaded file defines the load."""
         self.data = self.data.copy()
         self.data["preset"] = ""
 
     def bodies(self, given: dict[str, Any] | None = None) -> list[dict[str, Any]]:
-        """The equivalent REST bodies: one for Paxos Bank, and one for the other system if one is chosen.
+        """The REST request bodies for this form: one for Paxos Bank, and a second if an engine is chosen.
 
         If an uploaded file has changed the form's values, pass the changed values as ``given``.
         """
         body = self.given if given is None else given
         if "engine" not in body:
             return [body]
-        return [{name: value for name, value in body.items() if name != "engine"}, body]
+        paxos_bank_body = {name: value for name, value in body.items() if name != "engine"}
+        return [paxos_bank_body, body]
 
     def group(self, names: tuple[str, ...]) -> list[Any]:
+        """The bound fields with these names, for one section of the page."""
         return [self[name] for name in names]
 
     @property
     def load(self) -> list[Any]:
-        """The fields that control how much is sent."""
+        """The fields that control how many operations are sent, and how fast."""
         return self.group(names(LOAD))
 
     @property
@@ -166,11 +177,11 @@ class BenchmarkForm(forms.Form):
 
     @property
     def size(self) -> list[Any]:
-        """The fields that describe the bank to start."""
+        """The fields that set the size of the temporary bank that is started for the run."""
         return self.group(names(BANK))
 
 
-def _field(parameter: Parameter) -> forms.Field:
+def _make_field(parameter: Parameter) -> forms.Field:
     """The form field of a parameter; if it is left empty, the preset's value applies."""
     field_options = {"required": False, "label": parameter.label, "help_text": parameter.hint}
     if parameter.choices:

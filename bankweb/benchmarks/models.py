@@ -1,4 +1,4 @@
-"""The benchmarks of this site, with everything needed to assess and repeat them."""
+"""Stores each benchmark run, with everything that is needed to assess and repeat it."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ class Benchmark(Run):
     """One run: its parameters, machine, version and result."""
 
     bank = models.CharField(max_length=8)
-    """``private`` for a bank that was started for this run, or ``shown`` for the site's own bank."""
+    """``private`` for a bank that was started for this run, or ``shown`` for the site's live bank."""
     commit = models.CharField(max_length=40, default="")
+    """The version of the code that was measured."""
     machine = models.JSONField(default=dict)
     course = models.JSONField(default=list)
-    """Measurements, one row per interval: [elapsed seconds, operations per second, p50 ms, p99 ms]."""
+    """The measurements over time. Each is [elapsed seconds, operations per second, p50 ms, p99 ms]."""

@@ -1,4 +1,8 @@
-"""The benchmark pages: start, watch, compare."""
+"""The pages on which users start, watch and compare benchmarks.
+
+A benchmark runs either on the live bank, which the site shows, or on a temporary (private) bank. In this
+module, a ``row`` is one run, and a ``plan`` is the preview of what the form would run.
+"""
 
 from __future__ import annotations
 
@@ -30,23 +34,25 @@ from consensus.benchmark.options import chosen
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
+"""Maximum number of runs in one comparison."""
 MEASUREMENTS_LISTED_MAX: Final = 100
 """Maximum number of measurement rows on a run's page, for browsers without JavaScript."""
 DEFAULT_PRESET: Final = "default"
 """The preset that the form offers first."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
-"""Plotly creates style elements, and exports PNG files through a blob. Only Plotly needs these rules."""
+"""Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
 KINDS: Final = (
     ("all", "all"),
     ("intra", "within a cluster"),
     ("cross", "across clusters"),
     ("read", "reads"),
 )
+"""The key and the label of each kind of operation in a result."""
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def benchmarks(request: HttpRequest) -> HttpResponse:
-    """``/benchmarks/``: a form with every parameter, and the runs. Template ``benchmarks.html``.
+    """``/benchmarks/``: a form with every parameter, and a list of runs. Template ``benchmarks.html``.
 
     Context:
         form: :class:`BenchmarkForm`; each empty field shows the value that will be used.
@@ -54,25 +60,29 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         file: an uploaded file, see :mod:`bankweb.benchmarks.uploads`, or None.
         shown_for: the preset whose values are shown.
         waits: true if nothing was started, because the user has to see the plan first.
-        rows: newest first, as :func:`bankweb.benchmarks.api.summary`.
+        rows: the runs, newest first, in the format of :func:`bankweb.benchmarks.api.summary`.
         unfinished: whether any run is queued or running; the page then refreshes the rows.
 
     A POST starts a run and redirects to its page. A form with errors comes back with status 422. The page
-    shows the plan instead of starting a run in three cases: the user asked for a preview (the field
-    ``look``), chose a preset whose values the page had not shown yet, or uploaded a file that cannot run
-    unchanged.
+    shows the plan instead of starting a run in three cases:
+
+    * The user asked for a preview.
+    * The user chose a preset whose values the page had not shown yet.
+    * The user uploaded a file that the benchmark cannot run without adjustments.
 
     With ``HX-Request``, a GET returns ``partials/benchmark_rows.html`` with ``rows`` and ``unfinished``. A
     POST returns ``partials/benchmark_plan.html`` with ``form``, ``plan`` and ``file``.
     """
     form = BenchmarkForm(initial={"preset": DEFAULT_PRESET, "bank": "private"})
-    plan, file, must_show_plan = planned({"preset": DEFAULT_PRESET}), None, False
+    plan = planned({"preset": DEFAULT_PRESET})
+    file = None
+    must_show_plan = False
     if request.method == "POST":
         form = BenchmarkForm(request.POST, request.FILES)
-        await asyncio.to_thread(form.is_valid)  # it reads the file
+        await asyncio.to_thread(form.is_valid)  # in a thread, because validation reads the uploaded file
         file = await _uploaded_file(request, form)
         plan = file.plan(form.given) if file else planned(form.given)
-        must_show_plan = file.waits if file else form.has_unseen_preset
+        must_show_plan = file.waits if file else form.has_changed_preset
         # The button "look" asks for a preview, and "forget" removes the uploaded file.
         is_start_request = not request.POST.keys() & {"look", "forget"}
         if is_start_request and not form.errors and not must_show_plan:
@@ -85,9 +95,11 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     if request.method == "POST" and request.headers.get("HX-Request"):
         return render(request, "partials/benchmark_plan.html", {"form": form, "plan": plan, "file": file})
     rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
-    unfinished = any(row["status"] not in OVER for row in rows)
+    has_unfinished_runs = any(row["status"] not in OVER for row in rows)
     if request.headers.get("HX-Request"):
-        return render(request, "partials/benchmark_rows.html", {"rows": rows, "unfinished": unfinished})
+        return render(
+            request, "partials/benchmark_rows.html", {"rows": rows, "unfinished": has_unfinished_runs}
+        )
     context = {
         "form": form,
         "plan": plan,
@@ -95,30 +107,30 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
         "shown_for": form["preset"].value() or "",
         "waits": must_show_plan,
         "rows": rows,
-        "unfinished": unfinished,
+        "unfinished": has_unfinished_runs,
     }
-    # Render in a thread, because thirty fields take long enough to delay other requests.
     status = 422 if form.errors else 200
+    # Render in a thread, because the form's thirty fields take long enough to delay other requests.
     return await asyncio.to_thread(render, request, "benchmarks.html", context, status=status)
 
 
 async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | None:
-    """The file of the form, uploaded now or earlier; its errors are shown at its field."""
+    """The file that was uploaded with this or an earlier request. Errors in it are added to the form."""
     upload = request.FILES.get("replay")
-    name = upload.name if upload else ""
+    file_name = upload.name if upload else ""
     if "forget" in request.POST or "replay" in form.errors:
         return None
     text = form.cleaned_data.get("replay")
     try:
-        file = await asyncio.to_thread(file_of_form, text, request.POST, name, form.given)
+        file = await asyncio.to_thread(file_of_form, text, request.POST, file_name, form.given)
     except Problem as problem:
-        file = file_with_unknown_columns(problem, request.POST, name)
+        file = file_with_unknown_columns(problem, request.POST, file_name)
         if file is None:
             _add_error(form, problem)
         else:
             form.add_error("replay", f"Not every column of {file.name} is recognised: choose which is which.")
     if file is not None:
-        form.replace_preset()
+        form.clear_preset()
     return file
 
 
@@ -129,6 +141,7 @@ def _add_error(form: BenchmarkForm, problem: Problem) -> None:
 
 
 async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:
+    """Queue one run for each system to measure, and redirect to the page of the last run."""
     bodies = form.bodies(file.body(form.given) if file else None)
     for body in bodies:
         await asyncio.to_thread(api.checked, body)  # validate all before queuing any
@@ -137,7 +150,7 @@ async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | No
 
 
 async def _counterpart_id(row: dict[str, Any]) -> int | None:
-    """The id of the previous or next run, if it ran the same load on another engine."""
+    """The id of the previous or next run, if it ran the same load on another engine (measured system)."""
 
     def without_engine(parameters: dict[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in parameters.items() if name != "engine"}
@@ -154,17 +167,18 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     """``/benchmarks/<id>/``: one run, live and afterwards. Template ``benchmark.html``.
 
     Context:
-        row: as :func:`bankweb.benchmarks.api.detail`.
+        row: the run, in the format of :func:`bankweb.benchmarks.api.detail`.
         over: whether the run has ended.
-        on_show: whether it runs on the site's own bank rather than a private one.
+        on_show: whether it runs on the live bank rather than a private one.
         percent: its progress, or None.
-        load, now: sentences that describe its load and its progress.
-        measurements: some rows of its measurements.
+        load: a description of its load.
+        now: a sentence about its progress.
+        measurements: an evenly spaced sample of its measurements over time.
         beside: id of the run with the same load on another system, or None.
         sentences: explanations of the results, the most important first.
         kinds: name and metrics of each kind of operation.
         half: the median latency, with its unit.
-        snippets: the request as curl and Python, and the equivalent shell command.
+        snippets: code that repeats the run, for curl, for Python and as a ``bench`` command.
 
     With ``HX-Request``, the response is ``partials/benchmark_state.html``.
     """
@@ -173,21 +187,23 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     except Problem as problem:
         raise Http404(problem.detail) from problem
     parameters, progress = row["parameters"], row["progress"]
-    load = chosen(parameters)
-    fraction_done = share(progress, load)
-    stride = len(row["course"]) // MEASUREMENTS_LISTED_MAX + 1
+    measurements = row["course"]
+    load_options = chosen(parameters)
+    fraction_done = share(progress, load_options)
+    latencies_ms = (row["result"] or {}).get("latency_ms", {})
+    stride = len(measurements) // MEASUREMENTS_LISTED_MAX + 1
     context = {
         "row": row,
         "over": row["status"] in OVER,
         "on_show": row["bank"] == SHOWN,
         "percent": None if fraction_done is None else round(100 * fraction_done),
         "load": "" if parameters.get("replay") else planned(parameters).words,
-        "now": now(progress, row["course"], parameters.get("engine", PAXOS)),
-        "measurements": row["course"][::stride],
+        "now": now(progress, measurements, parameters.get("engine", PAXOS)),
+        "measurements": measurements[::stride],
         "beside": await _counterpart_id(row),
-        "sentences": await asyncio.to_thread(_sentences, row),
+        "sentences": await asyncio.to_thread(_explain_outcome, row),
         "kinds": _metrics_by_kind(row["result"]) if row["result"] else [],
-        "half": format_latency((row["result"] or {}).get("latency_ms", {}).get("p50")),
+        "half": format_latency(latencies_ms.get("p50")),
         "snippets": {
             **posting(request, "api-benchmarks", {**parameters, "bank": row["bank"]}),
             "shell": shell(parameters, row["bank"]),
@@ -198,19 +214,21 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 
 def _metrics_by_kind(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
-    """The metrics of all operations, and of each kind that occurred."""
-    metrics = {"all": result, **result["by_kind"]}
-    kinds = [
-        (label, metrics[name]) for name, label in KINDS if metrics[name]["latency_ms"]["mean"] is not None
+    """Pairs of a label and metrics: first for all operations together, then for each kind that occurred."""
+    metrics_by_key = {"all": result, **result["by_kind"]}
+    labelled_metrics = [
+        (label, metrics_by_key[key])
+        for key, label in KINDS
+        if metrics_by_key[key]["latency_ms"]["mean"] is not None
     ]
-    # Results that older releases stored have no "by_operation".
-    return kinds + [
-        (name.replace("_", " "), figures) for name, figures in result.get("by_operation", {}).items()
+    # Results stored by older releases have no "by_operation".
+    return labelled_metrics + [
+        (key.replace("_", " "), metrics) for key, metrics in result.get("by_operation", {}).items()
     ]
 
 
-def _sentences(row: dict[str, Any]) -> list[str]:
-    """Explain the results of a finished run."""
+def _explain_outcome(row: dict[str, Any]) -> list[str]:
+    """Sentences that explain a run's result, or why it has none. The list is empty until the run is over."""
     if row["result"]:
         return explained(row["result"])
     return [cut_short(row["status"], row["progress"])] if row["status"] in OVER else []
@@ -232,7 +250,8 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
     try:
         row = await records.find(benchmark)
         body = {**row.parameters, "bank": row.bank, "name": row.name}
-        return redirect("benchmark", (await api.started(body, actor_of(request))).pk)
+        new_row = await api.started(body, actor_of(request))
+        return redirect("benchmark", new_row.pk)
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("benchmark", benchmark)
@@ -240,21 +259,23 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_safe
 async def compare(request: HttpRequest) -> HttpResponse:
-    """``/benchmarks/compare/?run=1&run=2``: metrics side by side, curves overlaid.
+    """``/benchmarks/compare/?run=1&run=2``: the metrics of several runs side by side, with shared charts.
 
     Template ``compare.html``.
 
     Context:
         rows: the chosen runs that have a result, each with a ``title``.
-        runs: the newest runs that have a result, each with a ``title``.
+        titles: the titles of ``rows``, as JSON.
+        runs: the runs that the user can choose from, each with a ``title``.
         chosen: the ids of ``rows``.
         differing: the labels and values of the parameters that differ.
         finding: the result of the comparison, in a sentence.
+        most: the maximum number of runs in a comparison.
     """
     chosen_ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal()][:COMPARED_MAX]
     rows = [api.detail(row) for row in await records.found(chosen_ids) if row.result is not None]
-    newest = map(api.summary, await records.newest(RUNS_LISTED_MAX))
-    selectable_runs = [run for run in newest if run["throughput_tps"] is not None]
+    newest_runs = map(api.summary, await records.newest(RUNS_LISTED_MAX))
+    selectable_runs = [run for run in newest_runs if run["throughput_tps"] is not None]
     response = render(
         request,
         "compare.html",

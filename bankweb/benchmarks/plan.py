@@ -14,13 +14,16 @@ from consensus.benchmark.parameters import PARAMETERS, TRANSFERS, Parameter
 from consensus.benchmark.ycsb import ANY
 
 NO_PRESET: Final = "none: as below"
+"""The label of the form's empty choice of preset. A preset is a named set of parameter values."""
 
 
 class Plan(NamedTuple):
-    """The preview. ``words`` describes the load; ``values`` has the value used for each empty field."""
+    """The preview of a run."""
 
     words: str
+    """Sentences that describe the load."""
     values: dict[str, str]
+    """The placeholder of each form field, by name: the value that applies if the field stays empty."""
 
     @property
     def as_json(self) -> str:
@@ -28,32 +31,37 @@ class Plan(NamedTuple):
 
 
 def planned(given: Mapping[str, Any]) -> Plan:
-    """The preview for these parameters, with presets and defaults applied as in ``manage.py bench``."""
+    """The preview for the parameters in ``given``.
+
+    The other parameters get their values from the preset or the defaults, as in ``manage.py bench``.
+    """
     load = chosen(given)
-    text = announced(load)
+    description = announced(load)
     if given.get("sweep"):
-        text += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
-    source = "preset" if given.get("preset") else "usual"
-    choice_texts = {
-        name: f"{source}: {getattr(load, name)}" for name in ("mix", "distribution", "consistency")
+        description += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
+    value_source = "preset" if given.get("preset") else "usual"
+    dropdown_placeholders = {
+        name: f"{value_source}: {getattr(load, name)}" for name in ("mix", "distribution", "consistency")
     }
-    return Plan(text, {**_placeholders(load), **choice_texts})
+    return Plan(description, {**_placeholders(load), **dropdown_placeholders})
 
 
 def _placeholders(load: BenchOptions) -> dict[str, str]:
-    values = {
+    placeholders = {
         parameter.name: _value_text(parameter, getattr(load, parameter.field, parameter.default))
         for parameter in PARAMETERS
     }
     if load.transactions:
-        values["duration"] = "until they end"
+        placeholders["duration"] = "until they end"
     if load.distribution != ZIPF:
-        values["skewness"] = "with zipf only"
-    if load.mix not in (TRANSFERS, ANY):
-        values["read_only"] = values["read_modify_write"] = f"of {load.mix}"
-    return {**values, "preset": NO_PRESET}
+        placeholders["skewness"] = "with zipf only"
+    if load.mix not in (TRANSFERS, ANY):  # the other mixes have fixed shares of reads and writes
+        placeholders["read_only"] = placeholders["read_modify_write"] = f"of {load.mix}"
+    return {**placeholders, "preset": NO_PRESET}
 
 
 def _value_text(parameter: Parameter, value: Any) -> str:
-    """The value as text. If it is 0 or empty and that has a special meaning, the text is that meaning."""
-    return parameter.zero_means if not value and parameter.zero_means else f"{value}".removesuffix(".0")
+    """The value as text, or its meaning if it is special: a rate of 0 is "as fast as it goes"."""
+    if not value and parameter.zero_means:
+        return parameter.zero_means
+    return f"{value}".removesuffix(".0")

@@ -1,4 +1,8 @@
-"""The progress of a benchmark, as a fraction and in words."""
+"""Describes the progress of a benchmark, as a fraction and in words.
+
+``progress`` is the latest report from the benchmark's process. A run has a single step, unless it is a sweep,
+which repeats the load at several rates with one step for each rate.
+"""
 
 from __future__ import annotations
 
@@ -14,15 +18,21 @@ def share(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
     """The completed fraction of a run, 0 to 1; None before anything is measured."""
     if not progress:
         return None
-    operations = progress.get("of")
-    step_fraction = progress["ended"] / operations if operations else progress["seconds"] / load.duration_s
-    # A sweep has one step per rate. Progress stored by older releases has no steps.
+    planned_operations = progress.get("of")
+    if planned_operations:
+        step_fraction = progress["ended"] / planned_operations
+    else:  # the run is limited by time instead
+        step_fraction = progress["seconds"] / load.duration_s
+    # Progress stored by older releases has no steps.
     finished_steps = progress.get("step", 1) - 1
     return float(finished_steps + min(1.0, step_fraction)) / progress.get("steps", 1)
 
 
 def now(progress: Mapping[str, Any], measurements: Sequence[Sequence[float | None]], engine: str) -> str:
-    """The progress and the last of the ``measurements`` in words."""
+    """A sentence about the progress and the latest of the ``measurements``.
+
+    ``engine`` names the system that is measured.
+    """
     if not progress:
         system = "the bank" if engine == PAXOS else TITLES[engine]
         return f"Starting {system}, then a short warm-up; measuring begins in some seconds."
@@ -33,8 +43,8 @@ def now(progress: Mapping[str, Any], measurements: Sequence[Sequence[float | Non
         text = f"Step {progress['step']} of {progress['steps']}, {pace}: {text}"
     if not measurements:
         return f"{text}."
-    _, rate, p50, p99 = measurements[-1]
+    _elapsed_s, measured_rate, p50_ms, p99_ms = measurements[-1]
     return (
-        f"{text}; now {number(rate or 0)} a second, half within {format_latency(p50)}, "
-        f"99 of 100 within {format_latency(p99)}."
+        f"{text}; now {number(measured_rate or 0)} a second, half within {format_latency(p50_ms)}, "
+        f"99 of 100 within {format_latency(p99_ms)}."
     )

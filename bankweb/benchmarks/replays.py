@@ -1,7 +1,8 @@
-"""Stores uploaded files of transfers in the data folder, under a hash of their content.
+"""Stores the uploaded files that benchmarks replay. Each is a trace: a CSV table of transfers.
 
-Identical uploads share one file, which is deleted when no benchmark uses it. A run has the file's name in
-``parameters["replay"]``, so it can be repeated.
+Each file is kept in the data folder and named after a hash of its content. Identical uploads therefore share
+one file, which is deleted when no benchmark uses it. A run records the file's name in
+``parameters["replay"]``, so that the run can be repeated.
 """
 
 from __future__ import annotations
@@ -26,9 +27,9 @@ if TYPE_CHECKING:
 FOLDER: Final = "replays"
 _STORED_NAME: Final = re.compile(r"[0-9a-f]{16}\.csv")
 RUN_MAX_S: Final = 3_600.0
-"""Maximum duration of a replay, since it holds up the queue."""
+"""Maximum duration of a replay. It is limited because other benchmarks have to wait for it."""
 UNUSED_MAX_AGE_S: Final = 3_600.0
-"""An unused file is deleted at this age. A newer file may belong to a run that is not stored yet."""
+"""An unused file is deleted at this age. A newer file may belong to a run that is not in the database yet."""
 
 
 def path(name: str) -> Path:
@@ -38,21 +39,22 @@ def path(name: str) -> Path:
 
 
 def take(text: str, parameters: dict[str, Any] | None = None) -> str:
-    """Store a file and return its name. If ``text`` is already such a name, return it. This blocks.
+    """Store a file and return its name. This function does blocking I/O.
 
     Args:
-        text: a table of transfers, or a name.
+        text: a table of transfers, or the name of a file that is already stored.
         parameters: the parameters of the run: how to parse the file, and how fast to replay it.
 
     Raises:
-        Problem: the text is neither, a row is wrong, or the replay would take too long (400).
+        Problem: the text is not a table or a stored name, a row is invalid, or the replay would take too
+            long (400).
     """
     parameters = parameters or {}
     name, trace = look(text, parameters)
-    # The time limit does not apply to files in the project's own format (numeric accounts), because the first
-    # release accepted them at any length.
-    is_own_format = not trace.accounts
-    if not is_own_format and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
+    # The time limit does not apply to files in Paxos Bank's native format (with numeric accounts), because
+    # the first release accepted them at any length.
+    is_native_format = not trace.accounts  # accounts are counted only for other formats
+    if not is_native_format and trace.length_s / parameters.get("speed", 1.0) >= RUN_MAX_S:
         speed_advice = speed_suggestion(trace.length_s).replace("--", "")  # REST parameters have no dashes
         raise invalid(
             "speed",
@@ -62,76 +64,78 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
 
 
 def look(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trace]:
-    """Like :func:`take`, but without the time limit. Returns the file's name and a summary of its content.
+    """Store a file, and return its name and a summary of its content.
+
+    The arguments are those of :func:`take`, but the duration of the replay is not checked.
 
     Raises:
-        Problem: it cannot be replayed with these parameters (400). If the only problem is that some columns
-            were not recognised, the file is stored anyway. ``extra`` then has its name (``replay``), its
-            ``columns``, and the recognised ones (``found``).
+        Problem: the file cannot be replayed with these parameters (400). If the only problem is that some
+            columns were not recognised, the file is stored anyway. ``Problem.extra`` then holds the file's
+            name (``replay``), all its columns (``columns``) and the recognised columns (``found``).
     """
     if _STORED_NAME.fullmatch(text):
         if not path(text).is_file():
             raise invalid("replay", f"there is no file {text} any more")
-        path(text).touch()
-        return text, _read(path(text), text, parameters or {})
+        path(text).touch()  # so that prune() keeps it
+        return text, _parse_trace(path(text), text, parameters or {})
     data = text.encode(errors="replace")
     name = f"{hashlib.sha256(data).hexdigest()[:16]}.csv"
-    target = path(name)
-    target.parent.mkdir(parents=True, exist_ok=True)
-    temporary = target.with_suffix(f".{time.monotonic_ns()}.part")
+    stored_path = path(name)
+    stored_path.parent.mkdir(parents=True, exist_ok=True)
+    temporary_path = stored_path.with_suffix(f".{time.monotonic_ns()}.part")
     try:
-        temporary.write_bytes(data)
+        temporary_path.write_bytes(data)
         try:
-            trace = _read(temporary, name, parameters or {})
+            trace = _parse_trace(temporary_path, name, parameters or {})
         except Problem as problem:
             if "columns" in problem.extra:
-                temporary.replace(target)
+                temporary_path.replace(stored_path)
             raise
-        temporary.replace(target)
+        temporary_path.replace(stored_path)
     finally:
-        temporary.unlink(missing_ok=True)
+        temporary_path.unlink(missing_ok=True)
     return name, trace
 
 
-def _read(file: Path, name: str, parameters: dict[str, Any]) -> Trace:
-    """Parse the whole file once.
+def _parse_trace(file: Path, name: str, parameters: dict[str, Any]) -> Trace:
+    """Parse the whole file, and return a summary of its content. ``name`` is the name to store it under.
 
     Raises:
-        Problem: it cannot be replayed with these parameters (400).
+        Problem: the file cannot be replayed with these parameters (400).
     """
     # Imported here, because they need NumPy.
     from consensus.benchmark.replay.table import ColumnsError
     from consensus.benchmark.replay.trace import Reading, prepare
 
     parse_options = Reading(
-        parameters.get("columns", ""),
-        parameters.get("time_format", ""),
-        parameters.get("decimal", ""),
-        parameters.get("transactions", 0),
+        columns=parameters.get("columns", ""),
+        times=parameters.get("time_format", ""),
+        decimal=parameters.get("decimal", ""),
+        rows=parameters.get("transactions", 0),
     )
     try:
         with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
             return prepare(str(file), folder, parse_options)
     except LoadError as error:
-        # The message is written for the command line, so remove its path and the dashes of its options.
-        cause = str(error).removeprefix("replay: ").replace(str(file), "the file").replace("--", "")
-        field = "columns" if cause.startswith("columns: ") else "replay"
-        problem = invalid(field, cause.removeprefix("columns: "))
+        # The message is written for the command line, so remove the file's path and the dashes of options.
+        reason = str(error).removeprefix("replay: ").replace(str(file), "the file").replace("--", "")
+        field = "columns" if reason.startswith("columns: ") else "replay"
+        problem = invalid(field, reason.removeprefix("columns: "))
         if isinstance(error, ColumnsError) and error.names:
             problem.extra = {"replay": name, "columns": error.names, "found": error.found}
         raise problem from error
 
 
 def prune() -> None:
-    """Delete files that no benchmark uses. Blocks, and reads the database."""
+    """Delete old files that no benchmark uses. This function does blocking I/O and reads the database."""
     folder = Path(settings.BANK_DATA) / FOLDER
     if not folder.is_dir():
         return
-    used = set(
+    used_names = set(
         Benchmark.objects.exclude(parameters__replay=None).values_list("parameters__replay", flat=True)
     )
     for file in folder.iterdir():
-        if file.name not in used and time.time() - file.stat().st_mtime > UNUSED_MAX_AGE_S:
+        if file.name not in used_names and time.time() - file.stat().st_mtime > UNUSED_MAX_AGE_S:
             file.unlink(missing_ok=True)
 
 

@@ -1,4 +1,7 @@
-"""REST bodies of benchmarks. The request's fields are generated from the parameters of ``bench``."""
+"""The request and response bodies of the REST API for benchmarks.
+
+Most fields of the request are generated from the parameters of ``manage.py bench``.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ NAME_MAX: Final = 100
 Status = Literal["queued", "running", "done", "failed", "cancelled"]
 STATUSES: Final = get_args(Status)
 Bank = Literal["private", "shown"]
-"""``private`` is a bank that is started for the run; ``shown`` is the site's own (live) bank."""
+"""``private`` is a bank that is started for the run; ``shown`` is the live bank that the site shows."""
 
 
 class Benchmark(Body):
@@ -32,7 +35,11 @@ class Benchmark(Body):
     machine: Document
     progress: Annotated[
         Document,
-        about("seconds, ended, of, succeeded, aborted, p50_ms, p99_ms; recent_p50_ms, recent_p99_ms."),
+        about(
+            "The latest progress report. `seconds` is the elapsed time. `ended`, `succeeded` and `aborted` "
+            "count operations, and `of` is their planned number. `p50_ms` and `p99_ms` are the latencies so "
+            "far; `recent_p50_ms` and `recent_p99_ms` are those since the previous report."
+        ),
     ]
     throughput_tps: float | None
     p99_ms: float | None
@@ -41,7 +48,7 @@ class Benchmark(Body):
 class BenchmarkDetail(Benchmark):
     course: Annotated[
         list[list[float | None]],
-        about("[seconds, operations per second, p50 ms, p99 ms] of each half second while it ran."),
+        about("A measurement for each half second: [seconds, operations per second, p50 ms, p99 ms]."),
     ]
     result: Annotated[Document | None, about("The output of `bench --json`.")]
 
@@ -53,7 +60,7 @@ class _BenchmarkRequestBase(RequestBody):
     """The fields of a request that are not parameters of the load."""
 
     name: Annotated[str, Meta(max_length=NAME_MAX)] | None = None
-    bank: Annotated[Bank, about("`private`, which is the default, or `shown`: the live bank.")] | None = None
+    bank: Annotated[Bank, about("`private` (temporary; the default) or `shown` (live).")] | None = None
     sweep: Annotated[bool, about("Measure again at rising rates.")] | None = None
     replay: (
         Annotated[
@@ -75,23 +82,25 @@ class _BenchmarkRequestBase(RequestBody):
     ) = None
 
 
-def _type(parameter: Parameter) -> Any:
-    """The type of a parameter, with its bounds or choices."""
+def _field_type(parameter: Parameter) -> Any:
+    """The type annotation of a parameter's request field, with its bounds or choices."""
     if parameter.choices:
-        kind: Any = Literal.__getitem__(parameter.choices)
+        value_type: Any = Literal.__getitem__(parameter.choices)  # Literal[...], built at run time
     elif parameter.is_number:
-        kind = Annotated[parameter.kind, Meta(ge=parameter.least, le=parameter.most)]
+        value_type = Annotated[parameter.kind, Meta(ge=parameter.least, le=parameter.most)]
     else:
-        kind = Annotated[str, Meta(max_length=int(parameter.most))]
-    metadata = [about(f"{parameter.hint[0].upper()}{parameter.hint[1:]}.")]
+        value_type = Annotated[str, Meta(max_length=int(parameter.most))]
+    description = f"{parameter.hint[0].upper()}{parameter.hint[1:]}."
+    metadata = [about(description)]
     if parameter.name == "preset":
         metadata.append(example("default"))
-    return Annotated[kind, *metadata] | None
+    return Annotated[value_type, *metadata] | None
 
 
 BenchmarkRequest: Any = msgspec.defstruct(
     "BenchmarkRequest",
-    [(parameter.name, _type(parameter), None) for parameter in PARAMETERS if parameter.at_site],
+    # (name, type, default) for each parameter that the site offers
+    [(parameter.name, _field_type(parameter), None) for parameter in PARAMETERS if parameter.at_site],
     bases=(_BenchmarkRequestBase,),
     module=__name__,
     kw_only=True,

@@ -1,7 +1,8 @@
 """Runs benchmarks one after the other, each in a separate process.
 
-The process is ``manage.py bench``, so the results are the same as from a shell. By default it starts a
-private bank; a run on the live bank changes its balances.
+The process is ``manage.py bench``, so the results are the same as from a shell. By default, the process
+starts a temporary (private) bank. It can also use the live bank that the site shows, and then it changes that
+bank's balances.
 """
 
 from __future__ import annotations
@@ -25,24 +26,26 @@ from consensus.benchmark import machine
 from consensus.benchmark.parameters import BANK, PARAMETERS
 
 MEASUREMENTS_MAX: Final = 2_000
+"""The number of earlier measurements that a run keeps when a new one is added."""
 INTERVAL_MIN_S: Final = 0.3
 """The shortest time between two progress reports from which a rate is computed."""
 SHOWN: Final = "shown"
 """The value of ``bank`` for the live bank, which the site shows."""
 PRIVATE: Final = "private"
+"""The value of ``bank`` for a temporary bank that is started for the run."""
 
 
 class Benchmarks(Processes[Benchmark]):
     """Queues, starts and watches the benchmarks of this site."""
 
-    noun = "benchmark"  # in messages
-    word = "benchmark"  # in the action log
+    noun = "benchmark"  # the name of a run in messages
+    word = "benchmark"  # the command name of a run in the action log
 
     def __init__(self) -> None:
         super().__init__(records)
         self._previous_progress: dict[str, Any] = {}
         self._step_offset_s = 0.0
-        """The total duration of the finished steps of a sweep."""
+        """The total duration of the finished steps of a sweep, which runs one step for each rate."""
 
     async def begin(self, parameters: dict[str, Any], name: str, bank: str, actor: str) -> Benchmark:
         """Queue a run.
@@ -66,8 +69,9 @@ class Benchmarks(Processes[Benchmark]):
         return Experiment(BENCHMARK, f"Benchmark {row.name}", reverse("benchmark", args=[row.pk]))
 
     def on_start(self, row: Benchmark) -> None:
-        self._previous_progress = {"seconds": 0.0, "ended": 0}  # "ended" counts operations
+        self._previous_progress = {"seconds": 0.0, "ended": 0}  # "ended" counts the finished operations
         self._step_offset_s = 0.0
+        # Publish the start like a node's event. "k" is the kind of event, and "n" is the node (0 for none).
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "begin", "name": row.name})
 
     def on_end(self, row: Benchmark) -> None:
@@ -81,24 +85,24 @@ class Benchmarks(Processes[Benchmark]):
 
     def on_progress(self, row: Benchmark, line: dict[str, Any]) -> None:
         progress = line["progress"]
-        previous = self._previous_progress
-        if progress["seconds"] < previous["seconds"]:
-            # The next step of a sweep starts to count from 0.
-            self._step_offset_s += previous["seconds"]
-            previous = {"seconds": 0.0, "ended": 0}
-        interval_s = progress["seconds"] - previous["seconds"]
+        previous_progress = self._previous_progress
+        if progress["seconds"] < previous_progress["seconds"]:
+            # A new step of a sweep has begun, and its time and counts start again from 0.
+            self._step_offset_s += previous_progress["seconds"]
+            previous_progress = {"seconds": 0.0, "ended": 0}
+        interval_s = progress["seconds"] - previous_progress["seconds"]
         row.progress = progress
-        if interval_s < INTERVAL_MIN_S and previous["seconds"]:
+        if interval_s < INTERVAL_MIN_S and previous_progress["seconds"]:
             return  # this report is too close to the previous one to compute a rate
-        rate = (progress["ended"] - previous["ended"]) / interval_s if interval_s > 0 else 0.0
+        rate = (progress["ended"] - previous_progress["ended"]) / interval_s if interval_s > 0 else 0.0
         self._previous_progress = progress
-        at_s = round(self._step_offset_s + progress["seconds"], 2)
-        point = [at_s, round(rate, 1), progress["recent_p50_ms"], progress["recent_p99_ms"]]
-        row.course = [*row.course[-MEASUREMENTS_MAX:], point]
+        elapsed_s = round(self._step_offset_s + progress["seconds"], 2)
+        measurement = [elapsed_s, round(rate, 1), progress["recent_p50_ms"], progress["recent_p99_ms"]]
+        row.course = [*row.course[-MEASUREMENTS_MAX:], measurement]
 
 
 def options_of(row: Benchmark) -> list[str]:
-    """The options of a run's command."""
+    """The arguments of ``manage.py`` that carry out a run."""
     return ["bench", *asked(row.parameters, row.bank), "--json", "--progress"]
 
 
@@ -107,11 +111,11 @@ def asked(parameters: dict[str, Any], bank: str) -> list[str]:
     options: list[str] = []
     for parameter in PARAMETERS:
         value = parameters.get(parameter.name)
-        if value is not None and not (bank == SHOWN and parameter.group == BANK):
-            options += [
-                parameter.flag,
-                repr(value).removesuffix(".0") if isinstance(value, float) else str(value),
-            ]
+        is_fixed_by_live_bank = bank == SHOWN and parameter.group == BANK
+        if value is None or is_fixed_by_live_bank:
+            continue
+        value_text = repr(value).removesuffix(".0") if isinstance(value, float) else str(value)
+        options += [parameter.flag, value_text]
     if parameters.get("replay"):
         options += ["--replay", str(replays.path(parameters["replay"]))]
     if parameters.get("sweep"):
@@ -128,5 +132,5 @@ def shell(parameters: dict[str, Any], bank: str) -> str:
 
 @cache
 def benchmarks() -> Benchmarks:
-    """The benchmarks of this process."""
+    """The benchmark queue of this process, created on first use."""
     return Benchmarks()
