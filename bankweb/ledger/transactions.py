@@ -1,4 +1,4 @@
-"""REST: transactions."""
+"""The REST views that run transactions, list them and look up their outcomes."""
 
 from __future__ import annotations
 
@@ -40,18 +40,22 @@ class Transactions(BankView):
         body=schemas.TRANSACTION,
         params=(KEY,),
         errors=(409, 422, 503),
-        more={202: schemas.Transaction},
+        more={202: schemas.Transaction},  # further statuses, with their response bodies
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Moves money and answers when it is done.
 
-        200 means that the outcome is final: committed or aborted. 202 means that it is `unknown`; poll the
-        URL in `Location`. 503 means that the bank refused or is overloaded; nothing was done, and the same
-        request may be sent again. Send the response's `Session-Position` header with a `ryw` read to make
-        that read see this transaction.
+        * 200: the outcome is final, either committed or aborted.
+        * 202: the outcome is `unknown`. Poll the URL in `Location`.
+        * 503: the bank refused the request or is overloaded. Nothing was done, so the request may be sent
+          again.
+
+        To make a read at the level `ryw` (read your writes) see this transaction, send the response's
+        `Session-Position` header with that read.
         """
         read_query(request)  # refuses unknown query parameters
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
+        # A leg is an account and the amount by which its balance changes.
         legs = requests.transaction(read_json(request))
         reply = await sending.single(actor_of(request), legs, key)
         return raw_answer(reply.body, reply.status, reply.headers)
@@ -63,11 +67,15 @@ class Transactions(BankView):
         errors=(503,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Transactions from forms and single REST calls, newest first. Old ones are not kept."""
+        """Transactions that were sent individually, by a form or a REST call, newest first.
+
+        The site deletes old transactions from this list.
+        """
         query = read_query(request, OUTCOME, ACCOUNT, CURSOR, LIMIT)
         cursor = "" if query["cursor"] is None else str(query["cursor"])
         page = await history.page(query, cursor, query["limit"])
-        return answer(listed(request, page.rows, int(page.next) if page.next else None))
+        next_cursor = int(page.next) if page.next else None
+        return answer(listed(request, page.rows, next_cursor))
 
 
 class TransactionBatch(BankView):
@@ -98,9 +106,11 @@ class TransactionDetail(BankView):
         errors=(404, 503),
     )
     async def get(self, request: HttpRequest, tx_id: str) -> HttpResponse:
-        """The final outcome of a transaction sent through this site; an `unknown` one is resolved first.
+        """The final outcome of a transaction that was sent through this site.
 
-        It stays `unknown` only while its cluster does not answer.
+        If the stored outcome is `unknown`, the site first asks the bank to resolve the transaction, which
+        aborts it if it has not run yet. The outcome stays `unknown` only while the transaction's cluster does
+        not answer.
         """
         read_query(request)
         transaction = await look_up(tx_id)

@@ -1,8 +1,10 @@
 """Preserves a filled-in transfer form that was refused because the user's session had changed.
 
-This happens if the user has signed out, or signed in again, since the form was loaded. The values are put
-into a query string, from which the transactions page fills in its form. They include the hidden idempotency
-key, so if the first request did run, sending the form again does not repeat it.
+This happens if the user has signed out, or signed in again, since the form was loaded. The form's values are
+put into a query string, from which the transactions page fills in the form again.
+
+The values include the hidden idempotency key. So if an earlier submission of the same form did run, sending
+the form again does not repeat the transfer.
 """
 
 from __future__ import annotations
@@ -26,7 +28,10 @@ def is_transfer(request: HttpRequest) -> bool:
 
 
 def resume_url(request: HttpRequest) -> str:
-    """The URL for resuming a refused request: its own URL, or the transfer form with the same values."""
+    """The URL at which the user can resume a refused request.
+
+    For a transfer, this is the transfer form with the same values. Otherwise it is the URL of the request.
+    """
     if not is_transfer(request):
         return request.get_full_path()
     values = {name: request.POST.get(name, "")[:_VALUE_LENGTH_MAX] for name in FIELDS}
@@ -34,8 +39,8 @@ def resume_url(request: HttpRequest) -> str:
     return f"{reverse('transactions')}?{query}"
 
 
-def form_of(given: QueryDict) -> TransferForm:
-    """The form with the values of ``given``, without the invalid ones."""
-    form = TransferForm({name: given[name] for name in FIELDS if name in given})
-    form.is_valid()  # fills cleaned_data with the valid values
-    return TransferForm(initial={name: value for name, value in form.cleaned_data.items() if value})
+def form_of(submitted_values: QueryDict) -> TransferForm:
+    """An unbound transfer form that is prefilled with the submitted values. Invalid values are left out."""
+    bound_form = TransferForm({name: submitted_values[name] for name in FIELDS if name in submitted_values})
+    bound_form.is_valid()  # fills cleaned_data with the valid values
+    return TransferForm(initial={name: value for name, value in bound_form.cleaned_data.items() if value})

@@ -1,10 +1,12 @@
 """Holds the bank's answers to transactions until the site's database has stored them.
 
-By the time an answer is stored, the money has already moved. So a database that is locked, full or
-unreachable must not change the answer. :meth:`Unstored.keep` waits up to :data:`WAIT_S` for the write, then
-retries in the background until it succeeds. Until then, the answer can be looked up here by its transaction
-id or its Idempotency-Key. It is also written to a spill file (:mod:`bankweb.ledger.spill`), which the next
-process reads.
+By the time an answer is stored, the money has already moved. So the client must get its answer even if the
+database is locked, full or unreachable. :meth:`Unstored.keep` waits up to :data:`WAIT_S` for the write. If
+the write has not succeeded by then, it is retried in the background.
+
+Until it is stored, an answer is *pending*, and can be looked up here by its transaction id or its
+Idempotency-Key. After a failed write, the answer is also saved in a spill file (:mod:`bankweb.ledger.spill`).
+If the site restarts, its next process reads that file and resumes the retries.
 """
 
 from __future__ import annotations
@@ -30,16 +32,23 @@ from consensus.protocol.types import TxId
 _log = logging.getLogger(__name__)
 
 Item = Ended | BatchEnded | Claiming
-"""A pending write. A :class:`Claiming` means: release this key, because its request had no effect."""
+"""A pending write, which is one of:
+
+* :class:`Ended`: the answer to a single transaction.
+* :class:`BatchEnded`: the answer to a batch.
+* :class:`Claiming`: a request's claim on an Idempotency-Key. The write releases the key, because the request
+  had no effect.
+"""
 
 WAIT_S: Final = 1.0
 """The longest time that an answer waits for the database."""
 RETRY_S: Final = 1.0
-"""The pause before the second attempt; it doubles after each failure, up to the maximum."""
+"""The pause before the first retry. It doubles after each failure, up to :data:`RETRY_MAX_S`."""
 RETRY_MAX_S: Final = 8.0
 BYTES_MAX: Final = 256 << 20
 """While the pending answers take more memory than this, the site refuses new transactions."""
 FILE: Final = "unstored.sqlite3"
+"""The name of the spill file."""
 
 
 TimedEnded = tuple[Ended, datetime.datetime]
@@ -47,12 +56,18 @@ TimedEnded = tuple[Ended, datetime.datetime]
 
 
 class _Spilled(msgspec.Struct):
+    """An entry of the spill file."""
+
     item: Item
     created: datetime.datetime
 
 
 class Held:
-    """An item waiting to be stored. ``on_stored`` is called once it is in the database."""
+    """A pending write (``item``) and its bookkeeping.
+
+    A later write with the same ``name`` replaces this one. ``size`` is in bytes. The callbacks in
+    ``on_stored`` are called once the item is in the database.
+    """
 
     __slots__ = ("created", "is_spilled", "item", "name", "on_stored", "size")
 
@@ -71,102 +86,106 @@ class Unstored:
     def __init__(self, spill: Spill) -> None:
         self._spill = spill
         self._held: dict[str, Held] = {}
-        self._by_tx: dict[str, TimedEnded] = {}
-        self._by_key: dict[tuple[str, str], Held] = {}
+        """All pending writes, by name."""
+        self._answer_by_tx: dict[str, TimedEnded] = {}
+        self._pending_by_key: dict[tuple[str, str], Held] = {}
         self._to_retry: list[Held] = []
-        self._timer: asyncio.TimerHandle | None = None
+        self._retry_timer: asyncio.TimerHandle | None = None
         self._spill_deletions: set[asyncio.Task[None]] = set()
-        self._held_bytes = 0
+        self._pending_bytes = 0
         self._retry_delay_s = RETRY_S
         for name, body in spill.load().items():
             try:
-                spilled = msgspec.msgpack.decode(body, type=_Spilled)
+                spill_entry = msgspec.msgpack.decode(body, type=_Spilled)
             except msgspec.DecodeError as error:
                 _log.error("%s of %s cannot be read and is left there: %s", name, FILE, error)
                 continue
-            held = Held(name, spilled.item, spilled.created)
-            held.is_spilled = True
-            self._hold(held)
-            self._schedule_retry(held)
+            pending = Held(name, spill_entry.item, spill_entry.created)
+            pending.is_spilled = True
+            self._add_pending(pending)
+            self._schedule_retry(pending)
 
-    # --- keeping -----------------------------------------------------------------------
+    # --- storing -----------------------------------------------------------------------
 
     async def keep(self, item: Item, on_stored: Callable[[], None] | None = None) -> bool:
         """Store ``item`` in the database. If that fails, hold it in memory and in the spill file, and retry.
 
-        Returns whether the next process would find the item. That is false if the spill file could not be
-        written either.
+        Returns whether the item would survive a restart of the site. That is false only if neither the
+        database nor the spill file could be written.
         """
-        held = Held(_unique_name(item), item, datetime.datetime.now(datetime.UTC))
+        pending = Held(_unique_name(item), item, datetime.datetime.now(datetime.UTC))
         if on_stored is not None:
-            held.on_stored.append(on_stored)
-        previous = self._held.get(held.name)
+            pending.on_stored.append(on_stored)
+        previous = self._held.get(pending.name)
         if previous is not None and _is_final(previous.item) and not _is_final(item):
-            # Never replace a final outcome with "unknown", which the bank returns after it has deleted the
-            # outcome.
-            previous.on_stored += held.on_stored
+            # Never replace a final outcome with "unknown". The bank answers "unknown" once it has deleted its
+            # record of the transaction.
+            previous.on_stored += pending.on_stored
             return True
-        self._hold(held)
+        self._add_pending(pending)
         try:
             async with asyncio.timeout(WAIT_S):
-                await writer().put(_handler(item), item)
+                await writer().put(_write_handler(item), item)
         except (StoreError, TimeoutError):
-            if self._is_current(held):
-                self._schedule_retry(held)
-                return await self._write_spill(held)
+            if self._is_current(pending):
+                self._schedule_retry(pending)
+                return await self._write_spill(pending)
         else:
-            if self._is_current(held):
-                self._stored(held)
+            if self._is_current(pending):
+                self._mark_stored(pending)
         return True
 
-    async def _write_spill(self, held: Held) -> bool:
-        held.is_spilled = True
+    async def _write_spill(self, pending: Held) -> bool:
+        pending.is_spilled = True
         try:
             async with asyncio.timeout(WAIT_S):
-                await self._spill.change(held.name, msgspec.msgpack.encode(_Spilled(held.item, held.created)))
+                await self._spill.change(
+                    pending.name, msgspec.msgpack.encode(_Spilled(pending.item, pending.created))
+                )
         except (sqlite3.Error, TimeoutError) as error:
-            _log.error("%s is in memory only until the database takes it: %s", held.name, error)
+            _log.error("%s is in memory only until the database takes it: %s", pending.name, error)
             return False
         return True
 
-    def _is_current(self, held: Held) -> bool:
-        """Whether ``held`` has not been replaced by a later answer."""
-        return self._held.get(held.name) is held
+    def _is_current(self, pending: Held) -> bool:
+        """Whether ``pending`` is still the latest write with its name."""
+        return self._held.get(pending.name) is pending
 
-    def _hold(self, held: Held) -> None:
-        previous = self._held.pop(held.name, None)
+    def _add_pending(self, pending: Held) -> None:
+        previous = self._held.pop(pending.name, None)
         if previous is not None:
             self._unindex(previous)
-            held.on_stored += previous.on_stored
-            held.is_spilled = previous.is_spilled
-        self._held_bytes += held.size
-        self._held[held.name] = held
-        for ended in _individual_records(held.item):
-            indexed, _ = self._by_tx.get(ended.tx, (None, None))
-            if indexed is None or ended.is_final or not indexed.is_final:
-                self._by_tx[ended.tx] = (ended, held.created)
-        if (key := _actor_and_key(held.item)) is not None:
-            self._by_key[key] = held
+            pending.on_stored += previous.on_stored
+            pending.is_spilled = previous.is_spilled
+        self._pending_bytes += pending.size
+        self._held[pending.name] = pending
+        for transaction in _individual_records(pending.item):
+            indexed_transaction, _ = self._answer_by_tx.get(transaction.tx, (None, None))
+            # A final outcome is replaced only by another final outcome.
+            if indexed_transaction is None or transaction.is_final or not indexed_transaction.is_final:
+                self._answer_by_tx[transaction.tx] = (transaction, pending.created)
+        if (key := _actor_and_key(pending.item)) is not None:
+            self._pending_by_key[key] = pending
 
-    def _unindex(self, held: Held) -> None:
-        self._held_bytes -= held.size
-        for ended in _individual_records(held.item):
-            indexed, _ = self._by_tx.get(ended.tx, (None, None))
-            if indexed is ended:
-                del self._by_tx[ended.tx]
-        key = _actor_and_key(held.item)
-        if key is not None and self._by_key.get(key) is held:
-            del self._by_key[key]
+    def _unindex(self, pending: Held) -> None:
+        self._pending_bytes -= pending.size
+        for transaction in _individual_records(pending.item):
+            indexed_transaction, _ = self._answer_by_tx.get(transaction.tx, (None, None))
+            if indexed_transaction is transaction:
+                del self._answer_by_tx[transaction.tx]
+        key = _actor_and_key(pending.item)
+        if key is not None and self._pending_by_key.get(key) is pending:
+            del self._pending_by_key[key]
 
-    def _stored(self, held: Held) -> None:
-        """Forget ``held`` now that the database has it, and call its callbacks."""
+    def _mark_stored(self, pending: Held) -> None:
+        """Forget ``pending`` now that the database has it, and call its callbacks."""
         self._retry_delay_s = RETRY_S
-        del self._held[held.name]
-        self._unindex(held)
-        for callback in held.on_stored:
+        del self._held[pending.name]
+        self._unindex(pending)
+        for callback in pending.on_stored:
             callback()
-        if held.is_spilled:
-            task = asyncio.get_running_loop().create_task(self._delete_from_spill(held.name))
+        if pending.is_spilled:
+            task = asyncio.get_running_loop().create_task(self._delete_from_spill(pending.name))
             self._spill_deletions.add(task)
             task.add_done_callback(self._spill_deletions.discard)
 
@@ -176,35 +195,35 @@ class Unstored:
         except sqlite3.Error as error:
             _log.warning("%s stays in %s, and is stored once more by the next process: %s", name, FILE, error)
 
-    def _schedule_retry(self, held: Held) -> None:
-        self._to_retry.append(held)
-        if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(self._retry_delay_s, self.retry)
+    def _schedule_retry(self, pending: Held) -> None:
+        self._to_retry.append(pending)
+        if self._retry_timer is None:
+            self._retry_timer = asyncio.get_running_loop().call_later(self._retry_delay_s, self.retry)
             self._retry_delay_s = min(2 * self._retry_delay_s, RETRY_MAX_S)
 
     def retry(self) -> None:
         """Try failed writes again."""
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-        failed, self._to_retry = self._to_retry, []
-        for held in failed:
-            if self._is_current(held):
-                written = writer().put(_handler(held.item), held.item)
-                written.add_done_callback(partial(self._on_retry_done, held))
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
+            self._retry_timer = None
+        failed_writes, self._to_retry = self._to_retry, []
+        for pending in failed_writes:
+            if self._is_current(pending):
+                write_future = writer().put(_write_handler(pending.item), pending.item)
+                write_future.add_done_callback(partial(self._on_retry_done, pending))
 
-    def _on_retry_done(self, held: Held, written: asyncio.Future[Any]) -> None:
-        if not self._is_current(held):
+    def _on_retry_done(self, pending: Held, write_future: asyncio.Future[Any]) -> None:
+        if not self._is_current(pending):
             return
-        if written.cancelled() or written.exception() is not None:
-            self._schedule_retry(held)
+        if write_future.cancelled() or write_future.exception() is not None:
+            self._schedule_retry(pending)
         else:
-            self._stored(held)
+            self._mark_stored(pending)
 
     async def close(self) -> None:
-        """Stop trying; the next process continues."""
-        if self._timer is not None:
-            self._timer.cancel()
+        """Stop retrying. The site's next process resumes the retries from the spill file."""
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
         await asyncio.gather(*self._spill_deletions, return_exceptions=True)
         await asyncio.to_thread(self._spill.close)
 
@@ -219,36 +238,39 @@ class Unstored:
         Raises:
             Problem: there is no room (503); nothing was done.
         """
-        if self._held_bytes > BYTES_MAX:
+        if self._pending_bytes > BYTES_MAX:
             detail = "the site's database has stored nothing for too long; nothing was done, send it again"
             raise Problem("overloaded", detail)
 
     def find(self, tx: str) -> TimedEnded | None:
         """A pending transaction by its id. For the results inside a batch, use :meth:`find_in_batch`."""
-        return self._by_tx.get(tx)
+        return self._answer_by_tx.get(tx)
 
     def newest(self) -> list[TimedEnded]:
         """All transactions that :meth:`find` can return, newest first."""
-        return list(reversed(self._by_tx.values()))
+        return list(reversed(self._answer_by_tx.values()))
 
     def find_in_batch(self, tx_id: TxId) -> tuple[Any, datetime.datetime] | None:
         """The result of a transaction in a pending batch, and its time; None if there is none."""
         session, number = tx_id.session.hex(), tx_id.number
-        for held in self._held.values():
-            if not isinstance(held.item, BatchEnded):
+        for pending in self._held.values():
+            if not isinstance(pending.item, BatchEnded):
                 continue
-            for span_session, first, last, offset in held.item.spans:
-                if span_session == session and first <= number <= last:
-                    return records.batch_result_at(held.item.body, offset + number - first), held.created
+            # A span is a range of transaction numbers in one session. Its results start at first_index.
+            for span_session, first_number, last_number, first_index in pending.item.spans:
+                if span_session == session and first_number <= number <= last_number:
+                    result_index = first_index + number - first_number
+                    return records.batch_result_at(pending.item.body, result_index), pending.created
         return None
 
     def under_key(self, actor: str, key: str) -> Item | None:
-        """The pending answer or release for an Idempotency-Key."""
-        held = self._by_key.get((actor, key))
-        return None if held is None else held.item
+        """The pending write for an Idempotency-Key of the user ``actor``; None if there is none."""
+        pending = self._pending_by_key.get((actor, key))
+        return None if pending is None else pending.item
 
 
-def _handler(item: Item) -> Handler:
+def _write_handler(item: Item) -> Handler:
+    """The function that writes ``item`` to the database."""
     match item:
         case Ended():
             return records.end
@@ -299,7 +321,7 @@ def unstored() -> Unstored:
 
 
 async def close() -> None:
-    """Close the holder of unstored answers; the next use loads the remaining answers."""
+    """Close this process's :class:`Unstored`, if it exists. A new instance will reload the spill file."""
     if unstored.cache_info().currsize:
         await unstored().close()
         unstored.cache_clear()

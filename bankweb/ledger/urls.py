@@ -1,4 +1,4 @@
-"""URLs of the pages."""
+"""URLs of the account and transaction pages, and of the switch for background ("ambient") transfers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes the live feed (the stream of trace events from all nodes) to disk as long as the site runs.
+"""Writes the live feed (the stream of trace events from all nodes) to disk while the site runs.
 
 An event's ``q`` is its sequence number in the feed. A keyframe is a snapshot of the displayed state, from
 which playback can start.
@@ -18,20 +18,21 @@ from consensus.trace.recorder import Recorder
 _log = logging.getLogger(__name__)
 
 QUEUE_BATCHES_MAX: Final = 400
-"""Maximum number of batches (20 a second) queued for the disk. Further ones are dropped."""
+"""Maximum number of batches that wait for the disk. The feed offers 20 a second; any excess is dropped."""
 
 Batch = tuple[bytes, int, dict[str, Any]] | dict[str, Any]
-"""Either (encoded events, their count, the state after them) or a ``gap`` event."""
+"""Either (encoded events, their count, the state after them), or a ``gap`` event in place of lost events."""
 
 
 class AlwaysOn:
-    """Writes the events of the live feed in a separate thread. :meth:`offer` never waits."""
+    """Records the events of the live feed. A separate thread writes them, so :meth:`offer` never waits."""
 
     def __init__(self, header: dict[str, Any]) -> None:
         self.run = str(header["run"])
+        """The id of the recording, which is also the name of its folder."""
         self._header = header
         self._queue: queue.Queue[Batch | None] = queue.Queue(QUEUE_BATCHES_MAX)
-        self._lost: tuple[int, int] | None = None
+        self._lost_range: tuple[int, int] | None = None
         """The first and last sequence number of the events that did not fit in the queue."""
         self._first_keyframe: dict[str, Any] | None = None
         self._thread = threading.Thread(target=self._write_loop, name="recording", daemon=True)
@@ -47,28 +48,29 @@ class AlwaysOn:
         self._thread.start()
 
     def offer(self, events: list[dict[str, Any]], lines: bytes, state: dict[str, Any]) -> None:
-        """Queue ``events`` for writing; ``lines`` has them encoded, ``state`` is the state after them.
+        """Queue ``events`` for writing.
 
+        ``lines`` holds the same events as JSON lines, and ``state`` is the displayed state after them.
         Events that do not fit in the queue are recorded as a gap once there is room again.
         """
         if not events:
             return
         batch = (lines, len(events), state)
-        if self._lost is not None:
-            first_lost, last_lost = self._lost
+        if self._lost_range is not None:
+            first_lost, last_lost = self._lost_range
             gap = {"k": "gap", "ts": state["ts"], "from": first_lost, "to": last_lost, "q": last_lost}
             try:
                 self._queue.put_nowait(gap)
                 self._queue.put_nowait(batch)
             except queue.Full:
-                self._lost = (first_lost, events[-1]["q"])
+                self._lost_range = (first_lost, events[-1]["q"])
             else:
-                self._lost = None
+                self._lost_range = None
             return
         try:
             self._queue.put_nowait(batch)
         except queue.Full:
-            self._lost = (events[0]["q"], events[-1]["q"])
+            self._lost_range = (events[0]["q"], events[-1]["q"])
 
     def _write_loop(self) -> None:
         try:
@@ -76,18 +78,18 @@ class AlwaysOn:
             if self._first_keyframe is not None:
                 recorder.resync(self._first_keyframe)  # writes a keyframe
                 self._first_keyframe = None
-            after_gap = False
+            is_after_gap = False
             with contextlib.closing(recorder):
                 while (batch := self._queue.get()) is not None:
                     if isinstance(batch, dict):  # a gap event
                         recorder.write([batch])
-                        after_gap = True
+                        is_after_gap = True
                         continue
-                    lines, count, state = batch
-                    recorder.write_lines(lines, count, state)
-                    if after_gap:
+                    lines, event_count, state = batch
+                    recorder.write_lines(lines, event_count, state)
+                    if is_after_gap:
                         recorder.resync(state)
-                        after_gap = False
+                        is_after_gap = False
         except OSError as error:
             _log.error("recording stopped, the site keeps running: %s", error)
 

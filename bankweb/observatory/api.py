@@ -1,4 +1,8 @@
-"""REST: recordings of the nodes' trace events. Times are UTC microseconds."""
+"""The REST views for recordings of the nodes' trace events.
+
+Times are UTC microseconds. An event has a time, ``ts``, and a sequence number, ``q``. A view that takes no
+query parameters still calls ``read_query``, which refuses unknown parameters.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,8 @@ from consensus.trace.reader import Recording
 from consensus.trace.transactions import OUTCOMES
 
 EVENTS_MAX: Final = 20_000
+
+# Query parameters. ``least`` and ``most`` are the inclusive bounds of an integer.
 _FROM: Final = Param("from", "int", "Not before this time.", default=0)
 _TO: Final = Param("to", "int", "Not after this time.")
 _KINDS: Final = Param(
@@ -43,7 +49,7 @@ _EVENTS_LIMIT: Final = Param("limit", "int", "Events in one answer.", default=5_
 _FORMAT: Final = Param(
     "format",
     "str",
-    "; ".join(f"`{name}`: {use}" for name, use in EXPORTS.items()),
+    "; ".join(f"`{name}`: {purpose}" for name, purpose in EXPORTS.items()),
     default="chrome",
     choices=tuple(EXPORTS),
 )
@@ -59,30 +65,31 @@ _OUTCOME: Final = Param(
 _ACCOUNT: Final = Param("account", "int", "Only transactions that touch this account.", least=1)
 _AMBIENT: Final = Param("ambient", "bool", "Include the site's background transfers.", default=True)
 _EXPORT_FROM: Final = Param("from", "int", "Not before this time; by default the start of the recording.")
-_AT: Final = Param("t", "int", "The time; the end of the recording if left out.")
+_STATE_TIME: Final = Param("t", "int", "The time; the end of the recording if left out.")
 _EXPORT_MEDIA_TYPES: Final = sorted(
     {"text/html", *(export_format.media_type.split(";")[0] for export_format in FORMS.values())}
 )
 
 
-async def path_of(name: str) -> Path:
-    """The path of the recording ``name``.
+async def path_of(recording_id: str) -> Path:
+    """The path of the recording ``recording_id``.
 
     Raises:
         Problem: there is no such recording (404).
     """
-    path = await asyncio.to_thread(recordings.find, name)
+    path = await asyncio.to_thread(recordings.find, recording_id)
     if path is None:
         raise Problem("not_found", "there is no recording of that id; GET /api/recordings/ lists them")
     return path
 
 
 async def described(path: Path) -> dict[str, Any]:
+    """The REST body that describes the recording at ``path``."""
     return await _read_in_thread(recordings.described, path)
 
 
 async def _read_in_thread(function: Any, *arguments: Any) -> Any:
-    """Run a function that reads a recording in a thread. An unreadable recording becomes a 409."""
+    """Call ``function`` in a thread. If it cannot read its recording, the response is a 409."""
     try:
         return await asyncio.to_thread(function, *arguments)
     except TraceError as error:
@@ -92,7 +99,7 @@ async def _read_in_thread(function: Any, *arguments: Any) -> Any:
 class RecordingList(BankView):
     @documented("List recordings", schemas.RecordingPage)
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """The site's automatic recordings, and saved and uploaded ones, newest first."""
+        """All recordings, newest first: those that the site makes automatically, saved ones and uploads."""
         read_query(request)
         return answer({"results": await asyncio.to_thread(recordings.listed)})
 
@@ -107,15 +114,18 @@ class RecordingList(BankView):
         errors=(404, 409),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
-        """A JSON body saves the recording `id`, by default the current one. Any other body is an upload."""
+        """With a JSON body, saves a copy of the recording `id`, by default of the current recording.
+
+        Any other body is uploaded as a new recording.
+        """
         read_query(request)
         try:
             if request.content_type == JSON_MEDIA_TYPE:
                 data = read_bytes(request)
                 options = checked(decode(data) if data else {}, schemas.SaveRecording)
-                name = live_feed().run if options.id is None else options.id
-                await path_of(name)  # raises 404 for an unknown id
-                path = await _read_in_thread(recordings.save, name)
+                recording_id = live_feed().run if options.id is None else options.id
+                await path_of(recording_id)  # raises 404 for an unknown id
+                path = await _read_in_thread(recordings.save, recording_id)
             elif request.content_type in UPLOAD_MEDIA_TYPES:
                 path = await asyncio.to_thread(recordings.upload, body_file(request))
             else:
@@ -126,7 +136,7 @@ class RecordingList(BankView):
             raise invalid("body", str(error)) from error
         except recordings.FullError as error:
             raise Problem("conflict", str(error)) from error
-        await _read_in_thread(labels.contents, path)  # gives the recording a name
+        await _read_in_thread(labels.contents, path)  # summarizes the recording, which names it
         body = await described(path)
         await action_log.record(actor_of(request), "recording", {"id": body["id"]}, "ok")
         return answer(body)
@@ -135,7 +145,7 @@ class RecordingList(BankView):
 class RecordingDetail(BankView):
     @documented("A recording", schemas.Recording, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Its name, source, time and size."""
+        """The recording's name, source, time and size."""
         read_query(request)
         return answer(await described(await path_of(recording)))
 
@@ -159,9 +169,9 @@ class RecordingDetail(BankView):
 
     @documented("Delete a saved recording", schemas.Recording, errors=(404, 409))
     async def delete(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """Automatic recordings of the site's runs cannot be deleted.
+        """The recordings that the site makes automatically cannot be deleted with this request.
 
-        The site drops the oldest ones itself.
+        The site deletes the oldest of them itself.
         """
         read_query(request)
         no_body(request, read_bytes(request))
@@ -184,40 +194,46 @@ class RecordingEvents(BankView):
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
         """Events in recorded order.
 
-        Node clocks differ, so `ts` can go backwards. The time filters therefore use the highest `ts` so far.
+        The nodes' clocks differ, so an event's time, `ts`, can be earlier than that of the previous event.
+        For each event, `from` and `to` are therefore compared with the highest `ts` up to that event.
         """
         query = read_query(request, _FROM, _TO, _KINDS, _AFTER, _EVENTS_LIMIT)
         kinds = frozenset(query["kinds"]) if query["kinds"] else None
         path = await path_of(recording)
 
-        def read() -> bytes:
-            last = INT64_MAX if query["to"] is None else query["to"]
-            events = Recording(path).raw_between(query["from"], last, kinds, query["after"])
+        def read_page() -> bytes:
+            end_us = INT64_MAX if query["to"] is None else query["to"]
+            events = Recording(path).raw_between(query["from"], end_us, kinds, query["after"])
             page = list(islice(events, query["limit"] + 1))
             has_more = len(page) > query["limit"]
             page = page[: query["limit"]]
-            # Each entry of the page is a sequence number and the encoded event.
-            next_cursor = str(page[-1][0]) if has_more else "null"
-            return b'{"events":[%b],"next":%b}' % (b",".join(line for _, line in page), next_cursor.encode())
+            next_cursor = "null"
+            if has_more:
+                last_sequence_number, _ = page[-1]
+                next_cursor = str(last_sequence_number)
+            joined_events = b",".join(encoded_event for _, encoded_event in page)
+            return b'{"events":[%b],"next":%b}' % (joined_events, next_cursor.encode())
 
-        return raw_answer(await _read_in_thread(read))
+        return raw_answer(await _read_in_thread(read_page))
 
 
 class RecordingState(BankView):
-    @documented("The state of a recording at a time", schemas.RecordedState, params=(_AT,), errors=(404, 409))
+    @documented(
+        "The state of a recording at a time", schemas.RecordedState, params=(_STATE_TIME,), errors=(404, 409)
+    )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """The state that pages compute from all events up to `t`."""
-        at = read_query(request, _AT)["t"]
+        """The state of the bank that the site's pages display after all events up to the time `t`."""
+        time_us = read_query(request, _STATE_TIME)["t"]
         path = await path_of(recording)
 
-        def read() -> dict[str, Any]:
-            opened = Recording(path)
-            if at is not None:
-                return opened.state_at_time(at)
-            _, end, _, _ = opened.span()
-            return opened.state_at_time(end)
+        def read_state() -> dict[str, Any]:
+            reader = Recording(path)
+            if time_us is not None:
+                return reader.state_at_time(time_us)
+            _, end_us, _, _ = reader.span()
+            return reader.state_at_time(end_us)
 
-        state = await _read_in_thread(read)
+        state = await _read_in_thread(read_state)
         return answer({"t": state["ts"], "q": state["q"], "state": state})
 
 
@@ -231,11 +247,13 @@ class RecordingTransactions(BankView):
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
         """Newest first.
 
-        The site records transactions from forms and single REST calls, and a sample of the others.
+        The site records every transaction that was sent individually, by a form or a REST call. Of the other
+        transactions, it records a sample.
         """
         query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _TRANSACTIONS_LIMIT)
-        rows, left_out = await _read_in_thread(recordings.transaction_rows, await path_of(recording))
-        matching = (
+        rows, left_out_count = await _read_in_thread(recordings.transaction_rows, await path_of(recording))
+        # ``row.about`` holds the JSON fields of a row. "ambient" marks the site's background transfers.
+        matching_rows = (
             row
             for row in reversed(rows)
             if row.about["q"] < query["before"]
@@ -243,17 +261,17 @@ class RecordingTransactions(BankView):
             and (query["account"] is None or query["account"] in row.accounts)
             and (query["ambient"] or not row.about["ambient"])
         )
-        page = [row.to_json() for row in islice(matching, query["limit"] + 1)]
+        page = [row.to_json() for row in islice(matching_rows, query["limit"] + 1)]
         has_more = len(page) > query["limit"]
         page = page[: query["limit"]]
-        body = {"transactions": page, "next": page[-1]["q"] if has_more else None, "left_out": left_out}
+        body = {"transactions": page, "next": page[-1]["q"] if has_more else None, "left_out": left_out_count}
         return answer(body)
 
 
 class RecordingTransaction(BankView):
     @documented("A transaction of a recording", schemas.RecordedSteps, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str, tx_id: str) -> HttpResponse:
-        """The transaction's recorded events from all nodes: the data for its waterfall chart."""
+        """The transaction's recorded events from all nodes. Its waterfall chart is drawn from them."""
         read_query(request)
         steps = await _read_in_thread(recordings.transaction_steps, await path_of(recording), tx_id)
         if steps is None:
@@ -264,12 +282,12 @@ class RecordingTransaction(BankView):
 class RecordingDownload(BankView):
     @documented("Download a recording", {(200, "application/gzip"): OpenApiTypes.BINARY}, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """A gzip file with the header, the events and the keyframes as one JSON line each."""
+        """A gzip file of JSON lines: the header, the events and the keyframes (snapshots of the state)."""
         read_query(request)
         pieces = recordings.packed(await path_of(recording))
-        # An unreadable recording raises an error at the first piece.
+        # Read the first piece before streaming starts, so that an unreadable recording still gets a 409.
         first_piece = await _read_in_thread(next, pieces, b"")
-        response = StreamingHttpResponse(_streamed(first_piece, pieces), "application/gzip")
+        response = StreamingHttpResponse(_stream_pieces(first_piece, pieces), "application/gzip")
         response["Content-Disposition"] = f'attachment; filename="{recording}.ndjson.gz"'
         return response
 
@@ -285,34 +303,38 @@ class RecordingExport(BankView):
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
-        """A web page, a Chrome trace, a ShiViz log, or the users' actions as a script or a test set."""
+        """Exports the events as a web page, a Chrome trace or a ShiViz log.
+
+        The users' actions can also be exported, as a script or a test set.
+        """
         query = read_query(request, _FORMAT, _EXPORT_FROM, _TO)
         path = await path_of(recording)
         if query["format"] == PAGE:
-            return await _saved_page(request, recording, path, query["from"], query["to"])
+            return await _html_export_response(request, recording, path, query["from"], query["to"])
         export_format = FORMS[query["format"]]
         pieces = recordings.exported(path, query["format"], query["from"], query["to"])
         first_piece = await _read_in_thread(next, pieces, b"")
-        response = StreamingHttpResponse(_streamed(first_piece, pieces), export_format.media_type)
+        response = StreamingHttpResponse(_stream_pieces(first_piece, pieces), export_format.media_type)
         response["Content-Disposition"] = f'attachment; filename="{recording}.{export_format.suffix}"'
         return response
 
 
-async def _saved_page(
-    request: HttpRequest, recording: str, path: Path, first: int | None, last: int | None
+async def _html_export_response(
+    request: HttpRequest, recording: str, path: Path, start_us: int | None, end_us: int | None
 ) -> HttpResponse:
+    """The recording from ``start_us`` to ``end_us``, as one HTML file that plays without the site."""
     context = await with_nodes(recording)
     summary = context["recording"]
-    first = summary["start"] if first is None else max(summary["start"], first)
-    last = summary["end"] if last is None else min(summary["end"], last)
-    html = await _read_in_thread(saved_page, request, context, path, first, last)
+    start_us = summary["start"] if start_us is None else max(summary["start"], start_us)
+    end_us = summary["end"] if end_us is None else min(summary["end"], end_us)
+    html = await _read_in_thread(saved_page, request, context, path, start_us, end_us)
     response = HttpResponse(html, "text/html; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="{recording}.html"'
     return response
 
 
-async def _streamed(first_piece: bytes, pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
-    """The pieces, each computed in a thread after the previous one was sent."""
+async def _stream_pieces(first_piece: bytes, pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
+    """Yield all pieces. Each further piece is computed in a thread, after the previous one was sent."""
     yield first_piece
     while piece := await asyncio.to_thread(next, pieces, b""):
         yield piece

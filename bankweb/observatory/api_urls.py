@@ -1,4 +1,4 @@
-"""URLs under ``/api/``."""
+"""URLs of the REST views for recordings, under ``/api/``."""
 
 from __future__ import annotations
 

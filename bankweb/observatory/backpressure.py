@@ -1,10 +1,12 @@
-"""Requests fewer reports from nodes while this process is too busy for them.
+"""Throttles the nodes' trace reports while the site is too busy to process them.
 
-A node's trace reports and its answers to requests share one socket. If the site is short of CPU time, answers
-queue behind reports and time out. Every second, this module sends a short request to the node that reported
-most recently. If several answers in a row are late while reports keep arriving, the site is overloaded. The
-nodes then leave out per-slot and per-transaction events for a while. They still send exact counts and events
-about nodes.
+A node sends its trace reports and its answers to requests over the same socket. If the site is short of CPU
+time, answers queue behind reports and time out.
+
+To detect this, the site sends a short request, the *probe*, every second to the node that reported most
+recently. If several probes in a row time out while reports keep arriving, the site is overloaded. It then
+asks the nodes to leave out the events of individual slots and transactions for a while. The nodes still send
+exact counts, and events about the nodes themselves.
 """
 
 from __future__ import annotations
@@ -17,12 +19,15 @@ from typing import Final
 from bankweb.orchestration.node_connections import connections
 
 EVERY_S: Final = 1.0
+"""The pause between two probes."""
 LATE_S: Final = 1.0
+"""An answer is late if it has not arrived this long after the probe."""
 LATE_IN_A_ROW: Final = 2
-"""The number of late answers in a row after which fewer reports are requested."""
+"""The number of late answers in a row after which throttling starts."""
 HOLD_MIN_S: Final = 5.0
+"""The shortest throttling period."""
 HOLD_MAX_S: Final = 60.0
-"""Cap on the throttling period, which doubles each time full reports overload the site again."""
+"""The upper limit for the throttling period, which doubles each time the overload returns."""
 NOTICES: Final = {
     True: "The site is short of CPU time: slots and most transactions are only counted, not shown",
     False: "Individual slots and transactions are shown again",
@@ -31,10 +36,11 @@ NOTICES: Final = {
 
 
 class Backpressure:
-    """Decides whether nodes send fewer reports. ``on`` is true while they do.
+    """Decides when to throttle the reports. ``on`` is true while they are throttled.
 
     Args:
         changed: called each time ``on`` changes.
+        now: the clock, in seconds.
     """
 
     def __init__(self, changed: Callable[[], None], now: Callable[[], float] = time.monotonic) -> None:
@@ -43,27 +49,30 @@ class Backpressure:
         self._now = now
         self._changed_at = now() - HOLD_MAX_S
         self._late_count = 0
-        self._hold_s = HOLD_MIN_S
+        self._throttle_period_s = HOLD_MIN_S
         """The minimum duration of the current throttling period."""
 
     def look(self, *, late: bool) -> None:
-        """Record whether an answer was late."""
+        """Record whether the answer to a probe was late, and start or stop throttling if it is time to."""
         since_change_s = self._now() - self._changed_at
         self._late_count = self._late_count + 1 if late else 0
         if self._late_count >= LATE_IN_A_ROW and not self.on:
             was_throttled_recently = since_change_s < HOLD_MAX_S
-            self._hold_s = min(HOLD_MAX_S, 2 * self._hold_s) if was_throttled_recently else HOLD_MIN_S
+            self._throttle_period_s = (
+                min(HOLD_MAX_S, 2 * self._throttle_period_s) if was_throttled_recently else HOLD_MIN_S
+            )
             self._set_throttling(on=True)
-        elif self.on and not late and since_change_s >= self._hold_s:
+        elif self.on and not late and since_change_s >= self._throttle_period_s:
             self._set_throttling(on=False)
 
     def _set_throttling(self, *, on: bool) -> None:
         self.on, self._changed_at = on, self._now()
         self._on_change()
+        # An event of the kind "mark" carries a notice for the pages.
         connections().on_event({"k": "mark", "text": NOTICES[on]})
 
     async def watch(self) -> None:
-        """Check every second. After cancellation, nodes send full reports again."""
+        """Send a probe every second until cancelled. Cancellation ends the throttling."""
         try:
             while True:
                 self.look(late=await is_late())
@@ -74,10 +83,12 @@ class Backpressure:
 
 async def is_late() -> bool:
     """Send a probe, and return whether it timed out although the node's reports kept arriving."""
-    connected = [view for view in connections().nodes.values() if view.connection is not None]
-    if not connected:
+    connected_nodes = [
+        node_view for node_view in connections().nodes.values() if node_view.connection is not None
+    ]
+    if not connected_nodes:
         return False
-    view = max(connected, key=lambda view: view.reported_at)
-    reports_before = view.reports
-    answer = await connections().ask(view.node, "clock", deadline_s=LATE_S)
-    return answer is None and view.reports > reports_before
+    probed_node = max(connected_nodes, key=lambda node_view: node_view.reported_at)
+    report_count_before = probed_node.reports
+    answer = await connections().ask(probed_node.node, "clock", deadline_s=LATE_S)
+    return answer is None and probed_node.reports > report_count_before

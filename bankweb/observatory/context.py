@@ -1,46 +1,52 @@
-"""The context that every page gets, besides the keys documented in its view.
+"""The template context that every page gets, in addition to the keys documented in its view.
 
 Keys of every page:
 
 ``page``
-    ``cluster``, ``consensus``, ``transactions``, ``transaction``, ``testsets``, ``testset``,
-    ``testset-print``, ``shards``, ``redistributions``, ``redistribution``, ``benchmarks``, ``benchmark``,
-    ``compare``, ``recordings``, ``recording``, ``help``,
-    ``reset``, ``sign-in`` or ``error``.
+    The URL name of the page, such as ``cluster`` or ``transactions``. It is ``error`` if the request matched
+    no named URL.
 ``mode``
     ``live``. The pages of recordings override it with ``replay`` or ``sim``.
 ``bank``
-    ``{"id": str, "clusters": int, "nodes": int, "accounts": int, "initial_balance": int}``; ``id``
-    distinguishes it from other banks at this address.
+    ``{"id": str, "clusters": int, "nodes": int, "accounts": int, "initial_balance": int}``. The ``id``
+    distinguishes this bank from other banks that are served at the same address.
 ``faults``
     Active faults, a list of ``{"kind": "failed|killed|paused|link", "node": int, "to": int | None,
-    "text": str}``; ``to`` is set for links only. Empty without faults.
+    "text": str}``. ``to`` is the node at the other end of a faulty link, and None for other faults.
 ``disks``
-    Sentences about full disks and what to do (:mod:`bankweb.orchestration.disks`); usually empty.
+    Warnings about full disks, with advice (see :mod:`bankweb.orchestration.disks`). Usually empty.
 ``experiments``
     Experiments (such as benchmarks) that are running or queued on the site's bank. See
     :meth:`bankweb.orchestration.experiments.Experiments.row`.
 ``csp_nonce``
-    The value for ``nonce="…"`` of inline scripts (the import map); no other inline script may run.
+    The nonce that the Content Security Policy requires of inline scripts, such as the import map.
 ``live_path``
     ``/ws/live/``, the websocket path of :mod:`bankweb.observatory.consumers`.
 ``actor``
-    The name of the signed-in user, or "". ``role`` is ``viewer``, ``operator`` or ``admin``.
+    The name of the signed-in user, or "".
+``role``
+    The role of that user: ``viewer``, ``operator`` or ``admin``.
 ``navigation``
-    :data:`NAVIGATION`; ``here`` is the entry that the page belongs to, None for pages outside of it.
+    The entries of :data:`NAVIGATION`.
+``here``
+    The navigation entry to which the page belongs, or None.
 
-Besides these: ``request``, ``messages``, ``csrf_token`` from Django.
+Django adds ``request``, ``messages`` and ``csrf_token``.
 
-Names of URLs (``{% url %}``): ``cluster``, ``consensus-first``, ``consensus`` (cluster),
-``transactions``, ``transaction`` (id), ``testsets``,
-``testset``, ``testset-next``, ``testset-skip``, ``testset-print`` (run), ``node-action`` (node,
-action), ``link-fault``, ``heal``, ``reset``, ``help``, ``sign-in``, ``sign-out``, ``api-docs``,
-``api-schema``.
+URL names for ``{% url %}`` include the following, with their arguments in parentheses:
 
-A request with ``HX-Request`` gets the fragment that the view documents instead of the page. After a change,
-the response has an ``HX-Trigger`` header: ``transaction-kept`` if the list of transactions changed, or
-``nodes-changed`` after an action on nodes or links. These fragments also get ``messages``, so that htmx can
-update the toasts with an out-of-band swap.
+* The bank: ``cluster``, ``consensus-first``, ``consensus`` (cluster), ``transactions``, ``transaction`` (id).
+* Test sets: ``testsets``, ``testset`` (run), ``testset-next`` (run), ``testset-skip`` (run),
+  ``testset-print`` (run).
+* Actions: ``node-action`` (node, action), ``link-fault``, ``heal``, ``reset``.
+* Others: ``help``, ``sign-in``, ``sign-out``, ``api-docs``, ``api-schema``.
+
+An htmx request, which has the header ``HX-Request``, gets an HTML fragment instead of the whole page. Each
+view documents its fragment. Fragments also get ``messages``, so that htmx can update the toasts with an
+out-of-band swap. If the request changed something, the response has an ``HX-Trigger`` header:
+
+* ``transaction-kept`` if the list of transactions changed.
+* ``nodes-changed`` after an action on nodes or links.
 """
 
 from __future__ import annotations
@@ -83,10 +89,10 @@ NAVIGATION: Final = (
 
 
 def shell(request: HttpRequest) -> dict[str, Any]:
-    """Context processor: the keys above that do not depend on the page."""
-    bank = topology()
-    match = request.resolver_match
-    page = match.url_name if match and match.url_name else "error"
+    """The context processor that supplies the keys listed in this module's docstring."""
+    bank_topology = topology()
+    url_match = request.resolver_match
+    page = url_match.url_name if url_match and url_match.url_name else "error"
     return {
         "page": page,
         "navigation": NAVIGATION,
@@ -95,10 +101,10 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "bank": {
             # The name of the session cookie ends with the bank's id.
             "id": settings.SESSION_COOKIE_NAME.rpartition("_")[2],
-            "clusters": len(bank.clusters),
-            "nodes": len(bank.nodes),
-            "accounts": bank.accounts,
-            "initial_balance": bank.initial_balance,
+            "clusters": len(bank_topology.clusters),
+            "nodes": len(bank_topology.nodes),
+            "accounts": bank_topology.accounts,
+            "initial_balance": bank_topology.initial_balance,
         },
         "faults": faults.active(),
         "disks": [trouble.text for trouble in disks.troubles()],

@@ -1,10 +1,12 @@
 """Live checks of two-phase commit, based on the log entries that the clusters' leaders have applied.
 
+Coordinators and participants are clusters. There are two checks:
+
 ``2PC atomic``
-    participants have the outcome (committed, aborted) that the coordinator decided. Nodes are queried one
-    after the other, so a difference counts only if it occurs twice in a row.
+    Each participant has the outcome (committed or aborted) that the coordinator decided. The nodes are not
+    queried at the same moment, so a difference counts only if two checks in a row find it.
 ``locks drained``
-    no prepared transaction holds its locks for longer than :data:`LOCK_TIME_MAX_S` while all its clusters
+    No prepared transaction holds its locks for longer than :data:`LOCK_TIME_MAX_S` while all its clusters
     have leaders. If one of the clusters has no majority, holding the locks is correct.
 """
 
@@ -24,10 +26,12 @@ LOCK_TIME_MAX_S: Final = 15.0
 REMEMBERED_MAX: Final = 10_000
 """Maximum number of transaction ids that are remembered, to avoid counting a transaction twice."""
 _IDS_PER_QUERY_MAX: Final = 500
+_EXAMPLES_MAX: Final = 3
+"""The number of transactions that a failed check names."""
 
 
 def verdict(name: str, detail: str, *, ok: bool = True) -> dict[str, Any]:
-    """A ``check`` event without a timestamp."""
+    """The result of the check ``name``, as a trace event that has no timestamp yet."""
     return {"k": "check", "name": name, "ok": ok, "detail": detail}
 
 
@@ -38,42 +42,48 @@ def leaders() -> dict[ClusterId, NodeId]:
 
 
 class Atomic:
-    """Compares the outcomes of transactions in their clusters."""
+    """The check ``2PC atomic``: compares each participant's outcome with the coordinator's decision."""
 
     def __init__(self) -> None:
         self._counted_ids: dict[str, None] = {}
-        """An ordered set, oldest first."""
+        """The ids of the transactions that were counted, oldest first. The dict serves as an ordered set."""
         self._compared_count = 0
         self._previous_mismatches: set[tuple[str, ClusterId]] = set()
 
     async def look(self) -> dict[str, Any] | None:
         """Run the check and return its event; None until a transaction has been compared."""
-        leader_of = leaders()
+        leader_by_cluster = leaders()
         # For each coordinator and transaction: the participants, each with its outcome.
-        finished: dict[ClusterId, dict[str, list[tuple[ClusterId, dict[str, Any]]]]] = {}
-        for cluster, node in leader_of.items():
-            # The query "ends" returns the outcomes of transactions that have ended in this cluster.
-            for row in (await connections().ask(node, "ends") or {}).get("finished", ()):
-                finished.setdefault(row["coordinator"], {}).setdefault(row["tx"], []).append((cluster, row))
+        participant_outcomes: dict[ClusterId, dict[str, list[tuple[ClusterId, dict[str, Any]]]]] = {}
+        for cluster, node in leader_by_cluster.items():
+            # The query "ends" lists under "finished" the outcomes that this cluster has as a participant.
+            reply = await connections().ask(node, "ends")
+            for outcome in (reply or {}).get("finished", ()):
+                outcomes_by_tx = participant_outcomes.setdefault(outcome["coordinator"], {})
+                outcomes_by_tx.setdefault(outcome["tx"], []).append((cluster, outcome))
         mismatches: dict[tuple[str, ClusterId], str] = {}
-        for coordinator, by_tx in finished.items():
-            coordinator_node = leader_of.get(coordinator)
+        for coordinator, outcomes_by_tx in participant_outcomes.items():
+            coordinator_node = leader_by_cluster.get(coordinator)
             if coordinator_node is None:
                 continue
-            reply = await connections().ask(coordinator_node, "ends", txs=sorted(by_tx)[:_IDS_PER_QUERY_MAX])
+            # Given transaction ids, the same query lists under "known" the coordinator's decisions on them.
+            tx_ids = sorted(outcomes_by_tx)[:_IDS_PER_QUERY_MAX]
+            reply = await connections().ask(coordinator_node, "ends", txs=tx_ids)
             for decision in (reply or {}).get("known", ()):
                 self._count_once(decision["tx"])
-                for cluster, row in by_tx[decision["tx"]]:
-                    if differs(row, decision):
-                        outcome_names = ("aborted", "committed")
+                for cluster, outcome in outcomes_by_tx[decision["tx"]]:
+                    if differs(outcome, decision):
+                        outcome_names = {False: "aborted", True: "committed"}
                         mismatches[decision["tx"], cluster] = (
-                            f"{decision['tx']} {outcome_names[row['commit']]} in cluster {cluster}, "
+                            f"{decision['tx']} {outcome_names[outcome['commit']]} in cluster {cluster}, "
                             f"{outcome_names[decision['commit']]} in cluster {coordinator}"
                         )
-        confirmed = sorted(mismatches.keys() & self._previous_mismatches)
+        confirmed_keys = sorted(mismatches.keys() & self._previous_mismatches)
         self._previous_mismatches = set(mismatches)
-        if confirmed:
-            return verdict("2PC atomic", "; ".join(mismatches[key] for key in confirmed[:3]), ok=False)
+        if confirmed_keys:
+            return verdict(
+                "2PC atomic", "; ".join(mismatches[key] for key in confirmed_keys[:_EXAMPLES_MAX]), ok=False
+            )
         if not self._compared_count:
             return None
         return verdict(
@@ -94,6 +104,9 @@ def differs(row: dict[str, Any], known: dict[str, Any]) -> bool:
 
     A transaction can be retried, and ``number`` identifies the attempt. A participant may still show the
     abort of an earlier attempt after the coordinator has committed a later one. That is not a contradiction.
+
+    The coordinator's ``number`` is None once all participants have acknowledged its decision. From then on,
+    every difference is a contradiction.
     """
     if row["commit"] == known["commit"]:
         return False
@@ -101,7 +114,10 @@ def differs(row: dict[str, Any], known: dict[str, Any]) -> bool:
 
 
 class Locks:
-    """Measures how long transactions hold their locks. ``clock``: monotonic seconds."""
+    """The check ``locks drained``: measures how long transactions hold their locks.
+
+    ``clock`` returns a monotonic time in seconds.
+    """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -109,35 +125,45 @@ class Locks:
 
     async def look(self) -> dict[str, Any] | None:
         """Run the check and return its event; None while no cluster answers."""
-        leader_of = leaders()
+        leader_by_cluster = leaders()
         now = self._clock()
-        # The coordinator of each (cluster, transaction) that holds locks.
-        held: dict[tuple[ClusterId, str], ClusterId] = {}
+        # A holder is a pair (cluster, transaction): the transaction holds locks in that cluster.
+        coordinator_by_holder: dict[tuple[ClusterId, str], ClusterId] = {}
         reply_count = 0
-        for cluster, node in leader_of.items():
+        for cluster, node in leader_by_cluster.items():
             reply = await connections().ask(node, "locks")
             if reply is not None:
                 reply_count += 1
-                held |= {(cluster, lock["tx"]): lock["coordinator"] for lock in reply["locks"]}
+                coordinator_by_holder |= {
+                    (cluster, lock["tx"]): lock["coordinator"] for lock in reply["locks"]
+                }
         if not reply_count:
             return None
-        self._held_since = {key: self._held_since.get(key, now) for key in held}
-        blocked = [key for key, coordinator in held.items() if coordinator not in leader_of]
-        for key in blocked:
-            # Two-phase commit blocks without a majority; the timer restarts when there is one again.
-            self._held_since[key] = now
-        stuck = sorted(key for key, since in self._held_since.items() if now - since > LOCK_TIME_MAX_S)
-        if stuck:
-            examples = ", ".join(f"{tx} in cluster {cluster}" for cluster, tx in stuck[:3])
+        self._held_since = {holder: self._held_since.get(holder, now) for holder in coordinator_by_holder}
+        blocked_holders = [
+            holder
+            for holder, coordinator in coordinator_by_holder.items()
+            if coordinator not in leader_by_cluster
+        ]
+        for holder in blocked_holders:
+            # Two-phase commit blocks while the coordinator has no leader, so that time does not count.
+            self._held_since[holder] = now
+        stuck_holders = sorted(
+            holder for holder, since in self._held_since.items() if now - since > LOCK_TIME_MAX_S
+        )
+        if stuck_holders:
+            examples = ", ".join(
+                f"{tx} in cluster {cluster}" for cluster, tx in stuck_holders[:_EXAMPLES_MAX]
+            )
             detail = (
                 f"held for more than {LOCK_TIME_MAX_S:g} s although the clusters have leaders: {examples}"
             )
             return verdict("locks drained", detail, ok=False)
         detail = (
-            f"{len(held)} held at the moment, each for less than {LOCK_TIME_MAX_S:g} s"
-            if held
+            f"{len(coordinator_by_holder)} held at the moment, each for less than {LOCK_TIME_MAX_S:g} s"
+            if coordinator_by_holder
             else "none is held"
         )
-        if blocked:
-            detail += f"; {len(blocked)} wait for a coordinator without a leader"
+        if blocked_holders:
+            detail += f"; {len(blocked_holders)} wait for a coordinator without a leader"
         return verdict("locks drained", detail)

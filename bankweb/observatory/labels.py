@@ -1,7 +1,7 @@
-"""Names of recordings: given by a user, or derived from the contents.
+"""Stores the names of recordings. A name is chosen by a user, or derived from the recording's contents.
 
-A small file next to each recording, called its label, stores the given name and a summary of the contents. If
-the label is missing or damaged, the recording has a generic name until it is summarized again.
+A small file next to each recording, called its label, stores the chosen name and a summary of the contents.
+If the label is missing or damaged, the recording has a generic name until it is summarized again.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ _write_lock: Final = threading.Lock()
 
 
 class Label(msgspec.Struct, frozen=True):
-    """The name and the contents of a recording.
+    """The name of a recording and a summary of its contents.
 
     Attributes:
         name: given by a user, or the title of the recorded scenario; "" for none.
-        contents: None until they are summarized.
+        contents: the summary; None until it has been computed.
         stamp: the value of ``Recording.stamp()`` when ``contents`` was computed, to detect later changes.
     """
 
@@ -39,7 +39,7 @@ class Label(msgspec.Struct, frozen=True):
 
 
 def file_of(path: Path) -> Path:
-    """The file that has the label of the recording at ``path``."""
+    """The file that holds the label of the recording at ``path``."""
     if path.is_dir():
         return path / f"recording{SUFFIX}"
     return path.with_name(path.name.removesuffix(SEGMENT_SUFFIX) + SUFFIX)
@@ -54,7 +54,7 @@ def read(path: Path) -> Label:
 
 
 def rename(path: Path, name: str) -> None:
-    """Name a recording; with "" it is named after its contents again.
+    """Name a recording. If ``name`` is empty, the recording is named after its contents again.
 
     Raises:
         OSError: the name could not be written.
@@ -63,16 +63,16 @@ def rename(path: Path, name: str) -> None:
 
 
 def cleaned(name: str) -> str:
-    """``name`` as one line without control characters, cut to :data:`NAME_MAX`."""
-    printable = "".join(char if char.isprintable() else " " for char in name)
-    return " ".join(printable.split())[:NAME_MAX]
+    """``name`` as one line without control characters, cut to :data:`NAME_MAX` characters."""
+    printable_name = "".join(char if char.isprintable() else " " for char in name)
+    return " ".join(printable_name.split())[:NAME_MAX]
 
 
 def contents(path: Path) -> Contents:
-    """A summary of a recording; computed again after the recording has grown.
+    """Return the summary of a recording. It is cached in the label until the recording changes.
 
     Raises:
-        TraceError: it cannot be read.
+        TraceError: the recording cannot be read.
     """
     recording = Recording(path)
     stamp = str(recording.stamp())
@@ -88,7 +88,7 @@ def contents(path: Path) -> Contents:
 
 
 def forget(path: Path) -> None:
-    """Delete the label of a recording that is deleted."""
+    """Delete the label of a recording. Call this when the recording itself is deleted."""
     with _write_lock:
         file_of(path).unlink(missing_ok=True)
 
@@ -101,21 +101,24 @@ def _update_label(path: Path, **fields: Any) -> None:
 
 
 def _write(path: Path, label: Label) -> None:
-    file = file_of(path)
-    temporary = file.with_suffix(".part")
+    label_file = file_of(path)
+    temporary_file = label_file.with_suffix(".part")
     try:
-        temporary.write_bytes(msgspec.json.encode(label))
-        temporary.replace(file)
+        temporary_file.write_bytes(msgspec.json.encode(label))
+        temporary_file.replace(label_file)
     finally:
-        temporary.unlink(missing_ok=True)
+        temporary_file.unlink(missing_ok=True)
 
 
 def name_of(label: Label, header: dict[str, Any]) -> str:
-    """The name to show: given by a user, else from the contents, else from the source.
+    """The name that pages show for a recording.
+
+    This is the name in the label, if there is one. Otherwise it is derived from the summary. Without a
+    summary, it only says whether the recording comes from a simulation or from a real bank.
 
     Args:
         label: the recording's label.
-        header: the recording's header, with ``src`` and ``seed``.
+        header: the recording's header, with its source (``src``) and the ``seed`` of a simulation.
     """
     if label.name:
         return label.name

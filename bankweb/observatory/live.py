@@ -1,8 +1,13 @@
 """The live feed: merges the trace events of all nodes into one stream and one state, for browsers to show.
 
-Applying events to the displayed state is called *folding*. Each event gets a sequence number, ``q``. A
-*keyframe* is a snapshot of the whole state. A *run* is one continuous history with its own recording. An
-*incarnation* (``inc``) is the period between two resets of the bank.
+The feed *folds* each event, that is, applies it to the state that pages display. It also records the events,
+and sends them to the browsers. A browser starts from a *keyframe*, a snapshot of the whole state.
+
+An event has a kind (``k``), a node (``n``), a time (``ts``) and a sequence number (``q``). Its ``inc`` is the
+number of the bank's *incarnation*, the period between two resets.
+
+The feed is divided into *runs*, each with a separate recording. A new run begins when the site starts, when
+the bank is rolled back, and when recording resumes after a full disk.
 
 The site sends these JSON text messages to browsers on ``/ws/live/``:
 
@@ -17,14 +22,14 @@ The site sends these JSON text messages to browsers on ``/ws/live/``:
 
 Browsers send these messages to the site:
 
-* ``{"type":"ack","f":int}``: the frames up to ``f`` are processed. A browser sends one for every frame, or
-  for every tenth. After its first ack, at most ``FRAMES_AHEAD_MAX`` unacknowledged frames are in flight, and
-  newer ones are queued. If more than ``QUEUE_FRAMES_MAX`` are queued, they are dropped, and the browser gets
-  a gap and a keyframe. A browser that never acknowledges gets frames as fast as its connection accepts them,
-  with the same queue limit.
+* ``{"type":"ack","f":int}``: the frames up to ``f`` are processed. A browser acknowledges every frame, or
+  every tenth frame. After its first ack, at most ``FRAMES_AHEAD_MAX`` unacknowledged frames are in flight,
+  and newer ones are queued. If more than ``QUEUE_FRAMES_MAX`` are queued, they are dropped, and the browser
+  gets a gap and a keyframe. A browser that never acknowledges gets frames as fast as its connection accepts
+  them, with the same queue limit.
 * ``{"type":"seen","inc":int,"slots":{"<cluster>":int}}``: the incarnation and the last chosen slot of each
-  cluster, as the browser last displayed them. It sends this when it gets the keyframe of another run. If the
-  bank now has a different history, the site answers ``{"type":"history","text":str}`` (see
+  cluster, as the browser last displayed them. The browser sends this when it gets the keyframe of another
+  run. If the bank now has a different history, the site answers ``{"type":"history","text":str}`` (see
   :mod:`bankweb.observatory.bank_identity`).
 * ``{"type":"watch","level":1|2}``: sets the level of detail. At level 2, the nodes also report individual
   protocol messages (``msg.*``).
@@ -34,7 +39,8 @@ message.
 
 :mod:`consensus.trace.events` defines the events. The site itself adds these:
 
-* ``agg`` events of node 0 with only ``nodes``: the statuses that have changed, at most once per tick.
+* ``agg`` (a periodic summary) with the node number 0: its ``nodes`` holds the node statuses that have
+  changed. These events are added at most once per tick, the interval between two frames.
 * ``node.up`` and ``node.down`` without ``inc``: a node's control connection has opened or closed.
 * ``ctl``: an action of a user of this site (actor, cmd, args, result).
 """
@@ -69,7 +75,10 @@ _encode = msgspec.json.Encoder().encode
 
 TICK_S: Final = 1 / 20
 EVENTS_PER_FRAME_MAX: Final = 1_000
-"""Maximum events per tick; the rest are dropped and counted. Priority events get twice the limit."""
+"""Maximum number of events per tick. Further events are dropped and counted.
+
+Events with priority (see :func:`_has_priority`) are accepted up to twice this limit.
+"""
 QUIET_S: Final = 1.0
 """After this many seconds without an event, an empty frame is sent as a heartbeat."""
 BUSY_HZ: Final = 2.0
@@ -77,7 +86,7 @@ BUSY_HZ: Final = 2.0
 RECORD_AGAIN_S: Final = 10.0
 """If a full disk has stopped the recording, the site tries to restart it at this interval."""
 _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
-"""Parts of a state that do not come from the bank's nodes."""
+"""The parts of the displayed state that come from the site and not from the nodes."""
 
 
 class LiveFeed:
@@ -90,20 +99,20 @@ class LiveFeed:
         self.run, self.header = _new_run()
         self.frame_number = 0
         self._numbering = events.Numbering()
-        self._causes = Causes()
+        self._cause_linker = Causes()
         self.state = fold.begin(self.header)
         self.recording: AlwaysOn | None = None
         self._recording_attempted_at = 0.0
         self._history_check: asyncio.Task[None] | None = None
-        self._buffer: list[dict[str, Any]] = []
-        self._dropped = 0
+        self._pending_events: list[dict[str, Any]] = []
+        self._dropped_count = 0
         self._new_statuses: dict[NodeId, dict[str, Any]] = {}
         self._published_statuses: dict[NodeId, dict[str, Any]] = {}
         self._browsers: set[Browser] = set()
         self._ticker: asyncio.Task[None] | None = None
-        self._watchers: list[asyncio.Task[None]] = []
-        """Further tasks that run while a browser is connected."""
-        self._disks = disks.Watch()
+        self._monitor_tasks: list[asyncio.Task[None]] = []
+        """The tasks that check invariants, disks and overload while a browser is connected."""
+        self._disk_watch = disks.Watch()
         self._backpressure = Backpressure(self.ask_workers)
         self._last_frame_at = 0.0
 
@@ -119,7 +128,7 @@ class LiveFeed:
         self.recording.begin(self.state)
 
     async def close(self) -> None:
-        """End the recording, after a last write."""
+        """Write the queued events to disk, and end the recording."""
         recording, self.recording = self.recording, None
         if recording is not None:
             await asyncio.to_thread(recording.close)
@@ -149,36 +158,38 @@ class LiveFeed:
             self._begin_run(self.state)
 
     async def _check_history(self) -> None:
-        """Begin a new run if the bank's history has changed, as after a restore. A reset needs no new run."""
-        change = await bank_identity.change(bank_identity.past_of(self.state))
-        if not change or change == bank_identity.RESET:
+        """Begin a new run if the bank was rolled back, as by restoring a backup. A reset needs no new run."""
+        change_text = await bank_identity.change(bank_identity.past_of(self.state))
+        if not change_text or change_text == bank_identity.RESET:
             return
+        # Start from an empty state. Keep the site's parts, the position in the feed and which nodes are up.
         _, header = _new_run()
-        before, after = self.state, fold.begin(header)
-        after |= {name: before[name] for name in _SITE_STATE_KEYS}
-        after |= {"q": before["q"], "ts": before["ts"]}
-        for node_id, node in after["nodes"].items():
-            node["up"] = before["nodes"][node_id]["up"]
-        self._buffer.clear()
+        old_state, new_state = self.state, fold.begin(header)
+        new_state |= {name: old_state[name] for name in _SITE_STATE_KEYS}
+        new_state |= {"q": old_state["q"], "ts": old_state["ts"]}
+        for node_id, node in new_state["nodes"].items():
+            node["up"] = old_state["nodes"][node_id]["up"]
+        self._pending_events.clear()
         self._published_statuses.clear()
-        self._begin_run(after)
-        self.on_event({"k": "mark", "text": change})
+        self._begin_run(new_state)
+        self.on_event({"k": "mark", "text": change_text})  # a notice for the pages
 
     # --- Listener ----------------------------------------------------------
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], reported: list[dict[str, Any]], dropped: int
     ) -> None:
-        self._dropped += dropped
+        """Receive a node's report: its status, its new events, and the number of events that it left out."""
+        self._dropped_count += dropped
         for event in reported:
-            if event.get("k") == "agg" and (reading := clocks().reading(node)) is not None:
-                # "err" bounds the offset between the node's clock and the site's. It applies to all events of
-                # the node, so it is enough to attach it to the periodic summaries ("agg").
-                event["err"] = reading.error_us
+            if event.get("k") == "agg" and (clock_reading := clocks().reading(node)) is not None:
+                # "err" bounds the offset between the node's clock and the site's. The bound applies to all
+                # events of the node, so only its periodic summaries ("agg") carry it.
+                event["err"] = clock_reading.error_us
             self._add(event)
         self._new_statuses[node] = status
-        is_checking = self._history_check is not None and not self._history_check.done()
-        if not is_checking and bank_identity.is_behind(status, self.state):
+        is_checking_history = self._history_check is not None and not self._history_check.done()
+        if not is_checking_history and bank_identity.is_behind(status, self.state):
             self._history_check = asyncio.get_running_loop().create_task(
                 self._check_history(), name="histories"
             )
@@ -191,8 +202,8 @@ class LiveFeed:
 
     def on_disconnect(self, node: NodeId) -> None:
         self._published_statuses.pop(node, None)
+        # A paused process loses its connection because it answers no pings, but it does not count as down.
         if processes.state(node) != "paused":
-            # A paused process also loses its connection, because it answers no pings. It is not down.
             self.on_event({"k": "node.down", "n": node, "why": connections().nodes[node].lost})
 
     def on_event(self, event: dict[str, Any]) -> None:
@@ -201,57 +212,60 @@ class LiveFeed:
             self._fold()
 
     def _add(self, event: dict[str, Any]) -> None:
-        if len(self._buffer) < EVENTS_PER_FRAME_MAX or (
-            _has_priority(event) and len(self._buffer) < 2 * EVENTS_PER_FRAME_MAX
+        if len(self._pending_events) < EVENTS_PER_FRAME_MAX or (
+            _has_priority(event) and len(self._pending_events) < 2 * EVENTS_PER_FRAME_MAX
         ):
-            self._buffer.append(event)
+            self._pending_events.append(event)
         else:
-            self._dropped += 1
+            self._dropped_count += 1
 
     # --- folding -----------------------------------------------------------
 
     def _fold(self) -> tuple[int, bytes]:
-        """Number, fold and record the waiting events; returns their count and their JSON lines."""
-        waiting, self._buffer = self._buffer, []
-        waiting += self._status_events()
-        numbered = [self._numbering.number(event) for event in waiting]
-        for event in numbered:
-            self._causes.link(event)
+        """Number, fold and record the pending events. Returns their count and their JSON lines."""
+        batch, self._pending_events = self._pending_events, []
+        batch += self._status_events()
+        numbered_events = [self._numbering.number(event) for event in batch]
+        for event in numbered_events:
+            self._cause_linker.link(event)
         try:
-            self.state = fold.fold_all(self.state, numbered)
+            self.state = fold.fold_all(self.state, numbered_events)
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             _log.warning("an event does not match the schema: %r; checking its batch event by event", error)
-            numbered = self._fold_one_by_one(numbered)
-        lines = lines_of(numbered)
+            numbered_events = self._fold_one_by_one(numbered_events)
+        lines = lines_of(numbered_events)
         if self.recording is not None:
-            self.recording.offer(numbered, lines, self.state)
-        return len(numbered), lines
+            self.recording.offer(numbered_events, lines, self.state)
+        return len(numbered_events), lines
 
-    def _fold_one_by_one(self, numbered: list[dict[str, Any]]) -> list[dict[str, Any]]:
-        valid = []
-        for event in numbered:
+    def _fold_one_by_one(self, numbered_events: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        valid_events = []
+        for event in numbered_events:
             problems = events.problems(event)
             if problems:
-                self._dropped += 1
+                self._dropped_count += 1
                 _log.warning("left out: %s", "; ".join(problems)[:200])
                 continue
             self.state = fold.fold(self.state, event)
-            valid.append(event)
-        return valid
+            valid_events.append(event)
+        return valid_events
 
     def _status_events(self) -> list[dict[str, Any]]:
         """One ``agg`` event per incarnation, for the nodes whose status changed."""
-        changed: dict[int, dict[str, Any]] = {}
+        statuses_by_incarnation: dict[int, dict[str, Any]] = {}
         for node, status in self._new_statuses.items():
-            published: dict[str, Any] = {name: status[name] for name in events.NODE_STATUS if name in status}
-            if published != self._published_statuses.get(node):
-                self._published_statuses[node] = published
-                changed.setdefault(int(status.get("incarnation") or 0), {})[str(node)] = published
+            public_status: dict[str, Any] = {
+                name: status[name] for name in events.NODE_STATUS if name in status
+            }
+            if public_status != self._published_statuses.get(node):
+                self._published_statuses[node] = public_status
+                incarnation = int(status.get("incarnation") or 0)
+                statuses_by_incarnation.setdefault(incarnation, {})[str(node)] = public_status
         self._new_statuses.clear()
         window_ms = round(TICK_S * 1e3)
         return [
             {"k": "agg", "n": 0, "ts": now_us(), "inc": incarnation, "window": window_ms, "nodes": nodes}
-            for incarnation, nodes in sorted(changed.items())
+            for incarnation, nodes in sorted(statuses_by_incarnation.items())
         ]
 
     def key(self) -> bytes:
@@ -269,25 +283,29 @@ class LiveFeed:
         if self._ticker is None:
             loop = asyncio.get_running_loop()
             self._ticker = loop.create_task(self._tick_loop(), name="live tick")
-            self._watchers = [
+            self._monitor_tasks = [
                 loop.create_task(checks.watch(), name="live checks"),
-                loop.create_task(checks.watch_disks(self._disks), name="live disks"),
+                loop.create_task(checks.watch_disks(self._disk_watch), name="live disks"),
                 loop.create_task(self._backpressure.watch(), name="relief"),
             ]
         return browser
 
     def leave(self, browser: Browser) -> None:
-        """Remove a browser. Once the last one has left, nodes report only their status."""
+        """Remove a browser. Once the last browser has left, nodes report only their status."""
         self._browsers.discard(browser)
         self.ask_workers()
         if not self._browsers and self._ticker is not None:
-            for task in (self._ticker, *self._watchers):
+            for task in (self._ticker, *self._monitor_tasks):
                 task.cancel()
             self._ticker = None
             self._fold()
 
     def ask_workers(self) -> None:
-        """Request the most detailed level that any browser needs, or less while the site is overloaded."""
+        """Tell the nodes how often to report, and at which level of detail.
+
+        The level is the highest that any browser needs. Without browsers, or while the site is overloaded,
+        the level is 0 and the nodes report less often.
+        """
         if self._browsers and self._backpressure.on:
             connections().watch(BUSY_HZ, level=0)
         elif self._browsers:
@@ -297,43 +315,44 @@ class LiveFeed:
 
     async def _tick_loop(self) -> None:
         loop = asyncio.get_running_loop()
-        due = loop.time()
+        next_tick_at = loop.time()
         while True:
-            # Missed ticks are not made up for, since that would send a burst of frames.
-            due = max(due + TICK_S, loop.time())
-            await asyncio.sleep(due - loop.time())
+            # Skip missed ticks, because catching up would send a burst of frames.
+            next_tick_at = max(next_tick_at + TICK_S, loop.time())
+            await asyncio.sleep(next_tick_at - loop.time())
             self.tick()
 
     def tick(self) -> None:
         """Send the events since the last frame to every browser, as one frame."""
-        first = self._numbering.last + 1
-        count, lines = self._fold()
-        dropped, self._dropped = self._dropped, 0
+        first_sequence_number = self._numbering.last + 1
+        event_count, lines = self._fold()
+        dropped, self._dropped_count = self._dropped_count, 0
         now = time.monotonic()
-        if not count and not dropped and now - self._last_frame_at < QUIET_S:
+        if not event_count and not dropped and now - self._last_frame_at < QUIET_S:
             return
         self._last_frame_at = now
         self.frame_number += 1
-        # Encoded once, for the recording and for every browser; encoded JSON has no newlines.
+        # Reuse the JSON lines that were encoded for the recording. Newlines occur only between events, so
+        # replacing them with commas gives the elements of a JSON array.
         joined_events = lines.rstrip().replace(b"\n", b",")
-        head = b'{"type":"frame","f":%d,"events":[' % self.frame_number
-        frame = b'%b%b],"dropped":%d}' % (head, joined_events, dropped)
+        frame_start = b'{"type":"frame","f":%d,"events":[' % self.frame_number
+        frame = b'%b%b],"dropped":%d}' % (frame_start, joined_events, dropped)
         for browser in self._browsers:
-            browser.offer(self.frame_number, first, self._numbering.last, frame)
+            browser.offer(self.frame_number, first_sequence_number, self._numbering.last, frame)
 
 
 _PRIORITY_KINDS: Final = frozenset(("agg", "map.epoch", "map.moved", "mig.start", "mig.flip"))
-"""Events with priority: exact counts and changes of ownership, which no later event repeats."""
+"""Kinds of events that no later event repeats: exact counts, and moves of accounts between clusters."""
 
 
 def _has_priority(event: dict[str, Any]) -> bool:
-    """Whether an event has priority over events of single slots and messages."""
+    """Whether an event is kept in preference to those about individual slots and messages."""
     kind = events.KINDS.get(event.get("k", ""))
     return kind is not None and (kind.notable or event["k"] in _PRIORITY_KINDS)
 
 
 def _new_run() -> tuple[str, dict[str, Any]]:
-    """The name of a new run, and its header."""
+    """The id of a new run, and the header of its recording."""
     run = f"live-{secrets.token_hex(8)}"
     plain_topology = events.plain_topology(topology().clusters)
     return run, events.header(run=run, source="live", t0=now_us(), topology=plain_topology)

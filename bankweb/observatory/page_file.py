@@ -1,4 +1,4 @@
-"""Writes the web page of a recording that is stored outside any site's data folder."""
+"""Exports a recording file as a standalone web page. The file need not be in a site's data folder."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def write_page(recording: Path, page: Path) -> None:
         OSError: a file cannot be read or written.
         TraceError: the recording cannot be read.
     """
-    # Imported here, since they load the site's apps.
+    # These modules are imported here because importing them loads the Django apps.
     from bankweb.observatory import labels
     from bankweb.observatory.recording_pages import cluster_rows, shown
     from bankweb.observatory.recordings import described
@@ -25,11 +25,11 @@ def write_page(recording: Path, page: Path) -> None:
 
     # Work on a copy, because reading a recording creates an index file next to it.
     with tempfile.TemporaryDirectory(prefix="paxos-bank-page-") as folder:
-        path = Path(folder) / f"{page.stem}{SEGMENT_SUFFIX}"
-        shutil.copyfile(recording, path)
-        labels.contents(path)  # gives the recording a name
-        summary, topology = described(path), Recording(path).header["topology"]
-        context = shown(summary, topology)  # the template context of a recording
+        copy_path = Path(folder) / f"{page.stem}{SEGMENT_SUFFIX}"
+        shutil.copyfile(recording, copy_path)
+        labels.contents(copy_path)  # summarizes the recording, which names it
+        description, topology = described(copy_path), Recording(copy_path).header["topology"]
+        context = shown(description, topology)  # the template context of a recording
         context["clusters"] = cluster_rows(topology)
-        html = saved_page(None, context, path, summary["start"], summary["end"])
+        html = saved_page(None, context, copy_path, description["start"], description["end"])
     page.write_text(html, encoding="utf-8")

@@ -23,22 +23,24 @@ async def cluster(request: HttpRequest) -> HttpResponse:
     """``/``: every node, and a form for a quick transfer. Template ``cluster.html``.
 
     Context:
-        clusters: list of ``{"id", "first_account", "last_account", "leader" (0 unknown), "ballot"
-            ([round, node] or None), "nodes"}``; ``nodes`` as :func:`bankweb.orchestration.nodes.node_row`
-            documents.
-        form: :class:`bankweb.ledger.forms.TransferForm` (``sender``, ``receiver``, ``amount``); posts to
-            ``transactions`` with a hidden ``next`` = ``cluster`` to come back here.
-        outcome: the transaction sent a moment ago (``?tx=<id>``), as
-            :func:`bankweb.ledger.history.describe` documents, or None.
-        next: ``"cluster"``.
-        ambient: as :meth:`bankweb.ledger.ambient.Ambient.row`.
+        clusters: a dict per cluster, with ``id``, ``first_account``, ``last_account``, ``leader``, ``ballot``
+            and ``nodes``. ``leader`` is 0 if it is unknown. ``ballot`` is [round, node] or None. For the
+            entries of ``nodes``, see :func:`bankweb.orchestration.nodes.node_row`.
+        form: a :class:`bankweb.ledger.forms.TransferForm`, which posts to the URL named ``transactions``.
+        next: ``"cluster"``. The form sends it in a hidden field, so that the user returns to this page.
+        outcome: the transaction that was just sent (``?tx=<id>``), or None. For its fields, see
+            :func:`bankweb.ledger.history.describe`.
+        ambient: the state of the site's background transfers; see :meth:`bankweb.ledger.ambient.Ambient.row`.
         stories: the scenario cards, from :func:`bankweb.lab.cards.cards`.
-        link_faults: :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
-        hosts, exposed, waiting, older, conflict: the hosts of a multi-host bank and warnings about them, from
-            :mod:`bankweb.orchestration.hosts`.
+        link_faults: the kinds of link faults, :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
+        hosts: a row per host, if the bank runs on several hosts.
+        exposed: the nodes that other machines can reach without TLS.
+        waiting: the nodes that wait for ``paxos-bank init``.
+        older: the nodes that run an earlier release than the site.
+        conflict: a warning if the site and a node have different numbers of clusters; otherwise "".
 
     With ``HX-Request``, the response is ``partials/nodes.html`` with only ``clusters``. With
-    ``?recording=<id>&t=&q=``, the page shows a recording instead of the live bank (see
+    ``?recording=<id>``, the page shows a recording instead of the live bank (see
     :func:`bankweb.observatory.recording_pages.cluster`).
     """
     if "recording" in request.GET:
@@ -64,28 +66,32 @@ async def cluster(request: HttpRequest) -> HttpResponse:
 
 
 async def consensus_first(request: HttpRequest) -> HttpResponse:
-    """``/consensus/``: the page of the first cluster."""
+    """``/consensus/``: redirects to the consensus page of the first cluster."""
     return redirect("consensus", topology().clusters[0].id)
 
 
 async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
-    """``/consensus/<cluster>/?recording=&t=&q=&slot=&ballot=&show=``: one Paxos group, live or recorded.
+    """``/consensus/<cluster>/``: the Paxos state of one cluster. Template ``consensus.html``.
 
-    Template ``consensus.html``; scripts draw its content from the displayed state.
+    With ``?recording=<id>``, the page shows a recording instead of the live bank. The page's JavaScript draws
+    the content, and reads the other query parameters: ``t``, ``q``, ``slot``, ``ballot`` and ``show``.
 
     Context:
-        cluster: its number; ``clusters``: the numbers of all clusters.
-        hue: its position among them, from 1, which gives its colour.
-        known: the cluster's :func:`bankweb.orchestration.nodes.cluster_row`; absent for a recording.
-        for a recording, also the keys of :func:`bankweb.observatory.recording_pages.moment`.
+        cluster: the id of the cluster.
+        clusters: the ids of all clusters.
+        hue: the cluster's position in ``clusters``, counted from 1. It selects the cluster's colour.
+        known: the cluster's current state, from :func:`bankweb.orchestration.nodes.cluster_row`. Absent for a
+            recording.
+
+    For a recording, the context also has the keys of :func:`bankweb.observatory.recording_pages.moment`.
     """
     context: dict[str, Any] = {"cluster": cluster}
     if "recording" in request.GET:
         context |= await recording_pages.moment(request.GET["recording"])
-        cluster_ids = [group["id"] for group in context["topology"]["clusters"]]
+        cluster_ids = [cluster_info["id"] for cluster_info in context["topology"]["clusters"]]
     else:
         await processes.refresh()
-        cluster_ids = [group.id for group in topology().clusters]
+        cluster_ids = [cluster_info.id for cluster_info in topology().clusters]
     if cluster not in cluster_ids:
         raise Http404(f"there is no cluster {cluster}")
     if "recording" not in request.GET:
@@ -98,8 +104,8 @@ async def help_page(request: HttpRequest) -> HttpResponse:
     """``/help/``: legend, glossary, shortcuts, the API. Template ``help.html``.
 
     Context:
-        problems: the REST error codes, a list of ``{"code", "status", "title"}``; each document's ``type``
-            points to ``#problem-<code>`` of this page.
+        problems: the REST error codes, a list of ``{"code", "status", "title"}``. The ``type`` field
+            of a REST error response links to the anchor ``#problem-<code>`` on this page.
     """
     await processes.refresh()
     problems = [{"code": code, **kind._asdict()} for code, kind in KINDS.items()]

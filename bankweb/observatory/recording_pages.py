@@ -1,4 +1,8 @@
-"""The pages of recordings: the list, and a single one."""
+"""The pages that list, play, upload, rename, save and delete recordings of trace events.
+
+On a page that plays a recording, the query parameters ``t`` (a time) and ``q`` (an event's sequence number)
+select the position.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,10 @@ from consensus.trace.reader import Recording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
 SUMMARY_TIMEOUT_S: Final = 0.7
-"""How long a page waits for recordings to be summarized before it uses their last known names."""
+"""How long a page waits for recordings to be summarized.
+
+A recording can be named after its summary. After this timeout, the page uses the last known name.
+"""
 _UNKNOWN_NODE_STATUS: Final[dict[str, Any]] = {
     **dict.fromkeys(NODE_STATUS, 0),
     "state": "unknown",
@@ -37,8 +44,8 @@ _UNKNOWN_NODE_STATUS: Final[dict[str, Any]] = {
 }
 
 
-def _utc(micros: int) -> datetime:
-    return datetime.fromtimestamp(micros / 1e6, UTC)
+def _to_datetime(time_us: int) -> datetime:
+    return datetime.fromtimestamp(time_us / 1e6, UTC)
 
 
 def _list_row(row: dict[str, Any]) -> dict[str, Any]:
@@ -48,32 +55,41 @@ def _list_row(row: dict[str, Any]) -> dict[str, Any]:
         status = "recording now"
     else:
         status = "earlier run of this site"
-    seconds = round((row["end"] - row["start"]) / 1e6)
-    return {**row, "begun": _utc(row["start"]), "length": str(timedelta(seconds=seconds)), "words": status}
+    length_s = round((row["end"] - row["start"]) / 1e6)
+    return {
+        **row,
+        "begun": _to_datetime(row["start"]),
+        "length": str(timedelta(seconds=length_s)),
+        "words": status,
+    }
 
 
 async def recording_list(request: HttpRequest) -> HttpResponse:
     """``/recordings/``. Template ``recordings.html``.
 
     Context:
-        recordings: the rows of the REST list, plus ``begun``, ``length`` and ``words`` (a status text).
+        recordings: the rows of the REST list. Each also has its start time (``begun``), its duration
+            (``length``) and a status text (``words``).
         live_run: the id of the site's current recording.
         bytes_max: the size limit of an upload.
         uploads: a list of :class:`bankweb.observatory.uploads.Upload`.
         checking: whether an upload is still being checked.
 
-    With ``HX-Request``, the response is ``partials/recording_rows.html``. With ``?part=uploads`` as well, it
-    is ``partials/recording_uploads.html``, which has ``HX-Trigger: recordings-changed`` once all uploads are
-    checked.
+    With ``HX-Request``, the response is ``partials/recording_rows.html``. If the request also has
+    ``?part=uploads``, the response is ``partials/recording_uploads.html``. Once all uploads are checked, that
+    response has the header ``HX-Trigger: recordings-changed``.
     """
-    recent = uploads().rows()
-    context: dict[str, Any] = {"uploads": recent, "checking": any(not item.is_over for item in recent)}
+    recent_uploads = uploads().rows()
+    context: dict[str, Any] = {
+        "uploads": recent_uploads,
+        "checking": any(not item.is_over for item in recent_uploads),
+    }
     if request.headers.get("HX-Request") and request.GET.get("part") == "uploads":
         response = render(request, "partials/recording_uploads.html", context)
         if not context["checking"]:
             response["HX-Trigger"] = "recordings-changed"
         return response
-    await asyncio.wait({_summarizer.renew()}, timeout=SUMMARY_TIMEOUT_S)
+    await asyncio.wait({_summarizer.start_pass()}, timeout=SUMMARY_TIMEOUT_S)
     rows = await asyncio.to_thread(recordings.listed)
     context |= {
         "recordings": [_list_row(row) for row in rows],
@@ -95,8 +111,8 @@ async def upload(request: HttpRequest) -> HttpResponse:
     actor = actor_of(request)
     if request.content_type in UPLOAD_MEDIA_TYPES:
         name = request.GET.get("name", "")
-        accepted = await finish(uploads().take(body_file(request), name, actor))
-        return JsonResponse({"key": accepted.key})
+        accepted_upload = await finish(uploads().take(body_file(request), name, actor))
+        return JsonResponse({"key": accepted_upload.key})
     file = request.FILES.get("file")
     if file is None:
         messages.error(request, "Choose a file first: a recording ends with .ndjson.gz or .ndjson.")
@@ -107,7 +123,10 @@ async def upload(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def rename(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/rename/``: field ``name``; if empty, the name is derived from the contents."""
+    """``/recordings/<id>/rename/``: sets the name of a recording to the form field ``name``.
+
+    If the field is empty, the recording is named after its contents.
+    """
     path = await asyncio.to_thread(recordings.find, recording)
     if path is None:
         raise Http404(f"There is no recording {recording[:80]}.")
@@ -140,19 +159,19 @@ async def save(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 async def _summarize(path: Path) -> None:
-    """Summarize a recording, which also names it; a large one takes seconds."""
-    with contextlib.suppress(TraceError):  # deleted meanwhile
+    """Summarize a recording, which also names it. This takes seconds for a large recording."""
+    with contextlib.suppress(TraceError):  # the recording may have been deleted in the meantime
         await asyncio.to_thread(labels.contents, path)
 
 
 class _Summarizer:
-    """Summarizes the recordings that the list shows; one pass at a time."""
+    """Summarizes all listed recordings in the background. Only one pass over them runs at a time."""
 
     def __init__(self) -> None:
         self._task: asyncio.Task[None] | None = None
 
-    def renew(self) -> asyncio.Task[None]:
-        """The task of the running pass; starts a new pass if none is running."""
+    def start_pass(self) -> asyncio.Task[None]:
+        """Start a pass unless one is already running, and return the task of the running pass."""
         if self._task is None or self._task.done():
             self._task = start(self._summarize_all())
         return self._task
@@ -177,7 +196,7 @@ async def delete(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 async def recording(request: HttpRequest, recording: str) -> HttpResponse:
-    """``/recordings/<id>/?t=&q=&speed=``: a recording. Template ``recording.html``.
+    """``/recordings/<id>/?t=&q=&speed=``: plays a recording. Template ``recording.html``.
 
     The context is the same as for :func:`cluster`.
     """
@@ -204,14 +223,20 @@ async def moment(recording: str) -> dict[str, Any]:
     Its keys override those of :func:`bankweb.observatory.context.shell`.
 
     ``recording``
-        the recording's REST body. ``topology`` comes from its header; ``begun`` and ``ended`` are times.
+        the description of the recording, as the REST API returns it.
+    ``topology``
+        the clusters and nodes, from the recording's header.
+    ``begun``, ``ended``
+        the start and end of the recording, as datetimes.
     ``mode``
-        ``replay`` or ``sim``; in both modes the page ignores the live feed. ``badge`` is REPLAY or SIM.
+        ``sim`` for a simulation, otherwise ``replay``. In both modes, the page ignores the live feed.
+    ``badge``
+        the label for the mode: SIM or REPLAY.
     ``judged``
-        whether this is a recording of another program, tested by the ``judge`` command. Its nodes report
-        neither ballots nor slots.
+        whether the recording shows another program, which the ``judge`` command tested. That program's nodes
+        report neither ballots nor slots.
     ``named``
-        whether the topology gives the nodes names. If so, the page shows their messages.
+        whether the topology gives the nodes names. If so, the page shows the messages between the nodes.
     ``exports``
         the export formats, by name.
 
@@ -222,27 +247,27 @@ async def moment(recording: str) -> dict[str, Any]:
     if path is None:
         raise Http404
     try:
-        # The first summary of a large recording takes seconds; its page does not wait for the name.
+        # The first summary of a large recording takes seconds, so wait only briefly for it.
         await asyncio.wait({start(_summarize(path))}, timeout=SUMMARY_TIMEOUT_S)
-        summary = await asyncio.to_thread(recordings.described, path)
+        description = await asyncio.to_thread(recordings.described, path)
         topology = (await asyncio.to_thread(Recording, path)).header["topology"]
     except TraceError as error:
         raise Http404(str(error)) from error
-    return shown(summary, topology)
+    return shown(description, topology)
 
 
 def shown(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
-    """Build the context of :func:`moment` from the recording's REST body and its topology."""
-    is_sim = about["src"] == "sim"
+    """Build the context of :func:`moment` from a recording's REST description (``about``) and topology."""
+    is_simulation = about["src"] == "sim"
     is_judged = about["src"] == JUDGED
     return {
         "recording": about,
         "topology": topology,
-        "begun": _utc(about["start"]),
-        "ended": _utc(about["end"]),
-        "badge": "SIM" if is_sim else "REPLAY",
+        "begun": _to_datetime(about["start"]),
+        "ended": _to_datetime(about["end"]),
+        "badge": "SIM" if is_simulation else "REPLAY",
         "exports": EXPORTS,
-        "mode": "sim" if is_sim else "replay",
+        "mode": "sim" if is_simulation else "replay",
         "judged": is_judged,
         "named": any("names" in cluster for cluster in topology["clusters"]),
         "faults": [],

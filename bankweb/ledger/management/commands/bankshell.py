@@ -1,4 +1,4 @@
-"""``manage.py bankshell``: an interactive shell for transfers, faults and test sets."""
+"""``manage.py bankshell``: an interactive shell to send transfers, inject faults and run test sets."""
 
 from __future__ import annotations
 

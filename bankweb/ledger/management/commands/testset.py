@@ -1,4 +1,7 @@
-"""``manage.py testset``: run course test sets on a private bank."""
+"""``manage.py testset``: runs test sets on a private bank, which is started just for this command.
+
+A test set is a test case of the university course whose project the bank implements.
+"""
 
 from __future__ import annotations
 
