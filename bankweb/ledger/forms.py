@@ -12,18 +12,23 @@ from bankweb.orchestration.bank import topology
 from consensus.protocol.types import AMOUNT_MAX
 
 
-def _new_key() -> str:
+def _new_idempotency_key() -> str:
     return f"form-{secrets.token_urlsafe(16)}"
 
 
 class TransferForm(forms.Form):
-    """A transfer. The hidden ``key`` prevents double submits, so templates must render hidden fields."""
+    """A transfer between two accounts.
+
+    The hidden field ``key`` is an Idempotency-Key: a form that is submitted twice sends only one transfer.
+    Templates must therefore render the hidden fields.
+    """
 
     sender = forms.IntegerField(min_value=1)
     receiver = forms.IntegerField(min_value=1)
     amount = forms.IntegerField(min_value=1, max_value=AMOUNT_MAX)
+    # 1 to 200 printable ASCII characters, without spaces.
     key = forms.RegexField(
-        r"^[\x21-\x7e]{1,200}$", required=False, initial=_new_key, widget=forms.HiddenInput
+        r"^[\x21-\x7e]{1,200}$", required=False, initial=_new_idempotency_key, widget=forms.HiddenInput
     )
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -41,20 +46,21 @@ class TransferForm(forms.Form):
         sender, receiver = values.get("sender"), values.get("receiver")
         last_account = topology().accounts
         for name in ("sender", "receiver"):
-            if (values.get(name) or 1) > last_account:
+            account = values.get(name)
+            if account is not None and account > last_account:
                 self.add_error(name, f"Accounts are numbered 1 to {last_account}.")
         if sender is not None and sender == receiver:
             self.add_error("receiver", "Choose an account other than the sender.")
         return values
 
     def transfer(self) -> Legs:
-        """The legs of the (valid) form."""
+        """The transfer as (sender, -amount, receiver, amount). The form must be valid."""
         values = self.cleaned_data
         return (values["sender"], -values["amount"], values["receiver"], values["amount"])
 
 
 class FilterForm(forms.Form):
-    """The filters of the list of transactions. Wrong values are ignored."""
+    """The filters of the list of transactions. Invalid values are ignored."""
 
     outcome = forms.ChoiceField(
         choices=[
@@ -66,6 +72,6 @@ class FilterForm(forms.Form):
     account = forms.IntegerField(min_value=1, max_value=10**9, required=False)
 
     def values(self) -> dict[str, Any]:
-        """The filters with valid values."""
+        """The filters that are set to a valid value, by field name."""
         self.is_valid()  # fills ``cleaned_data``
         return {name: value for name, value in self.cleaned_data.items() if value}

@@ -1,7 +1,7 @@
-"""Sends the site's transactions and reads to the bank, using one client per process on Daphne's event loop.
+"""Sends the site's transactions and reads to the bank.
 
-No other module of the site uses the bank client of ``consensus.client``. ``client_factory`` creates the
-client, and tests replace it to supply a fake.
+Each site process has one bank client (``consensus.client``), which runs on Daphne's event loop. No other
+module of the site uses that client. Tests supply a fake client by replacing ``client_factory``.
 """
 
 from __future__ import annotations
@@ -31,32 +31,35 @@ Legs = tuple[int, ...]
 """The legs of a transaction as a flat tuple: account, delta, account, delta, …"""
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
-"""Maximum batch transactions in flight; the client's remaining capacity is for single transactions.
+"""Maximum number of transactions from batches that are in flight at one time.
 
-A deadline starts when its transaction is sent. If thousands were sent together, a slow machine would miss
-their deadlines.
+The client's remaining capacity is for single transactions. The limit also protects the batches: each
+transaction's deadline starts when it is sent, so a slow machine would miss the deadlines if thousands were
+sent together.
 """
 YIELD_EVERY: Final = 250
 """A batch yields to the event loop each time it has handled this many transactions."""
 OUTCOME_DELETED_REASONS: Final = ("session_expired", "session_unknown")
-"""The reasons returned when the bank no longer has an outcome. The transaction then stays unknown."""
+"""The reasons that the bank gives when it has deleted an outcome. The outcome then stays ``unknown``."""
 _NO_ID: Final = TxId(b"", 0)
 
 
-def _bank_client() -> BankClient:
+def _create_bank_client() -> BankClient:
     return BankClient(topology(), settings.BANK_SECRET, name="site")
 
 
-client_factory: Callable[[], Any] = _bank_client
+client_factory: Callable[[], Any] = _create_bank_client
 
 
 class Reservation:
     """Reserved transaction ids, whose outcomes the bank keeps until the site has stored them.
 
-    The ids of a session are numbered. The client regularly tells the bank its lowest id that is still open,
-    and the bank deletes the outcomes of all lower ids. To delay that, a reservation also holds a *guard*: an
-    id below ``tx_ids`` that is never submitted, and so stays open until :meth:`release`. If the site is
-    killed before it has stored an outcome, the next process can still request it.
+    An id consists of a client session and a number within that session. The client regularly reports its
+    lowest unfinished id to the bank, and the bank deletes the outcomes of all lower ids.
+
+    To delay that deletion, a reservation also holds a *guard*, which is an id below ``tx_ids``. The guard is
+    never submitted, so it stays unfinished until :meth:`release` is called. If the site is killed before it
+    has stored an outcome, the next site process can therefore still request that outcome.
     """
 
     def __init__(self, client: Any, guard: TxId, tx_ids: list[TxId]) -> None:
@@ -65,7 +68,7 @@ class Reservation:
         self._guard: TxId | None = guard
 
     def release(self) -> None:
-        """Let the bank delete the outcomes; call this once the answers are stored."""
+        """Let the bank delete the outcomes; call this once the site has stored them."""
         guard, self._guard = self._guard, None
         if guard is not None:
             _drop_tx_id(self._client, guard)
@@ -78,13 +81,16 @@ class Reservation:
 
 
 def _drop_tx_id(client: Any, tx_id: TxId) -> None:
-    # After a reset, the client no longer has its sessions and their ids.
+    # After a reset of the bank, the client has forgotten its old sessions, so dropping their ids fails.
     with contextlib.suppress(ClientError):
         client.drop_tx_id(tx_id)
 
 
 class Gateway:
-    """Submits and resolves transactions and reads accounts. The client starts on first use."""
+    """Submits transactions, requests their outcomes, and reads accounts.
+
+    The bank client starts on first use.
+    """
 
     def __init__(self) -> None:
         self._client: Any = None
@@ -110,7 +116,7 @@ class Gateway:
         With ``keep``, the nodes trace every step of these transactions.
         """
         client = await self.client()
-        with _as_problems():
+        with _ClientErrorsAsProblems():
             while True:
                 guard = client.new_tx_id(keep=keep)
                 tx_ids = [client.new_tx_id(keep=keep) for _ in range(count)]
@@ -123,16 +129,17 @@ class Gateway:
     async def wait_safe_to_store(
         self, reservation: Reservation, items: Sequence[Legs], wait_s: float
     ) -> bool:
-        """Whether the reserved ids are safe to store, because another process could look up their outcomes.
+        """Wait up to ``wait_s`` until the reserved ids are safe to store, and return whether they are.
 
-        That is true once the payers' clusters have opened the session. Waits up to ``wait_s`` for that (see
-        :meth:`BankClient.wait_open`).
+        ``items`` has the legs of each transaction. The ids are safe to store once another process could look
+        up their outcomes. That is the case when the cluster of every paying account has opened the session
+        of the ids (see :meth:`BankClient.wait_open`).
         """
         client = await self.client()
-        with _as_problems():
+        with _ClientErrorsAsProblems():
             payers = (payer_of(legs) for legs in items)
-            opened: bool = await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
-            return opened
+            is_open: bool = await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
+            return is_open
 
     async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
         """Run one transaction under the reserved ``tx_id``, or under a new id.
@@ -143,31 +150,31 @@ class Gateway:
             Problem: too many transactions are pending (503).
         """
         client = await self.client()
-        with _as_problems():
+        with _ClientErrorsAsProblems():
             result: TxResult = await client.submit(legs, tx_id=tx_id, keep=keep)
             return result
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
-        """Run one transaction of the site's background traffic. Its id is marked as ambient.
+        """Run one transaction of the site's background ("ambient") traffic, under an id that says so.
 
         Raises:
             Problem: too many transactions are pending (503).
         """
         client = await self.client()
-        with _as_problems():
+        with _ClientErrorsAsProblems():
             result: TxResult = await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
             return result
 
     async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId] | None = None) -> list[TxResult]:
         """Run independent transactions and return their results in order.
 
-        A transaction that the client cannot even submit (too many are pending) counts as refused, with the
-        empty id.
+        If the client cannot submit a transaction, for example because too many are pending, the result is
+        ``refused``. Without ``tx_ids``, such a result has an empty id.
         """
         client = await self.client()
         results: dict[int, TxResult] = {}
         pending_count = len(batch)
-        finished = asyncio.Event()
+        all_answered = asyncio.Event()
 
         def on_result(index: int, result: TxResult) -> None:
             nonlocal pending_count
@@ -175,7 +182,7 @@ class Gateway:
             self._batch_slots.release()
             pending_count -= 1
             if not pending_count:
-                finished.set()
+                all_answered.set()
 
         for index, legs in enumerate(batch):
             await self._batch_slots.acquire()
@@ -185,11 +192,14 @@ class Gateway:
             except ClientError as error:
                 reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
                 clusters = client.clusters_of(legs)
-                on_result(index, TxResult(tx_id or _NO_ID, REFUSED, reason, clusters, legs, None, 0, 0.0))
+                refusal = TxResult(
+                    tx_id or _NO_ID, REFUSED, reason, clusters, legs, stored=None, epoch=0, latency_ms=0.0
+                )
+                on_result(index, refusal)
             if index % YIELD_EVERY == YIELD_EVERY - 1:
                 await asyncio.sleep(0)
         if pending_count:
-            await finished.wait()
+            await all_answered.wait()
         return [results[index] for index in range(len(batch))]
 
     async def resolve(
@@ -201,9 +211,11 @@ class Gateway:
     ) -> TxResult:
         """Get the final outcome of a transaction (see :meth:`BankClient.resolve`).
 
-        The result is still ``unknown`` if the bank cannot provide the outcome. The request names the paying
-        account, so that only the cluster that now owns that account answers. Any other cluster would find no
-        outcome and store an abort, although the transaction may have committed.
+        The result is still ``unknown`` if the bank cannot provide the outcome.
+
+        The request names the paying account, so that only the cluster that now owns that account answers.
+        Any other cluster would find no outcome and would store an abort, although the transaction may have
+        committed.
 
         If ``legs`` is empty, the payer is unknown. The request is then sent to the first of ``clusters``,
         which come from the transaction's first answer.
@@ -212,35 +224,38 @@ class Gateway:
             Problem: the site is stopping (503).
         """
         client = await self.client()
-        with _as_problems():
+        with _ClientErrorsAsProblems():
             if legs:
                 result: TxResult = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
             elif has_moved():
-                # The payer may have moved since, so ``clusters[0]`` may no longer be the cluster to ask.
-                return TxResult(tx_id, UNKNOWN, "wrong_owner", clusters, legs, None, 0, 0.0)
+                # The payer may now be in another cluster, so it is not safe to ask ``clusters[0]``.
+                return TxResult(
+                    tx_id, UNKNOWN, "wrong_owner", clusters, legs, stored=None, epoch=0, latency_ms=0.0
+                )
             else:
                 result = await client.resolve(tx_id, cluster=clusters[0], deadline_s=deadline_s)
-        touched = result.clusters
+        involved_clusters = result.clusters
         if result.outcome != COMMITTED:
             # Only a commit lists its clusters. For other outcomes, use the current owners of the accounts.
             if legs:
-                touched = tuple(dict.fromkeys((*touched[:1], *client.clusters_of(legs))))  # no duplicates
+                coordinator_first = (*result.clusters[:1], *client.clusters_of(legs))
+                involved_clusters = tuple(dict.fromkeys(coordinator_first))  # removes duplicates
             else:
-                touched = clusters
-        return msgspec.structs.replace(result, legs=legs or result.legs, clusters=touched)
+                involved_clusters = clusters
+        return msgspec.structs.replace(result, legs=legs or result.legs, clusters=involved_clusters)
 
     async def read(
         self, account: AccountId, level: Level, bound_ms: int, versions: tuple[int, ...]
     ) -> ReadValues:
-        """Read one account."""
+        """Read one account at the consistency ``level``. See :meth:`BankClient.read` for the arguments."""
         client = await self.client()
-        with _as_problems():
+        with _ClientErrorsAsProblems():
             values: ReadValues = await client.read((account,), level, bound_ms=bound_ms, versions=versions)
             return values
 
 
-class _as_problems:
-    """A context manager that converts errors of the bank client to REST problems."""
+class _ClientErrorsAsProblems:
+    """A context manager that raises a :class:`Problem` (a REST error) for each error of the bank client."""
 
     def __enter__(self) -> None:
         return None
@@ -253,12 +268,13 @@ class _as_problems:
 
 
 def has_moved() -> bool:
-    """Whether any account has ever changed its cluster, according to the nodes' latest reports."""
+    """Whether any account has ever moved to another cluster, according to the nodes' latest reports."""
+    # A node's epoch counts the ownership changes that it has applied.
     return any(view.status.get("epoch") for view in connections().nodes.values())
 
 
 def incarnation() -> int:
-    """The bank's incarnation, which increases with each reset.
+    """The number of the bank's incarnation, the period between two resets. Each reset increases it.
 
     It is taken from the nodes' latest reports, and is 0 before the first report.
     """
@@ -266,14 +282,14 @@ def incarnation() -> int:
 
 
 def require_account(account: int, field: str) -> None:
-    """Check that an account exists.
+    """Check that an account exists. ``field`` is the request field that the error names.
 
     Raises:
         Problem: the account does not exist (400).
     """
-    last = topology().accounts
-    if not 1 <= account <= last:
-        raise invalid(field, f"must be an account 1..{last}, not {brief(account)}")
+    last_account = topology().accounts
+    if not 1 <= account <= last_account:
+        raise invalid(field, f"must be an account 1..{last_account}, not {brief(account)}")
 
 
 _gateway: Gateway | None = None
@@ -290,6 +306,6 @@ def gateway() -> Gateway:
 async def close() -> None:
     """Close the gateway; the next use opens another."""
     global _gateway
-    current, _gateway = _gateway, None
-    if current is not None:
-        await current.close()
+    open_gateway, _gateway = _gateway, None
+    if open_gateway is not None:
+        await open_gateway.close()

@@ -1,10 +1,19 @@
 """Reads the transactions that this site has stored: those from forms and single REST calls.
 
+The results include transactions that still wait in memory for the database (:mod:`bankweb.ledger.unstored`).
+
 :func:`describe` converts a stored transaction to a dict for the pages, with these keys:
 
-``id``, ``outcome`` (``committed|aborted|unknown|refused``), ``reason`` (str or None), ``kind``
-(``intra|cross``), ``clusters`` (list of int), ``positions`` (list of ``{"cluster", "ballot", "slot",
-"index"}``), ``accounts`` (``{"21": {"version", "balance"}}``), ``epoch``, ``latency_ms``: as in REST.
+``id``, ``reason``, ``clusters``, ``epoch``, ``latency_ms``
+    as in the REST body, :class:`bankweb.ledger.schemas.Transaction`.
+``outcome``
+    ``committed``, ``aborted``, ``unknown`` or ``refused``.
+``kind``
+    ``intra`` within one cluster, ``cross`` across clusters.
+``positions``
+    its places in the clusters' logs, as a list of ``{"cluster", "ballot", "slot", "index"}``.
+``accounts``
+    the state of each account after the transaction, such as ``{"21": {"version": 3, "balance": 8}}``.
 ``legs``
     list of ``[account, delta]``; empty if not stored.
 ``sender``, ``receiver``, ``amount``
@@ -14,12 +23,12 @@
 ``actor``
     the user who sent it.
 ``created``
-    aware datetime.
+    when the site recorded the answer, as a timezone-aware datetime.
 ``incarnation``
-    the period between two resets of the bank in which it ran, or None if unknown. Account versions restart at
-    0 in each incarnation.
+    the period between two resets of the bank in which the transaction ran, or None if unknown. Account
+    versions restart at 0 in each incarnation.
 ``url``
-    its page.
+    the URL of its page.
 ``text``
     a sentence with its outcome, slot and ballot.
 ``sides``
@@ -63,26 +72,26 @@ def kept_max() -> int:
 
 
 async def find(tx: str) -> dict[str, Any] | None:
-    """A transaction by its id, even if it is still waiting to be stored; None if there is none."""
+    """The transaction with the id ``tx``, as :func:`describe` returns it; None if there is none."""
     pending = unstored().find(tx)
     if pending is not None:
-        return describe_ended(*pending)
+        return describe_record(*pending)
     row = await read(records.find, tx) if tx else None
     return None if row is None else describe(row)
 
 
 async def ended(tx: str) -> Ended | None:
-    """The stored record of a transaction, even if it is still waiting to be stored; None if there is none."""
+    """Like :func:`find`, but returns the record (:class:`Ended`) instead of a dict for the pages."""
     pending = unstored().find(tx)
     if pending is not None:
         record, _ = pending
         return record
     row = await read(records.find, tx)
-    return None if row is None else records.ended_of(row)
+    return None if row is None else records.record_from_row(row)
 
 
 async def final(txs: list[str]) -> dict[str, bytes]:
-    """REST bodies of the transactions whose outcome is final."""
+    """The REST bodies, by id, of those transactions in ``txs`` whose outcome is no longer ``unknown``."""
     bodies = await read(records.final, txs)
     for tx in txs:
         pending = unstored().find(tx)
@@ -98,24 +107,30 @@ async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> 
 
     The first page begins with transactions that are not in the database yet.
     """
+    # A cursor is the primary key of the previous page's last row. The length check keeps it within 64 bits.
     has_cursor = cursor.isascii() and cursor.isdecimal() and len(cursor) < len(str(INT64_MAX))
-    before = int(cursor) if has_cursor else INT64_MAX
+    before_pk = int(cursor) if has_cursor else INT64_MAX
     outcome, account = filters.get("outcome") or "", filters.get("account") or 0
-    pending = [
-        describe_ended(ended, created)
-        for ended, created in (() if has_cursor else unstored().newest())
-        if outcome in ("", ended.outcome) and (not account or account in ended.legs[::2])
-    ][: limit - 1]  # leave room for a stored row, whose id is the cursor of the next page
+    pending: list[dict[str, Any]] = []
+    if not has_cursor:
+        for record, created in unstored().newest():
+            matches_outcome = not outcome or outcome == record.outcome
+            matches_account = not account or account in record.legs[::2]
+            if matches_outcome and matches_account:
+                pending.append(describe_record(record, created))
+    pending = pending[: limit - 1]  # leave room for a stored row, which provides the next cursor
     room_left = limit - len(pending)
-    rows = await read(records.page, before, room_left + 1, outcome, account)
+    # One extra row shows whether there is a next page.
+    rows = await read(records.page, before_pk, room_left + 1, outcome, account)
     next_cursor = str(rows[room_left - 1].pk) if len(rows) > room_left else ""
-    stored = [describe(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
-    return Page(pending + stored, next_cursor)
+    # If a transaction is both stored and pending, the pending record is the newer one.
+    stored_transactions = [describe(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
+    return Page(pending + stored_transactions, next_cursor)
 
 
 def describe(row: Kept) -> dict[str, Any]:
-    """A stored transaction, as the module's docstring describes it."""
-    return _describe(
+    """Convert a stored transaction to a dict with the keys that the module's docstring lists."""
+    return _build_description(
         msgspec.json.decode(bytes(row.body)),
         msgspec.json.decode(row.legs),
         row.source,
@@ -125,19 +140,19 @@ def describe(row: Kept) -> dict[str, Any]:
     )
 
 
-def describe_ended(ended: Ended, created: datetime.datetime) -> dict[str, Any]:
+def describe_record(record: Ended, created: datetime.datetime) -> dict[str, Any]:
     """Like :func:`describe`, but takes an in-memory record instead of a database row."""
-    legs = [list(leg) for leg in zip(ended.legs[::2], ended.legs[1::2], strict=True)]
-    body = msgspec.json.decode(ended.body)
-    return _describe(body, legs, ended.source, ended.actor, created, ended.incarnation or None)
+    legs = [list(leg) for leg in zip(record.legs[::2], record.legs[1::2], strict=True)]
+    body = msgspec.json.decode(record.body)
+    return _build_description(body, legs, record.source, record.actor, created, record.incarnation or None)
 
 
 def describe_batch_item(body: dict[str, Any], created: datetime.datetime) -> dict[str, Any]:
     """Like :func:`describe`, but takes one result of a batch. The legs of batch items are not stored."""
-    return _describe(body, [], "batch", "", created)
+    return _build_description(body, legs=[], source="batch", actor="", created=created)
 
 
-def _describe(
+def _build_description(
     body: dict[str, Any],
     legs: list[list[int]],
     source: str,
@@ -146,7 +161,8 @@ def _describe(
     incarnation: int | None = None,
 ) -> dict[str, Any]:
     sender = receiver = amount = None
-    if len(legs) == 2 and legs[0][1] < 0:  # a transfer, with the debit first
+    deltas = [delta for _, delta in legs]
+    if len(legs) == 2 and deltas[0] < 0:  # a transfer, with the debit first
         (sender, _), (receiver, amount) = legs
     transaction = {
         **body,
@@ -160,23 +176,25 @@ def _describe(
         "incarnation": incarnation,
         "url": reverse("transaction", args=[body["id"]]),
     }
-    return {**transaction, "text": _sentence(transaction), "sides": _results_by_cluster(transaction)}
+    return {**transaction, "text": _outcome_sentence(transaction), "sides": _results_by_cluster(transaction)}
 
 
 def _results_by_cluster(transaction: dict[str, Any]) -> list[dict[str, Any]]:
     clusters = transaction["clusters"]
-    cluster_of: dict[int, int] = {}
+    cluster_by_account: dict[int, int] = {}
     if transaction["amount"] is not None and clusters:
-        # The coordinator is the cluster of the sender.
-        cluster_of = {transaction["sender"]: clusters[0], transaction["receiver"]: clusters[-1]}
-    positions = {position["cluster"]: position for position in transaction["positions"]}
+        # The first cluster is the coordinator, which owns the sender.
+        cluster_by_account = {transaction["sender"]: clusters[0], transaction["receiver"]: clusters[-1]}
+    position_by_cluster = {position["cluster"]: position for position in transaction["positions"]}
     balances = [(int(account), value["balance"]) for account, value in transaction["accounts"].items()]
     sides = [
         {
             "cluster": cluster,
-            "position": positions.get(cluster),
+            "position": position_by_cluster.get(cluster),
             "accounts": [
-                (account, balance) for account, balance in balances if cluster_of.get(account, 0) == cluster
+                (account, balance)
+                for account, balance in balances
+                if cluster_by_account.get(account, 0) == cluster
             ],
         }
         for cluster in (*clusters, 0)  # 0 collects the accounts whose cluster is unknown
@@ -184,23 +202,25 @@ def _results_by_cluster(transaction: dict[str, Any]) -> list[dict[str, Any]]:
     return [side for side in sides if side["position"] or side["accounts"]]
 
 
-def _sentence(tx: dict[str, Any]) -> str:
+def _outcome_sentence(transaction: dict[str, Any]) -> str:
     subject = "The transaction"
-    if tx["amount"] is not None:
-        subject = f"The transfer of {tx['amount']} from {tx['sender']} to {tx['receiver']}"
-    where = ""
-    for position in tx["positions"]:
-        ballot = f"({position['ballot'][0]},{position['ballot'][1]})"
-        where += f", slot {position['slot']} of cluster {position['cluster']}, ballot {ballot}"
-    outcome, reason = tx["outcome"], tx["reason"] or ""
+    if transaction["amount"] is not None:
+        amount, sender, receiver = transaction["amount"], transaction["sender"], transaction["receiver"]
+        subject = f"The transfer of {amount} from {sender} to {receiver}"
+    positions_text = ""
+    for position in transaction["positions"]:
+        ballot_round, ballot_node = position["ballot"]
+        ballot = f"({ballot_round},{ballot_node})"
+        positions_text += f", slot {position['slot']} of cluster {position['cluster']}, ballot {ballot}"
+    outcome, reason = transaction["outcome"], transaction["reason"] or ""
     if outcome == "committed":
-        return f"{subject} is committed{where}."
+        return f"{subject} is committed{positions_text}."
     if outcome == "aborted":
-        sender_state = tx["accounts"].get(str(tx["sender"]))
+        sender_state = transaction["accounts"].get(str(transaction["sender"]))
         balance_note = (
             f" (it had {sender_state['balance']})" if reason == "insufficient_funds" and sender_state else ""
         )
-        return f"{subject} is aborted: {in_words(reason)}{balance_note}{where}."
+        return f"{subject} is aborted: {in_words(reason)}{balance_note}{positions_text}."
     if outcome == "refused":
         return f"{subject} was refused: {in_words(reason)}. Nothing was done."
     if reason in OUTCOME_DELETED_REASONS:

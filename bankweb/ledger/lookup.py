@@ -1,4 +1,4 @@
-"""Finds a transaction by its id, and resolves its outcome if that is unknown."""
+"""Finds a transaction by its id, and asks the bank for the outcome if the site has it as ``unknown``."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 from bankweb.ledger import history, records
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
-from bankweb.ledger.results import to_stored
+from bankweb.ledger.results import to_record
 from bankweb.ledger.unstored import unstored
 from bankweb.store import read
 from consensus.client.results import UNKNOWN
@@ -15,30 +15,37 @@ from consensus.protocol.types import TxId, parse_tx_id
 
 
 async def look_up(text: str) -> dict[str, Any] | None:
-    """Describe a transaction (:func:`bankweb.ledger.history.describe`); None if it is not known here."""
+    """The transaction whose id is ``text``; None if the id is malformed or the site has no record of it.
+
+    The dict has the keys that :mod:`bankweb.ledger.history` lists.
+    """
     try:
         tx_id = parse_tx_id(text)
     except ValueError:
         return None
     transaction = await history.find(str(tx_id))
     if transaction is None:
-        in_batch = unstored().find_in_batch(tx_id) or await read(records.find_in_batch, tx_id)
-        if in_batch is None:
+        batch_item = unstored().find_in_batch(tx_id) or await read(records.find_in_batch, tx_id)
+        if batch_item is None:
             return None
-        transaction = history.describe_batch_item(*in_batch)
-    return transaction if transaction["outcome"] != UNKNOWN else await _resolved(tx_id, transaction)
+        body, created = batch_item
+        transaction = history.describe_batch_item(body, created)
+    if transaction["outcome"] == UNKNOWN:
+        return await _resolve_outcome(tx_id, transaction)
+    return transaction
 
 
-async def _resolved(tx_id: TxId, transaction: dict[str, Any]) -> dict[str, Any]:
+async def _resolve_outcome(tx_id: TxId, transaction: dict[str, Any]) -> dict[str, Any]:
+    """Ask the bank for the outcome, store it if it is final, and return the updated transaction."""
     legs = tuple(value for leg in transaction["legs"] for value in leg)
     result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]))
-    record = to_stored(result, legs, transaction["source"], transaction["actor"])
+    record = to_record(result, legs, transaction["source"], transaction["actor"])
     if result.final:
-        await unstored().keep(record)
+        await unstored().keep(record)  # stores it, with retries if the database fails
     elif result.reason in OUTCOME_DELETED_REASONS:
         # The bank may have deleted the outcome because another request has already fetched and stored it.
-        stored = await history.find(str(tx_id))
-        if stored is not None and stored["outcome"] != UNKNOWN:
-            return stored
+        stored_transaction = await history.find(str(tx_id))
+        if stored_transaction is not None and stored_transaction["outcome"] != UNKNOWN:
+            return stored_transaction
     created: datetime.datetime = transaction["created"]
-    return history.describe_ended(record, created)
+    return history.describe_record(record, created)

@@ -6,21 +6,27 @@ from django.db import models
 
 
 class Kept(models.Model):
-    """A stored transaction from a form or a single REST call, with its answer."""
+    """A transaction that the site keeps in its history, with the bank's answer.
+
+    It was sent by a form or a single REST call, or it is a batch item whose outcome was unknown at first.
+    """
 
     tx = models.CharField(max_length=64, unique=True)
+    """The transaction id."""
     outcome = models.CharField(max_length=16)
     body = models.BinaryField()
-    """The REST body, JSON."""
+    """The body of the REST response, as JSON."""
     legs = models.TextField()
-    """JSON, ``[[account, delta], …]``."""
+    """The change to each account, as JSON: ``[[account, delta], …]``."""
     source = models.CharField(max_length=8)
+    """How it was sent: ``form``, ``rest`` or ``batch``."""
     actor = models.CharField(max_length=150)
+    """The user who sent it."""
     created = models.DateTimeField()
     steps = models.BinaryField(null=True)
     """Its trace events as a zlib-compressed JSON list; null until they are stored."""
     incarnation = models.IntegerField(null=True)
-    """The period between two resets of the bank in which it ran; null if unknown."""
+    """The period between two resets of the bank in which the transaction ran; null if unknown."""
 
     def __str__(self) -> str:
         return f"{self.tx} {self.outcome}"
@@ -40,7 +46,7 @@ class KeptLeg(models.Model):
 
 
 class Batch(models.Model):
-    """The answer to a batch, compressed."""
+    """The response to a REST request that sent a batch of transactions."""
 
     body = models.BinaryField()
     """The JSON body, compressed with zlib."""
@@ -53,14 +59,18 @@ class Batch(models.Model):
 
 
 class Span(models.Model):
-    """A range of consecutive transaction numbers that a batch used, for finding a result by its id."""
+    """A range of consecutive transaction ids that a batch used. It serves to find a result by its id.
+
+    A transaction id consists of a client session and a number. The range has the numbers from ``first`` to
+    ``last`` in ``session``.
+    """
 
     batch = models.ForeignKey(Batch, models.CASCADE)
     session = models.CharField(max_length=32)
     first = models.BigIntegerField()
     last = models.BigIntegerField()
     offset = models.IntegerField()
-    """The index of ``first`` in the batch's results."""
+    """The index of the range's first transaction in the batch's results."""
 
     class Meta:
         indexes = (models.Index(fields=("session", "first"), name="span_session_first"),)
@@ -70,17 +80,17 @@ class Span(models.Model):
 
 
 class Claim(models.Model):
-    """A used Idempotency-Key, with its user, a hash of its request, and the answer."""
+    """An Idempotency-Key that a user has used, with a hash of the request and the response to it."""
 
     actor = models.CharField(max_length=150)
     key = models.CharField(max_length=200)
     body_hash = models.CharField(max_length=64)
     tx_ids = models.TextField()
-    """JSON, ``[[session, first, last], …]``, in the order of the request."""
+    """The transaction ids in the order of the request, as JSON ranges: ``[[session, first, last], …]``."""
     answer = models.BinaryField(null=True)
-    """Body of the final answer (status 200); null while there is none, or when it is in ``batch``."""
+    """The body of the final response (status 200). Null until there is one, or if ``batch`` holds it."""
     position = models.CharField(max_length=2_000, default="")
-    """The Session-Position header of the answer."""
+    """The Session-Position header of the response: the version of each account after the transaction."""
     batch = models.ForeignKey(Batch, models.CASCADE, null=True)
     created = models.DateTimeField(db_index=True)
 

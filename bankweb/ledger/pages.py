@@ -32,23 +32,23 @@ async def transactions(request: HttpRequest) -> HttpResponse:
 
     Context:
         form: :class:`bankweb.ledger.forms.TransferForm`, with the values from the query string.
-        outcome: the transaction sent a moment ago (``?tx=<id>``) or None.
-        next: ``"transactions"``.
-        transactions: newest first, each as :func:`bankweb.ledger.history.describe` documents.
+        outcome: the transaction that was just sent (``?tx=<id>``), or None.
+        next: the name of the page to return to after a POST; here always ``"transactions"``.
+        transactions: dicts from :func:`bankweb.ledger.history.describe`, newest first.
         filters: :class:`bankweb.ledger.forms.FilterForm` (``outcome``, ``account``), bound to the query.
-        next_url: the URL of the page with older transactions, "" at the end.
+        next_url: the URL of the page with older transactions; "" on the last page.
         kept_max: the maximum number of transactions that are stored.
 
-    A POST sends a transfer with the fields ``sender``, ``receiver``, ``amount`` and ``next`` (``cluster``
-    or ``transactions``). It redirects to ``next`` with ``?tx=<id>``. A form with errors is shown again
-    with status 422.
+    A POST sends the transfer in the fields ``sender``, ``receiver`` and ``amount``. It then redirects, with
+    ``?tx=<id>``, to the page that the field ``next`` names: ``cluster`` or ``transactions``. A form with
+    errors is shown again with status 422.
 
-    With ``HX-Request``, a GET returns ``partials/transactions_list.html`` with ``transactions``,
+    For htmx (``HX-Request``), a GET returns ``partials/transactions_list.html`` with ``transactions``,
     ``filters``, ``next_url`` and ``kept_max``. A POST returns ``partials/transfer.html`` with ``form``,
     ``outcome`` and ``next``.
     """
     if request.method == "POST":
-        return await _send(request)
+        return await _send_transfer(request)
     await processes.refresh()
     filters = FilterForm(request.GET)
     page = await history.page(filters.values(), request.GET.get("cursor", ""))
@@ -71,27 +71,30 @@ async def transactions(request: HttpRequest) -> HttpResponse:
     return render(request, "transactions.html", context)
 
 
-async def _send(request: HttpRequest) -> HttpResponse:
-    came_from = "cluster" if request.POST.get("next") == "cluster" else "transactions"
+async def _send_transfer(request: HttpRequest) -> HttpResponse:
+    return_page = "cluster" if request.POST.get("next") == "cluster" else "transactions"
     is_htmx = bool(request.headers.get("HX-Request"))
     form = TransferForm(request.POST)
-    sent = None
+    sent_transaction = None
     if form.is_valid():
         answer = await sending.from_form(actor_of(request), form.transfer(), form.cleaned_data["key"])
         if answer.error:
             form.add_error(None, answer.error)
         else:
-            sent = answer.transaction
+            sent_transaction = answer.transaction
             if not is_htmx:
-                messages.add_message(request, _message_level(sent["outcome"]), sent["text"])
-                return redirect(f"{reverse(came_from)}?{urlencode({'tx': sent['id']})}")
+                messages.add_message(
+                    request, _message_level(sent_transaction["outcome"]), sent_transaction["text"]
+                )
+                return redirect(f"{reverse(return_page)}?{urlencode({'tx': sent_transaction['id']})}")
+            # Show a new form with the same values. It has a new Idempotency-Key, so it can be sent again.
             same_values = {name: form.cleaned_data[name] for name in ("sender", "receiver", "amount")}
             form = TransferForm(initial=same_values)
-    context: dict[str, Any] = {"form": form, "outcome": sent, "next": came_from}
-    status = 200 if sent else 422
+    context: dict[str, Any] = {"form": form, "outcome": sent_transaction, "next": return_page}
+    status = 200 if sent_transaction else 422
     if is_htmx:
         response = render(request, "partials/transfer.html", context, status=status)
-        if sent:
+        if sent_transaction:
             response["HX-Trigger"] = "transaction-kept"
         return response
     page = await history.page({}, "")
@@ -114,21 +117,23 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     """``/transactions/<id>/``: one transaction. Template ``transaction.html``.
 
     Context:
-        transaction: see :func:`bankweb.ledger.history.describe`. If the outcome is ``unknown``, the request
-            resolves it, so that reloading the page shows the final outcome.
-        snippets: the same transfer as ``{"curl": str, "python": str, "shell": str}``, or None when
-            its legs are not stored.
+        transaction: see :func:`bankweb.ledger.history.describe`. If the outcome is ``unknown``, the view
+            asks the bank for it, so reloading the page can show the final outcome.
+        snippets: code that repeats the transaction, as ``{"curl": str, "python": str, "shell": str}``.
+            None if its legs are not stored.
 
-    With ``HX-Request``, the response is ``partials/transaction.html`` with the same context. If the site did
-    not store the transaction (a scenario's, for example), the view redirects to its steps in the site's
-    current recording.
+    With ``HX-Request``, the response is ``partials/transaction.html`` with the same context.
+
+    Some transactions, such as those of scenarios, are not in the site's database but only in its current
+    recording of trace events. For those, the view redirects to the transaction's steps in that recording.
     """
     await processes.refresh()
     details = await look_up(tx_id)
     if details is None:
         recording_id = live_feed().run
         if await asyncio.to_thread(_is_recorded, recording_id, tx_id):
-            return redirect(f"{reverse('recording', args=[recording_id])}?{urlencode({'tx': tx_id})}#steps")
+            recording_url = reverse("recording", args=[recording_id])
+            return redirect(f"{recording_url}?{urlencode({'tx': tx_id})}#steps")
         raise Http404(
             f"No transaction {tx_id[:80]} is known here. The site keeps the last {history.kept_max():,}"
             " transfers that were sent through its forms and its REST interface. Those of scenarios,"

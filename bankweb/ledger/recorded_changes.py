@@ -1,8 +1,8 @@
 """Finds an account's transactions that are in the site's current recording but not in its database.
 
 The database has the transactions that users send through the site. Those of scenarios, test sets, benchmarks
-and background (ambient) traffic appear only in the recording of trace events. The recording has all scenario
-transactions and a sample of the others.
+and background (ambient) traffic appear only in the recording of the nodes' trace events. The recording has
+every transaction of a scenario, but only a sample of the other kinds.
 """
 
 from __future__ import annotations
@@ -27,9 +27,14 @@ ROWS_MAX: Final = 20
 async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
     """The newest transactions of an account that the site has not stored, at most :data:`ROWS_MAX`.
 
-    Each row has the time (``at``), the ``outcome``, whether it is ``ambient`` traffic, and the ``url`` of its
-    steps. ``delta`` is the change to the account and ``other`` is the other account. They are None and 0 if
-    the account is neither the sender nor the receiver.
+    Each dict has these keys:
+
+    * ``at``: the time of the transaction.
+    * ``outcome``: its outcome.
+    * ``ambient``: whether it is background traffic.
+    * ``url``: the page that shows its steps.
+    * ``delta``: the change to the account; None if the account is neither the sender nor the receiver.
+    * ``other``: the other account of the transfer; 0 if ``delta`` is None.
     """
     recording_id = live_feed().run
     changes: list[dict[str, Any]] = []
@@ -37,22 +42,23 @@ async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
         if len(changes) == ROWS_MAX:
             break
         summary = row.about
-        # "kept" marks a transaction that was traced in full. Those that the site stored are left out.
+        # Skip transactions that are in the database. Only those marked "kept" (traced in full) are checked.
         if summary["kept"] and await history.find(summary["id"]) is not None:
             continue
         if account == summary["from"]:
-            delta, other = -summary["amt"], summary["to"]
+            delta, other_account = -summary["amt"], summary["to"]
         elif account == summary["to"]:
-            delta, other = summary["amt"], summary["from"]
+            delta, other_account = summary["amt"], summary["from"]
         else:
-            delta, other = None, 0
+            delta, other_account = None, 0
         recording_url = reverse("recording", args=[recording_id])
+        timestamp_s = summary["ts"] / 1e6
         changes.append(
             {
-                "at": datetime.datetime.fromtimestamp(summary["ts"] / 1e6, datetime.UTC),
+                "at": datetime.datetime.fromtimestamp(timestamp_s, datetime.UTC),
                 "outcome": summary["outcome"],
                 "delta": delta,
-                "other": other,
+                "other": other_account,
                 "ambient": summary["ambient"],
                 "url": f"{recording_url}?{urlencode({'tx': summary['id']})}#steps",
             }

@@ -1,8 +1,10 @@
 """The SQL and ORM queries of the ledger: stored transactions, batches and Idempotency-Keys.
 
-The functions run on the reader and writer threads of :mod:`bankweb.store`. A write function takes a list of
-items and returns one result per item. A request *claims* its Idempotency-Key by storing it, with the ids of
-its transactions, before it submits anything.
+The functions run on the reader and writer threads of :mod:`bankweb.store`. Each function that writes takes a
+list of items and returns one result per item.
+
+A request *claims* its Idempotency-Key before it submits anything to the bank. To claim the key, it stores the
+key together with the ids of its transactions.
 """
 
 from __future__ import annotations
@@ -21,17 +23,23 @@ from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, Span
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 from consensus.protocol.types import TxId
 
-IDS_MAX: Final = 500
+IDS_PER_QUERY_MAX: Final = 500
 """Maximum number of ids in one query, since databases limit the number of parameters."""
 PRUNE_EVERY: Final = 500
 """The number of rows that are written between two deletions of old rows."""
 
 Spans = list[list[Any]]
-"""``[[session (hex), first, last], …]``: ids as runs of consecutive numbers, in the order of the request."""
+"""Transaction ids in the order of the request, written as ranges ("spans") of consecutive numbers.
+
+Each span is ``[client session in hex, first number, last number]``.
+"""
 
 
 class Claiming(msgspec.Struct, frozen=True, tag=True):
-    """A request's attempt to claim an Idempotency-Key for the transaction ids ``tx_ids``."""
+    """A request's attempt to claim an Idempotency-Key for the transaction ids ``tx_ids``.
+
+    ``actor`` is the user who sent the request, and ``body_hash`` is a hash of the request's content.
+    """
 
     actor: str
     key: str
@@ -43,7 +51,8 @@ class Claimed(msgspec.Struct, frozen=True):
     """The stored claim of an Idempotency-Key.
 
     ``is_new`` is true if the current request made the claim, and false if an earlier one did. ``answer`` is
-    None until the final response is stored.
+    the body of the final response, or None until that is stored. ``position`` is the Session-Position header
+    of that response, which has the version of each account after the transaction.
     """
 
     id: int
@@ -58,7 +67,10 @@ class Claimed(msgspec.Struct, frozen=True):
 
 
 class Ended(msgspec.Struct, frozen=True, tag=True):
-    """A transaction that was sent on its own (by a form or a REST call), and its answer.
+    """The record of one transaction whose request has ended, even if its outcome is still ``unknown``.
+
+    ``tx`` is the transaction's id, and ``body`` is the REST response. ``source`` is ``form``, ``rest`` or
+    ``batch``.
 
     If ``is_final`` is true, the outcome is committed or aborted, and ``body`` becomes the response to every
     repeat under the same Idempotency-Key. ``position`` is the Session-Position header of that response.
@@ -78,18 +90,20 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
 
 
 class Steps(NamedTuple):
-    """Trace events of one transaction, encoded and compressed."""
+    """The trace events of one transaction. ``body`` is a JSON list, compressed with zlib."""
 
     tx: str
     body: bytes
 
 
 class BatchEnded(msgspec.Struct, frozen=True, tag=True):
-    """A batch and its answer.
+    """The record of a batch whose request has ended. ``body`` is the REST response.
 
-    Each of ``spans`` is (session, first number, last number, index of the first number in the results).
-    ``singles`` are the transactions whose outcome was unknown at first. They are stored like single
-    transactions, so that they can be resolved later.
+    Each item of ``spans`` is (session, first number, last number, index in the results at which the span
+    starts).
+
+    ``singles`` are the transactions whose outcome was unknown at first. Each of them also gets its own row,
+    like a transaction that was sent alone, so that its outcome can be requested later.
     """
 
     body: bytes
@@ -131,20 +145,24 @@ def _now() -> datetime.datetime:
 def claim(attempts: list[Claiming]) -> list[Claimed]:
     """Claim each key unless it is already claimed, and return the claim that now holds it."""
     now = connection.ops.adapt_datetimefield_value(_now())
+    encoded_tx_ids = [_encode(attempt.tx_ids).decode() for attempt in attempts]
     rows = [
-        (attempt.actor, attempt.key, attempt.body_hash, _encode(attempt.tx_ids).decode(), now)
-        for attempt in attempts
+        (attempt.actor, attempt.key, attempt.body_hash, tx_ids, now)
+        for attempt, tx_ids in zip(attempts, encoded_tx_ids, strict=True)
     ]
     keys = sorted({attempt.key for attempt in attempts})
     placeholders = ", ".join(["%s"] * len(keys))
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT_CLAIM, rows)
         cursor.execute(f"SELECT id, actor, key, tx_ids FROM ledger_claim WHERE key IN ({placeholders})", keys)
-        stored = {(actor, key): (row_id, tx_ids) for row_id, actor, key, tx_ids in cursor.fetchall()}
-    return [
-        _claimed(attempt, *stored[attempt.actor, attempt.key], tx_ids)
-        for attempt, (_, _, _, tx_ids, _) in zip(attempts, rows, strict=True)
-    ]
+        row_by_actor_and_key = {
+            (actor, key): (row_id, tx_ids) for row_id, actor, key, tx_ids in cursor.fetchall()
+        }
+    claims = []
+    for attempt, attempted_tx_ids in zip(attempts, encoded_tx_ids, strict=True):
+        row_id, stored_tx_ids = row_by_actor_and_key[attempt.actor, attempt.key]
+        claims.append(_claim_holding_key(attempt, row_id, stored_tx_ids, attempted_tx_ids))
+    return claims
 
 
 def is_claimed(actor: str, key: str) -> bool:
@@ -152,26 +170,43 @@ def is_claimed(actor: str, key: str) -> bool:
     return Claim.objects.filter(actor=actor, key=key).exists()
 
 
-def _claimed(attempt: Claiming, row_id: int, stored_tx_ids: str, attempted_tx_ids: str) -> Claimed:
+def _claim_holding_key(attempt: Claiming, row_id: int, stored_tx_ids: str, attempted_tx_ids: str) -> Claimed:
     """The claim that holds the attempt's key. It is the attempt's own claim if it has the same ids."""
     if stored_tx_ids == attempted_tx_ids:
         return Claimed(
-            row_id, True, attempt.actor, attempt.key, attempt.body_hash, attempt.tx_ids, None, "", _now()
+            id=row_id,
+            is_new=True,
+            actor=attempt.actor,
+            key=attempt.key,
+            body_hash=attempt.body_hash,
+            tx_ids=attempt.tx_ids,
+            answer=None,
+            position="",
+            created=_now(),
         )
     row = Claim.objects.select_related("batch").get(pk=row_id)
     answer = bytes(row.answer) if row.answer is not None else None
     if row.batch is not None:
         answer = zlib.decompress(row.batch.body)
-    spans = msgspec.json.decode(row.tx_ids)
-    return Claimed(row_id, False, row.actor, row.key, row.body_hash, spans, answer, row.position, row.created)
+    return Claimed(
+        id=row_id,
+        is_new=False,
+        actor=row.actor,
+        key=row.key,
+        body_hash=row.body_hash,
+        tx_ids=msgspec.json.decode(row.tx_ids),
+        answer=answer,
+        position=row.position,
+        created=row.created,
+    )
 
 
 def release(attempts: list[Claiming]) -> list[None]:
     """Delete the claims of requests that had no effect, unless an answer has been stored for them since."""
     for attempt in attempts:
-        ids = _encode(attempt.tx_ids).decode()
-        unanswered = Claim.objects.filter(answer__isnull=True, batch__isnull=True)
-        unanswered.filter(actor=attempt.actor, key=attempt.key, tx_ids=ids).delete()
+        encoded_tx_ids = _encode(attempt.tx_ids).decode()
+        unanswered_claims = Claim.objects.filter(answer__isnull=True, batch__isnull=True)
+        unanswered_claims.filter(actor=attempt.actor, key=attempt.key, tx_ids=encoded_tx_ids).delete()
     return [None] * len(attempts)
 
 
@@ -183,91 +218,94 @@ def end(ended: list[Ended]) -> list[None]:
     now = connection.ops.adapt_datetimefield_value(_now())
     rows = [
         (
-            item.tx,
-            item.outcome,
-            item.body,
-            _encode(list(zip(item.legs[::2], item.legs[1::2], strict=True))).decode(),
-            item.source,
-            item.actor,
+            record.tx,
+            record.outcome,
+            record.body,
+            _encode(list(zip(record.legs[::2], record.legs[1::2], strict=True))).decode(),
+            record.source,
+            record.actor,
             now,
-            item.incarnation or None,
+            record.incarnation or None,
         )
-        for item in ended
+        for record in ended
     ]
-    legs = [(account, item.tx) for item in ended for account in item.legs[::2]]
-    # The key is compared, too: if the database was restored from a backup, the id may belong to another key.
-    answers = [
-        (item.body, item.position, item.claim.id, item.claim.key)
-        for item in ended
-        if item.claim and item.is_final
+    # Legs are flat (account, delta, account, delta, …), so every second value is an account.
+    leg_rows = [(account, record.tx) for record in ended for account in record.legs[::2]]
+    # _ANSWER_CLAIM matches a claim by its key as well as its row id. If the database was restored from a
+    # backup, the row id may belong to another key.
+    claim_answers = [
+        (record.body, record.position, record.claim.id, record.claim.key)
+        for record in ended
+        if record.claim and record.is_final
     ]
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT_KEPT, rows)
-        if legs:
-            cursor.executemany(_INSERT_LEG, legs)
-        if answers:
-            cursor.executemany(_ANSWER_CLAIM, answers)
-    _prune(len(ended))
+        if leg_rows:
+            cursor.executemany(_INSERT_LEG, leg_rows)
+        if claim_answers:
+            cursor.executemany(_ANSWER_CLAIM, claim_answers)
+    _prune_if_due(len(ended))
     return [None] * len(ended)
 
 
 def keep_steps(found: list[Steps]) -> list[bool]:
-    """Store the trace events of transactions; False for a transaction that is not stored (yet)."""
+    """Store the trace events of transactions. A result is False if its transaction has no row (yet)."""
     with connection.cursor() as cursor:
-        return [_keep_steps(cursor, item) for item in found]
+        return [_update_steps_column(cursor, item) for item in found]
 
 
-def _keep_steps(cursor: Any, item: Steps) -> bool:
+def _update_steps_column(cursor: Any, item: Steps) -> bool:
     # Raw SQL, because this can run 300 times a second and the ORM takes several times as long.
     cursor.execute("UPDATE ledger_kept SET steps = %s WHERE tx = %s", (item.body, item.tx))
     return bool(cursor.rowcount)
 
 
 def end_batch(ended: list[BatchEnded]) -> list[None]:
-    """Store the answers of batches; an existing one is replaced."""
-    for item in ended:
-        body = zlib.compress(item.body, level=1)
-        batch_id = _stored_batch_id(item)
+    """Store the responses to batches. If a batch is already stored, its response is replaced."""
+    for batch in ended:
+        body = zlib.compress(batch.body, level=1)
+        batch_id = _stored_batch_id(batch)
         if batch_id is not None:
             Batch.objects.filter(pk=batch_id).update(body=body)
         else:
-            batch_id = Batch.objects.create(body=body, is_keyed=item.claim is not None, created=_now()).pk
+            batch_id = Batch.objects.create(body=body, is_keyed=batch.claim is not None, created=_now()).pk
             Span.objects.bulk_create(
                 Span(batch_id=batch_id, session=session, first=first, last=last, offset=offset)
-                for session, first, last, offset in item.spans
+                for session, first, last, offset in batch.spans
             )
-        if item.claim is not None:
-            Claim.objects.filter(pk=item.claim.id, key=item.claim.key).update(batch=batch_id)
-        if item.singles:
-            end(item.singles)
-    _prune(PRUNE_EVERY)  # always prunes
+        if batch.claim is not None:
+            Claim.objects.filter(pk=batch.claim.id, key=batch.claim.key).update(batch=batch_id)
+        if batch.singles:
+            end(batch.singles)
+    _prune_if_due(PRUNE_EVERY)  # counts as enough rows to prune right now
     return [None] * len(ended)
 
 
-def _stored_batch_id(item: BatchEnded) -> int | None:
+def _stored_batch_id(batch: BatchEnded) -> int | None:
     """The primary key of this batch if it is already stored, else None."""
-    if not item.spans:
+    if not batch.spans:
         return None
-    session, first, _, _ = item.spans[0]
+    session, first, _, _ = batch.spans[0]
     return Span.objects.filter(session=session, first=first).values_list("batch", flat=True).first()
 
 
 _rows_since_prune = 0
 
 
-def _prune(count: int) -> None:
-    """Delete rows beyond the age and count limits, once every ``PRUNE_EVERY`` rows."""
+def _prune_if_due(written_row_count: int) -> None:
+    """Count the written rows. After every ``PRUNE_EVERY`` of them, delete expired and surplus rows."""
     global _rows_since_prune  # noqa: PLW0603  (only the writer thread runs this)
-    _rows_since_prune += count
+    _rows_since_prune += written_row_count
     if _rows_since_prune < PRUNE_EVERY:
         return
     _rows_since_prune = 0
+    # Idempotency-Keys and their batches expire by age. Other batches and transactions are limited in number.
     cutoff = _now() - datetime.timedelta(hours=settings.KEY_HOURS)
     Claim.objects.filter(created__lt=cutoff).delete()
     Batch.objects.filter(is_keyed=True, created__lt=cutoff).delete()
-    unkeyed = Batch.objects.filter(is_keyed=False).order_by("-pk").values_list("pk", flat=True)
-    surplus = list(unkeyed[settings.KEPT_BATCHES_MAX :])
-    Batch.objects.filter(pk__in=surplus).delete()
+    unkeyed_batch_pks = Batch.objects.filter(is_keyed=False).order_by("-pk").values_list("pk", flat=True)
+    surplus_batch_pks = list(unkeyed_batch_pks[settings.KEPT_BATCHES_MAX :])
+    Batch.objects.filter(pk__in=surplus_batch_pks).delete()
     newest_pk = Kept.objects.order_by("-pk").values_list("pk", flat=True).first() or 0
     last_obsolete_pk = newest_pk - settings.KEPT_TRANSACTIONS_MAX
     Kept.objects.filter(pk__lte=last_obsolete_pk).delete()
@@ -292,7 +330,7 @@ def position(body: dict[str, Any]) -> str:
     return ",".join(f"{account}={state['version']}" for account, state in body["accounts"].items())
 
 
-def ended_of(row: Kept) -> Ended:
+def record_from_row(row: Kept) -> Ended:
     """Convert a database row back to the record that was written. Its ``claim`` is not restored."""
     legs = tuple(value for leg in msgspec.json.decode(row.legs) for value in leg)
     body = bytes(row.body)
@@ -300,7 +338,16 @@ def ended_of(row: Kept) -> Ended:
     session_position = position(msgspec.json.decode(body)) if is_final else ""
     incarnation = row.incarnation or 0
     return Ended(
-        row.tx, row.outcome, body, legs, row.source, row.actor, None, is_final, session_position, incarnation
+        row.tx,
+        row.outcome,
+        body,
+        legs,
+        row.source,
+        row.actor,
+        claim=None,
+        is_final=is_final,
+        position=session_position,
+        incarnation=incarnation,
     )
 
 
@@ -311,7 +358,10 @@ def steps(tx: str) -> bytes | None:
 
 
 def page(before: int, limit: int, outcome: str = "", account: int = 0) -> Sequence[Kept]:
-    """Stored transactions below row ``before``, newest first."""
+    """Stored transactions whose primary key is below ``before``, newest first.
+
+    ``outcome`` and ``account`` are optional filters.
+    """
     if account:
         legs = KeptLeg.objects.filter(account=account, kept__lt=before).select_related("kept")
         if outcome:
@@ -329,22 +379,22 @@ def oldest() -> datetime.datetime | None:
 
 
 def final(txs: Sequence[str]) -> dict[str, bytes]:
-    """REST bodies of the transactions that are stored with a final outcome."""
+    """The REST bodies, by id, of those transactions in ``txs`` whose stored outcome is not ``unknown``."""
     bodies: dict[str, bytes] = {}
-    for start in range(0, len(txs), IDS_MAX):
-        rows = Kept.objects.filter(tx__in=txs[start : start + IDS_MAX]).exclude(outcome=UNKNOWN)
+    for start in range(0, len(txs), IDS_PER_QUERY_MAX):
+        rows = Kept.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX]).exclude(outcome=UNKNOWN)
         bodies |= {tx: bytes(body) for tx, body in rows.values_list("tx", "body")}
     return bodies
 
 
 def unknown(limit: int) -> Sequence[Kept]:
-    """Stored transactions without an outcome, newest first."""
+    """Stored transactions whose outcome is ``unknown`` and whose legs are stored, newest first."""
     rows = Kept.objects.filter(outcome=UNKNOWN).exclude(legs="[]").defer("steps")
     return list(rows.order_by("-pk")[:limit])
 
 
 def find_in_batch(tx_id: TxId) -> tuple[Any, datetime.datetime] | None:
-    """The result of a transaction of a batch, and its time."""
+    """The result of a batch item, and the time at which its batch was stored; None if no batch has it."""
     span = (
         Span.objects.filter(session=tx_id.session.hex(), first__lte=tx_id.number, last__gte=tx_id.number)
         .select_related("batch")
@@ -363,11 +413,11 @@ class _BatchAnswer(msgspec.Struct):
 _batch_answer_decoder = msgspec.json.Decoder(_BatchAnswer)
 
 
-def results_of(body: bytes) -> list[msgspec.Raw]:
-    """The results in a batch's answer, each as JSON, so that one can be read without decoding thousands."""
+def split_batch_results(body: bytes) -> list[msgspec.Raw]:
+    """Split a batch's response into its results. Each stays JSON, so only the needed ones are decoded."""
     return _batch_answer_decoder.decode(body).results
 
 
 def batch_result_at(body: bytes, index: int) -> Any:
-    """One result of a batch's answer."""
-    return msgspec.json.decode(results_of(body)[index])
+    """Decode one result of a batch's response."""
+    return msgspec.json.decode(split_batch_results(body)[index])

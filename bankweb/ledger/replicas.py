@@ -1,6 +1,6 @@
 """The balance of an account on each node, and why nodes differ.
 
-:func:`replicas_of` gives a dict:
+:func:`replicas_of` returns a dict with these keys:
 
 ``account``, ``cluster``
     the account, and the cluster that owns it now according to the nodes' latest reports.
@@ -8,10 +8,11 @@
     the cluster that owned it initially.
 ``replicas``
     a dict for each node of ``cluster``, with ``node``, ``state``, ``role``, ``reachable``, ``balance``,
-    ``version``, ``applied``, ``epoch`` and ``why``. ``why`` explains why the node differs from the others or
-    does not answer; otherwise it is "".
+    ``version``, ``applied``, ``epoch`` and ``why``. ``applied`` is the last log slot that the node has
+    applied. ``why`` explains why the node differs from the others or does not answer; otherwise it is "".
 ``balance``, ``version``, ``epoch``
-    from the leader's replica, or else from the newest replica; None if no node reports the account.
+    the account's balance, the number of its committed changes, and the number of its moves between clusters.
+    They come from the leader, or else from the most up-to-date node. None if no node reports the account.
 ``moving_to``
     the cluster that the account is moving to, or None.
 ``trouble``
@@ -64,90 +65,95 @@ def owner_of(account: AccountId) -> Cluster:
         Problem: there is no such account (404).
     """
     home = home_of(account)
-    reported = live_feed().state["owners"].get(str(account))
-    if reported is None:
+    owner_and_epoch = live_feed().state["owners"].get(str(account))
+    if owner_and_epoch is None:
         return home
-    owner_id = reported[0]
+    owner_id = owner_and_epoch[0]
     return topology().cluster_by_id.get(owner_id, home)
 
 
 async def replicas_of(account: AccountId) -> dict[str, Any]:
-    """The balance on each node of its cluster, as the module's docstring describes it.
+    """The account's balance on each node of its cluster. The module's docstring lists the keys.
 
     Raises:
         Problem: there is no such account (404).
     """
     owner = owner_of(account)
     await processes.refresh()
-    # The reports may lack the latest move. In that case no running node of the reported owner has the
-    # account, so try the other clusters.
-    others = [cluster for cluster in topology().clusters if cluster is not owner]
+    # The nodes' reports may not show the account's latest move yet. So if no running node of the reported
+    # owner has the account, try the other clusters.
+    other_clusters = [cluster for cluster in topology().clusters if cluster is not owner]
     replicas: list[dict[str, Any]] = []
-    for cluster in (owner, *others):
-        rows = list(await asyncio.gather(*(_replica(node, account) for node in cluster.members)))
-        replicas = replicas or rows  # the reported owner's rows, in case no cluster has the account
-        if any(row["balance"] is not None and row["state"] == "up" for row in rows):
-            owner, replicas = cluster, rows
+    for cluster in (owner, *other_clusters):
+        cluster_replicas = list(
+            await asyncio.gather(*(_fetch_replica(node, account) for node in cluster.members))
+        )
+        if cluster is owner:
+            replicas = cluster_replicas  # the fallback, in case no cluster has the account
+        if any(replica["balance"] is not None and replica["state"] == "up" for replica in cluster_replicas):
+            owner, replicas = cluster, cluster_replicas
             break
-    newest = _newest(replicas)
-    for row in replicas:
-        row["why"] = _explain_difference(row, newest)
+    newest = _newest_replica(replicas)
+    for replica in replicas:
+        replica["why"] = _explain_difference(replica, newest)
     return {
         "account": account,
         "cluster": owner.id,
         "home": home_of(account).id,
         "replicas": replicas,
         **{name: newest[name] for name in ("balance", "version", "epoch")},
-        "moving_to": await _destination(owner.id, account),
-        "trouble": _unavailability(owner),
+        "moving_to": await _fetch_move_destination(owner.id, account),
+        "trouble": _explain_unavailability(owner),
     }
 
 
-async def _replica(node: NodeId, account: AccountId) -> dict[str, Any]:
-    row = node_row(node)
-    replica = {"node": node, "state": row["state"], "role": row["role"], **_UNREACHABLE}
-    body = None
-    if row["state"] != "paused":
-        body = await connections().ask(node, "accounts", deadline_s=NODE_TIMEOUT_S, ids=[account])
-    if body is not None:
-        replica |= {"reachable": True, "applied": body["applied"]}
-        for _, balance, version, epoch in body["accounts"]:
+async def _fetch_replica(node: NodeId, account: AccountId) -> dict[str, Any]:
+    node_status = node_row(node)
+    replica = {"node": node, "state": node_status["state"], "role": node_status["role"], **_UNREACHABLE}
+    reply = None
+    if node_status["state"] != "paused":
+        reply = await connections().ask(node, "accounts", deadline_s=NODE_TIMEOUT_S, ids=[account])
+    if reply is not None:
+        replica |= {"reachable": True, "applied": reply["applied"]}
+        # The reply has one entry if the node holds the account, and none otherwise.
+        for _, balance, version, epoch in reply["accounts"]:
             replica |= {"balance": balance, "version": version, "epoch": epoch}
     return replica
 
 
-def _newest(rows: list[dict[str, Any]]) -> dict[str, Any]:
+def _newest_replica(replicas: list[dict[str, Any]]) -> dict[str, Any]:
     """The leader's replica; without a leader, the one with the highest version."""
-    with_balance = [row for row in rows if row["balance"] is not None]
-    return max(
-        with_balance,
-        key=lambda row: (row["role"] == "leader" and row["state"] == "up", row["version"], row["applied"]),
-        default=dict(_UNREACHABLE),
-    )
+    replicas_with_balance = [replica for replica in replicas if replica["balance"] is not None]
+    return max(replicas_with_balance, key=_freshness, default=dict(_UNREACHABLE))
 
 
-def _explain_difference(row: dict[str, Any], newest: dict[str, Any]) -> str:
+def _freshness(replica: dict[str, Any]) -> tuple[bool, int, int]:
+    is_running_leader = replica["role"] == "leader" and replica["state"] == "up"
+    return is_running_leader, replica["version"], replica["applied"]
+
+
+def _explain_difference(replica: dict[str, Any], newest: dict[str, Any]) -> str:
     """Why a replica differs from the newest, or does not answer."""
-    if not row["reachable"]:
-        reason = node_row(row["node"])["reason"] or "no answer came in time"
-        return _NO_ANSWER_TEXTS.get(row["state"]) or f"It does not answer: {reason}."
-    if row["role"] == "learner":
+    if not replica["reachable"]:
+        reason = node_row(replica["node"])["reason"] or "no answer came in time"
+        return _NO_ANSWER_TEXTS.get(replica["state"]) or f"It does not answer: {reason}."
+    if replica["role"] == "learner":
         return "It lost its data and is being rebuilt from the others; it does not vote until then."
-    if row["balance"] is None:
+    if replica["balance"] is None:
         return "It does not hold the account (yet, or any more): the account has just moved."
-    behind = newest["version"] - row["version"]
-    if row["state"] == "failed":
-        missed = (
-            f"it has missed {_changes_text(behind)} of this account" if behind > 0 else "no change was missed"
-        )
+    missed_count = newest["version"] - replica["version"]
+    if replica["state"] == "failed":  # the injected fault that the site calls "Fail"
+        missed_text = "no change was missed"
+        if missed_count > 0:
+            missed_text = f"it has missed {_changes_text(missed_count)} of this account"
         return (
-            f"The fault Fail has cut it off from the others; {missed}. Its process still runs and answers"
-            " this site, so its balance is known. It catches up once it recovers."
+            f"The fault Fail has cut it off from the others; {missed_text}. Its process still runs"
+            " and answers this site, so its balance is known. It catches up once it recovers."
         )
-    if behind > 0:
+    if missed_count > 0:
         return (
-            f"It is {_changes_text(behind)} behind: it has applied the log up to slot {row['applied']:,}, "
-            f"n{newest['node']} up to slot {newest['applied']:,}."
+            f"It is {_changes_text(missed_count)} behind: it has applied the log up to slot "
+            f"{replica['applied']:,}, n{newest['node']} up to slot {newest['applied']:,}."
         )
     return ""
 
@@ -156,29 +162,32 @@ def _changes_text(count: int) -> str:
     return "one change" if count == 1 else f"{count:,} changes"
 
 
-async def _destination(owner: ClusterId, account: AccountId) -> ClusterId | None:
+async def _fetch_move_destination(owner: ClusterId, account: AccountId) -> ClusterId | None:
     """The cluster that an account is moving to, or None."""
+    # Accounts move between clusters in batches.
     try:
         batches = await connections().ask(best_node(owner), "batches", deadline_s=NODE_TIMEOUT_S)
     except Problem:
         return None
     for batch in (batches or {}).get("leaving", ()):
-        # "taken": the accounts are being copied. "flipped": the ownership change has been decided.
+        # In the phase "taken", the accounts are being copied. In "flipped", the change of owner is decided.
         if account in batch["accounts"] and batch["phase"] in ("taken", "flipped"):
             return int(batch["to"])
     return None
 
 
-def _unavailability(cluster: Cluster) -> str:
-    row = cluster_row(cluster)
-    up = sum(node["state"] == "up" for node in row["nodes"])
-    needed = majority(len(cluster.members))
-    if up < needed:
-        shortage = (
-            f"{up} of its {len(cluster.members)} nodes {'is' if up == 1 else 'are'} up, {needed} are needed"
-        )
+def _explain_unavailability(cluster: Cluster) -> str:
+    """Why the cluster cannot serve transfers; "" if it can."""
+    cluster_status = cluster_row(cluster)
+    up_count = sum(node["state"] == "up" for node in cluster_status["nodes"])
+    needed_count = majority(len(cluster.members))
+    if up_count < needed_count:
+        verb = "is" if up_count == 1 else "are"
+        shortage = f"{up_count} of its {len(cluster.members)} nodes {verb} up, {needed_count} are needed"
         return (
             f"Cluster {cluster.id} has no majority: {shortage}. "
             "Transfers of this account wait for another node."
         )
-    return "" if row["leader"] else f"Cluster {cluster.id} is choosing a leader; transfers wait for it."
+    if not cluster_status["leader"]:
+        return f"Cluster {cluster.id} is choosing a leader; transfers wait for it."
+    return ""

@@ -1,7 +1,9 @@
 """Checks requests for transactions before anything is sent to the bank.
 
-The bank validates transactions too, and answers ``aborted(invalid)``. Checking them here first gives an error
-that names the field, and does not use up a log slot.
+Most functions return *legs*: the changes that a transaction makes, as a flat tuple (account, delta, …).
+
+The bank validates transactions too, and aborts an invalid one with the reason ``invalid``. Checking here
+first gives an error that names the field, and does not use up a log slot.
 """
 
 from __future__ import annotations
@@ -22,7 +24,9 @@ KEY_BYTES_MAX: Final = 200
 
 
 def transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
-    """The legs of a transfer. ``where`` is its path in the request body, for error messages.
+    """Check a transfer and return its legs.
+
+    ``where`` is the transfer's path in the request body, such as ``items[3]``. Error messages include it.
 
     Raises:
         Problem: an account or the amount is wrong (400).
@@ -34,7 +38,9 @@ def transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
 
 
 def transaction(body: Any, where: str = "") -> Legs:
-    """The legs of one transaction: ``{"sender", "receiver", "amount"}`` or ``{"legs": [[account, delta]]}``.
+    """Check one transaction and return its legs.
+
+    ``body`` is either ``{"sender", "receiver", "amount"}`` or ``{"legs": [[account, delta], …]}``.
 
     Raises:
         Problem: a field is wrong, missing or unknown (400).
@@ -42,47 +48,48 @@ def transaction(body: Any, where: str = "") -> Legs:
     request = schemas.TRANSACTION.checked(body, where)
     if isinstance(request, schemas.Transfer):
         return transfer(request.sender, request.receiver, request.amount, where)
-    return _legs(request.legs, f"{where}.legs" if where else "legs")
+    return _check_and_flatten_legs(request.legs, f"{where}.legs" if where else "legs")
 
 
-def _legs(pairs: list[list[int]], where: str) -> Legs:
-    """Flatten the legs, after checks that the schema cannot express."""
+def _check_and_flatten_legs(pairs: list[list[int]], field_path: str) -> Legs:
+    """Make the checks that the schema cannot express, then flatten the pairs into one tuple."""
     last_account = topology().accounts
     seen_accounts: set[int] = set()
     for index, (account, _) in enumerate(pairs):
         if not 1 <= account <= last_account:
-            raise invalid(f"{where}[{index}][0]", f"must be an account 1..{last_account}, not {account}")
+            raise invalid(f"{field_path}[{index}][0]", f"must be an account 1..{last_account}, not {account}")
         if account in seen_accounts:
-            raise invalid(f"{where}[{index}][0]", f"account {account} already appears in an earlier leg")
+            raise invalid(f"{field_path}[{index}][0]", f"account {account} already appears in an earlier leg")
         seen_accounts.add(account)
-    total = sum(delta for _, delta in pairs)
-    if total:
-        raise invalid(where, f"deltas must sum to zero, not {total}")
+    delta_sum = sum(delta for _, delta in pairs)
+    if delta_sum:
+        raise invalid(field_path, f"deltas must sum to zero, not {delta_sum}")
     return tuple(number for pair in pairs for number in pair)
 
 
 def batch(body: Any) -> list[Legs]:
-    """The legs of each transaction of a batch, ``[…]`` or ``{"items": […]}``.
+    """Check a batch and return the legs of each transaction. ``body`` is ``[…]`` or ``{"items": […]}``.
 
     Raises:
         Problem: the list or one of its items is wrong (400).
     """
     items = checked(body, schemas.Batch).items if type(body) is dict else body
     if type(items) is not list or not 1 <= len(items) <= schemas.BATCH_MAX:
-        actual = f"{len(items)} items" if type(items) is list else brief(items)
-        raise invalid("items", f"must be a list of 1..{schemas.BATCH_MAX} transactions, not {actual}")
+        actual_text = f"{len(items)} items" if type(items) is list else brief(items)
+        raise invalid("items", f"must be a list of 1..{schemas.BATCH_MAX} transactions, not {actual_text}")
     try:
         return [transaction(item) for item in items]
     except Problem:
-        # Check again item by item, so that the error names the item.
+        # The first pass does not build a path for each item. Repeat it with paths, so that the error names
+        # the invalid item.
         return [transaction(item, f"items[{index}]") for index, item in enumerate(items)]
 
 
 def idempotency_key(header: str | None) -> str:
-    """The Idempotency-Key, "" for none.
+    """Check the Idempotency-Key header and return its value; "" if the header is missing.
 
     Raises:
-        Problem: it is too long or not printable ASCII (400).
+        Problem: it is empty, too long or not printable ASCII (400).
     """
     if header is None:
         return ""
@@ -94,5 +101,8 @@ def idempotency_key(header: str | None) -> str:
 
 
 def digest(kind: str, legs: Any) -> str:
-    """A digest of a request's content, to compare two requests with the same key."""
+    """A hash of a request's content, for comparing two requests that have the same Idempotency-Key.
+
+    ``kind`` is ``single`` or ``batch``.
+    """
     return hashlib.sha256(msgspec.msgpack.encode((kind, legs))).hexdigest()

@@ -1,7 +1,9 @@
-"""Resolves transactions whose outcome is ``unknown`` in the background, retrying with backoff.
+"""Resolves transactions in the background, by asking the bank for outcomes that are still ``unknown``.
 
-Users then see the outcome without sending another request. Resolving also lets the bank delete old outcomes:
-while one transaction of a session is unresolved, the bank must keep all later outcomes of that session.
+The requests are repeated with backoff, so users see the outcome without having to ask for it again.
+
+Resolving also lets the bank delete old outcomes. While one transaction of a client session is unresolved,
+the bank must keep all later outcomes of that session.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ import msgspec
 from bankweb.ledger import records
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.records import Ended
-from bankweb.ledger.results import to_stored
+from bankweb.ledger.results import to_record
 from bankweb.ledger.unstored import unstored
 from bankweb.store import read
 from consensus.client.results import UNKNOWN
@@ -29,23 +31,25 @@ _log = logging.getLogger(__name__)
 RESOLVING_MAX: Final = 1_000
 """Maximum number of transactions that are resolved concurrently."""
 INHERITED_MAX: Final = 20_000
-"""Maximum number of unresolved transactions that are taken over from earlier processes."""
+"""Maximum number of unresolved transactions that are taken over from earlier site processes."""
 FIRST_WAIT_S: Final = 1.0
+"""The wait before the first request. It doubles after each request, up to ``WAIT_MAX_S``."""
 WAIT_MAX_S: Final = 30.0
 DEADLINE_S: Final = 2.0
-"""The deadline of one request; the next round of requests waits for it to finish."""
+"""The deadline of one request. Requests are sent in rounds, and each round waits for its slowest one."""
 
 _tasks: set[asyncio.Task[None]] = set()
-"""At most one task, which ends when every transaction is resolved."""
+"""The resolver's task, if it is running. The task ends when every transaction is resolved."""
 
 
-class _Unresolved(msgspec.Struct, eq=False):
-    """A transaction with an unknown outcome. ``due_s`` is the monotonic time of the next attempt."""
+class _UnresolvedEntry(msgspec.Struct, eq=False):
+    """A transaction with an unknown outcome."""
 
-    ended: Ended
+    record: Ended
     """The record of the request that ended without a final outcome."""
-    due_s: float
-    wait_s: float
+    due_at_s: float
+    """The monotonic time of the next attempt."""
+    backoff_s: float
     """The current backoff, which doubles with each attempt."""
 
 
@@ -53,16 +57,16 @@ class Resolver:
     """Keeps requesting the outcomes that this process does not know yet."""
 
     def __init__(self) -> None:
-        self._unresolved: dict[str, _Unresolved] = {}
+        self._unresolved: dict[str, _UnresolvedEntry] = {}
 
     def __len__(self) -> int:
         return len(self._unresolved)
 
     def add(self, unknown: Iterable[Ended]) -> None:
-        """Start to resolve transactions, one second from now."""
-        due_s = time.monotonic() + FIRST_WAIT_S
-        for ended in unknown:
-            self._unresolved.setdefault(ended.tx, _Unresolved(ended, due_s, FIRST_WAIT_S))
+        """Start to resolve the transactions in ``unknown``, after a wait of :data:`FIRST_WAIT_S`."""
+        due_at_s = time.monotonic() + FIRST_WAIT_S
+        for record in unknown:
+            self._unresolved.setdefault(record.tx, _UnresolvedEntry(record, due_at_s, FIRST_WAIT_S))
         if self._unresolved and not _tasks:
             task = asyncio.get_running_loop().create_task(self._run())
             _tasks.add(task)
@@ -71,32 +75,32 @@ class Resolver:
     async def _run(self) -> None:
         while self._unresolved:
             now = time.monotonic()
-            due = [entry for entry in self._unresolved.values() if entry.due_s <= now]
-            if not due:
-                await asyncio.sleep(
-                    min(FIRST_WAIT_S, *(entry.due_s - now for entry in self._unresolved.values()))
-                )
+            due_entries = [entry for entry in self._unresolved.values() if entry.due_at_s <= now]
+            if not due_entries:
+                next_due_at_s = min(entry.due_at_s for entry in self._unresolved.values())
+                # Sleep for at most FIRST_WAIT_S, because new entries may be added in the meantime.
+                await asyncio.sleep(min(FIRST_WAIT_S, next_due_at_s - now))
                 continue
-            # The newest have the shortest backoff. Try them first, because thousands of older ones may be
-            # waiting for a cluster that is down.
-            due.sort(key=lambda entry: entry.wait_s)
-            due = due[:RESOLVING_MAX]
-            for entry in due:
-                entry.wait_s = min(2 * entry.wait_s, WAIT_MAX_S)
-                entry.due_s = now + entry.wait_s
-            requests = (self._request_outcome(entry.ended) for entry in due)
+            # The newest entries have the shortest backoff. Try them first, because thousands of older ones
+            # may be waiting for a cluster that is down.
+            due_entries.sort(key=lambda entry: entry.backoff_s)
+            due_entries = due_entries[:RESOLVING_MAX]
+            for entry in due_entries:
+                entry.backoff_s = min(2 * entry.backoff_s, WAIT_MAX_S)
+                entry.due_at_s = now + entry.backoff_s
+            requests = (self._request_outcome(entry.record) for entry in due_entries)
             for error in await asyncio.gather(*requests, return_exceptions=True):
                 if error is not None:
                     _log.error("a transaction stays in doubt", exc_info=error)
 
-    async def _request_outcome(self, unresolved: Ended) -> None:
-        result = await gateway().resolve(parse_tx_id(unresolved.tx), unresolved.legs, deadline_s=DEADLINE_S)
+    async def _request_outcome(self, record: Ended) -> None:
+        result = await gateway().resolve(parse_tx_id(record.tx), record.legs, deadline_s=DEADLINE_S)
         if result.final:
-            ended = to_stored(result, unresolved.legs, unresolved.source, unresolved.actor, unresolved.claim)
-            await unstored().keep(ended)
+            final_record = to_record(result, record.legs, record.source, record.actor, record.claim)
+            await unstored().keep(final_record)  # stores it, with retries if the database fails
         # If the bank has deleted the outcome, further requests are useless.
         if result.final or result.reason in OUTCOME_DELETED_REASONS:
-            del self._unresolved[unresolved.tx]
+            del self._unresolved[record.tx]
 
 
 @cache
@@ -107,13 +111,13 @@ def unknown_outcomes() -> Resolver:
 
 async def resolve_inherited() -> None:
     """Start to resolve the transactions that earlier site processes left with the outcome ``unknown``."""
-    unknown_outcomes().add(ended for ended, _ in unstored().newest() if ended.outcome == UNKNOWN)
+    unknown_outcomes().add(record for record, _ in unstored().newest() if record.outcome == UNKNOWN)
     rows = await read(records.unknown, INHERITED_MAX)
-    unknown_outcomes().add(records.ended_of(row) for row in rows)
+    unknown_outcomes().add(records.record_from_row(row) for row in rows)
 
 
 async def close() -> None:
-    """Stop the requests."""
+    """Stop the resolver and cancel its requests."""
     tasks = list(_tasks)
     for task in tasks:
         task.cancel()

@@ -1,4 +1,4 @@
-"""Converts results to REST bodies and records."""
+"""Converts the bank client's transaction results to REST bodies and to records for the site's database."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ encode = msgspec.json.Encoder().encode
 
 
 def to_body(result: TxResult) -> dict[str, Any]:
-    """The REST body of a transaction; ``id`` is None if it was refused before it got one."""
+    """The REST body of a transaction. Its ``id`` is None if it was refused before it got an id."""
     body = result.to_json()
     if not result.id.session:
         body["id"] = None
     return body
 
 
-def to_stored(result: TxResult, legs: Legs, source: str, actor: str, claim: Claimed | None = None) -> Ended:
+def to_record(result: TxResult, legs: Legs, source: str, actor: str, claim: Claimed | None = None) -> Ended:
     """The record to store for a transaction's result, whether or not the outcome is final.
 
     ``source`` is ``form``, ``rest`` or ``batch``. ``actor`` is the user who sent the transaction. ``claim``
@@ -29,14 +29,14 @@ def to_stored(result: TxResult, legs: Legs, source: str, actor: str, claim: Clai
     """
     body = to_body(result)
     return Ended(
-        str(result.id),
-        result.outcome,
-        encode(body),
-        legs,
-        source,
-        actor,
-        claim,
-        result.final,
-        position(body),
-        incarnation(),
+        tx=str(result.id),
+        outcome=result.outcome,
+        body=encode(body),
+        legs=legs,
+        source=source,
+        actor=actor,
+        claim=claim,
+        is_final=result.final,
+        position=position(body),
+        incarnation=incarnation(),
     )

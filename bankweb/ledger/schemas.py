@@ -1,4 +1,7 @@
-"""REST bodies of transactions, accounts, audits and ambient traffic (the site's background transfers)."""
+"""REST bodies of transactions, accounts, audits and ambient traffic (the site's background transfers).
+
+``about`` and ``example`` give a field its description and its example in the OpenAPI document.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ Outcome = Literal["committed", "aborted", "unknown", "refused"]
 AccountId = Annotated[int, Meta(ge=1, extra_json_schema={ACCOUNT: True})]
 Delta = Annotated[int, Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
 Leg = Annotated[list[Delta], Meta(min_length=2, max_length=2)]
+"""``[account, delta]``: one account of a transaction, and the change to its balance."""
 
 
 class Transfer(RequestBody):
@@ -32,6 +36,7 @@ class Legs(RequestBody):
 
 
 TRANSACTION: Final = OneOf("Transaction", Transfer, Legs)
+"""A request for a transaction has either of these two forms."""
 BATCH_MAX: Final = 10_000
 
 
@@ -70,7 +75,7 @@ class Position(Body):
 
 
 class AccountVersion(Body):
-    version: int
+    version: int  # the number of committed changes of the account
     balance: int
 
 
@@ -84,7 +89,7 @@ class Transaction(Body):
             "null when committed."
         ),
     ]
-    kind: Literal["intra", "cross"]
+    kind: Literal["intra", "cross"]  # within one cluster, or across clusters
     clusters: Annotated[list[int], about("Coordinating cluster first.")]
     positions: list[Position]
     accounts: Annotated[
@@ -113,11 +118,13 @@ class KeptTransaction(Transaction):
     text: Annotated[str, about("What happened to it, in one sentence.")]
 
 
+# A cluster that took part in a transaction.
 class StepCluster(Body):
     id: int
     nodes: list[int]
 
 
+# The trace events ("steps") of one transaction.
 class Steps(Body):
     id: str
     settled: Annotated[bool, about("False while more events may arrive; repeat the request.")]
@@ -129,6 +136,7 @@ class BatchResult(Body):
     results: Annotated[list[Transaction], about("In the order of the request.")]
 
 
+# The place in a cluster's log at which an account was read.
 class AccountPosition(Body):
     cluster: int
     slot: Annotated[int, about("The applied slot that was read.")]
@@ -141,19 +149,21 @@ class Account(Body):
     value: Annotated[int, about("The same as `balance`.")]
     version: Annotated[int, about("Committed changes of the account so far.")]
     position: AccountPosition
-    consistency: str
-    epoch: int
+    consistency: str  # the consistency level that the request asked for
+    epoch: int  # as in ``Transaction``
     latency_ms: float
 
 
+# An account in a list of accounts.
 class AccountRow(Body):
     id: int
     cluster: int
     balance: int
     version: int
-    epoch: int
+    epoch: int  # how often the account has moved to another cluster
 
 
+# One node's copy of an account.
 class AccountReplica(Body):
     node: int
     state: Annotated[str, about("up, failed, paused, killed or down.")]
@@ -178,6 +188,7 @@ class AccountReplicas(Body):
     replicas: list[AccountReplica]
 
 
+# The number of accounts in a range, and their lowest, highest and total balance.
 class AccountSummary(Body):
     """`min` and `max` are null when the range holds no account."""
 
@@ -203,9 +214,10 @@ class CutAccount(Body):
     version: int
 
 
+# An audit adds up all money at a cut, for comparison with the sum of the initial balances.
 class Audit(Body):
     number: Annotated[int, about("Number of the cut in this incarnation.")]
-    incarnation: int
+    incarnation: int  # the period between two resets of the bank
     total: Annotated[int, about("All money, including `in_flight`.")]
     expected: Annotated[int, about("The sum of the initial balances.")]
     in_flight: Annotated[int, about("Money between clusters, in decided transactions or moving accounts.")]
@@ -228,8 +240,8 @@ class Ambient(Body):
             "is a lot of other traffic, and `waiting` while no cluster answers."
         ),
     ]
-    why: str
-    rate_tps: float
+    why: str  # the reason for a pause
+    rate_tps: float  # transfers per second
     accounts: Annotated[list[list[int]], about("The first and last account used in each cluster.")]
     sent: Annotated[int, about("Transfers sent since the site started.")]
     committed: int

@@ -1,4 +1,4 @@
-"""Code that repeats a transaction, to copy from its page: for curl, Python and ``bankshell``."""
+"""Builds code snippets for a transaction's page. Users can copy them to send the same transaction again."""
 
 from __future__ import annotations
 
@@ -10,16 +10,18 @@ from bankweb.rest.snippets import posting
 
 
 def snippets(request: HttpRequest, about: dict[str, Any]) -> dict[str, str] | None:
-    """``{"curl", "python", "shell"}`` for the transaction ``about``; None if it has no legs.
+    """The code for curl, Python and ``bankshell``, under the keys ``curl``, ``python`` and ``shell``.
 
-    ``about`` is a dict from :mod:`bankweb.ledger.history`.
+    ``about`` is the transaction, as :func:`bankweb.ledger.history.describe` returns it. The result is None
+    if its legs (the changes to its accounts) are not stored.
     """
     if not about["legs"]:
         return None
-    if about["amount"] is None:
+    if about["amount"] is None:  # not a simple transfer
         body: dict[str, Any] = {"legs": about["legs"]}
-        shell = f"# bankshell sends two-leg transfers only; this one has {len(about['legs'])} legs"
+        shell_command = f"# bankshell sends two-leg transfers only; this one has {len(about['legs'])} legs"
     else:
         body = {name: about[name] for name in ("sender", "receiver", "amount")}
-        shell = f"send {about['sender']} {about['receiver']} {about['amount']}"
-    return {**posting(request, "api-transactions", body), "shell": shell}
+        shell_command = f"send {about['sender']} {about['receiver']} {about['amount']}"
+    curl_and_python = posting(request, "api-transactions", body)
+    return {**curl_and_python, "shell": shell_command}

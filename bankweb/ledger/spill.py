@@ -1,7 +1,8 @@
 """A small file next to the site's database, for data that the database cannot store at the moment.
 
-:mod:`bankweb.ledger.unstored` writes answers here when the database is locked, full or unreachable. Each
-change is synced before :meth:`Spill.change` returns, so the next process finds the answers if the site exits.
+:mod:`bankweb.ledger.unstored` writes the bank's answers to this file when the database is locked, full or
+unreachable. Each change is synced to disk before :meth:`Spill.change` returns. If the site exits, the next
+site process therefore finds the answers.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ _Change = tuple[str, bytes | None]
 
 
 class Spill:
-    """Stores bytes by name in SQLite, in a separate thread."""
+    """Stores named items of bytes in an SQLite file. The writes run in a separate thread."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._changes: SimpleQueue[_Change] = SimpleQueue()
-        self._unwritten: list[_Change] = []
+        self._queued_changes: SimpleQueue[_Change] = SimpleQueue()
+        self._unwritten_changes: list[_Change] = []
         """Changes taken from the queue, oldest first. If a write fails, they stay here for the next write."""
         self._executor: ThreadPoolExecutor | None = None
 
@@ -35,7 +36,7 @@ class Spill:
         if not self._path.exists():
             return {}
         try:
-            with closing(self._open()) as connection:
+            with closing(self._connect()) as connection:
                 return dict(connection.execute("SELECT name, body FROM item ORDER BY rowid"))
         except sqlite3.Error as error:
             _log.error(
@@ -46,15 +47,15 @@ class Spill:
             return {}
 
     async def change(self, name: str, body: bytes | None) -> None:
-        """Store ``body`` under ``name``; None deletes it.
+        """Store ``body`` under ``name``. If ``body`` is None, delete the item instead.
 
         Raises:
             sqlite3.Error: the write failed.
         """
         if self._executor is None:
             self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="site-spill")
-        self._changes.put((name, body))
-        await asyncio.get_running_loop().run_in_executor(self._executor, self._write)
+        self._queued_changes.put((name, body))
+        await asyncio.get_running_loop().run_in_executor(self._executor, self._write_changes)
 
     def close(self) -> None:
         """Finish pending writes."""
@@ -62,22 +63,22 @@ class Spill:
         if executor is not None:
             executor.shutdown()
 
-    def _open(self) -> sqlite3.Connection:
+    def _connect(self) -> sqlite3.Connection:
         connection = sqlite3.connect(self._path)
         connection.execute("CREATE TABLE IF NOT EXISTS item (name TEXT PRIMARY KEY, body BLOB NOT NULL)")
         return connection
 
-    def _write(self) -> None:
-        """Write all waiting changes in one transaction; an earlier call may have done it already."""
-        changes = self._unwritten
+    def _write_changes(self) -> None:
+        """Write all waiting changes in one transaction. An earlier call may have written them already."""
+        changes = self._unwritten_changes
         try:
             while True:
-                changes.append(self._changes.get_nowait())
+                changes.append(self._queued_changes.get_nowait())
         except Empty:
             if not changes:
                 return
-        # The second context manager commits the transaction.
-        with closing(self._open()) as connection, connection:
+        # ``closing`` closes the connection; using ``connection`` itself as a context manager commits.
+        with closing(self._connect()) as connection, connection:
             for name, body in changes:
                 connection.execute("DELETE FROM item WHERE name = ?", (name,))
                 if body is not None:

@@ -1,8 +1,10 @@
-"""Collects the trace events of single transactions from the nodes, and stores them with the transaction.
+"""Collects the trace events ("steps") of a transaction from the nodes, and stores them with the transaction.
 
-If a transaction's id starts with ``KEPT_PREFIX``, the nodes report all its events, whatever the trace level
-(see docs/trace.md, "Kept transactions"). The reports of different nodes arrive at different times, so the
-events are stored once no new one has arrived for :data:`QUIET_S`.
+Most transactions are not traced in full. But if a transaction's id starts with ``KEPT_PREFIX``, the nodes
+report all its events, whatever the trace level (see docs/trace.md, "Kept transactions").
+
+The reports of different nodes arrive at different times. A transaction's events are therefore stored only
+once no new event has arrived for :data:`QUIET_S`.
 """
 
 from __future__ import annotations
@@ -25,28 +27,33 @@ _log = logging.getLogger(__name__)
 _encode: Final = msgspec.json.Encoder().encode
 
 HELD_MAX: Final = 1_000
-"""Maximum number of transactions in memory; beyond that the oldest are dropped, stored or not."""
+"""Maximum number of transactions in memory. Beyond that, the oldest is dropped even if it is not stored."""
 STEPS_MAX: Final = 500
-"""Maximum events per transaction; later ones, from retries and resent messages, are dropped."""
+"""Maximum number of events per transaction. Further events, from retries and resends, are dropped."""
 QUIET_S: Final = 2.5
-"""How long to wait for further events. It exceeds a node's report interval when no browser is connected."""
+"""How long to wait for further events.
+
+This is longer than the interval at which nodes report while no browser is connected.
+"""
 STORE_ATTEMPTS_MAX: Final = 4
 _TRACED_ID_PREFIX: Final = KEPT_PREFIX.hex()
 
 
-class Collected(NamedTuple):
+class CollectedSteps(NamedTuple):
     """The events of a transaction in time order. ``settled`` is false while more may arrive."""
 
     steps: list[dict[str, Any]]
     settled: bool
 
 
-class _Buffer:
-    __slots__ = ("events", "is_stored", "reported_at")
+class _EventBuffer:
+    """The events of one transaction that have arrived so far."""
+
+    __slots__ = ("events", "is_stored", "quiet_since_s")
 
     def __init__(self) -> None:
         self.events: list[dict[str, Any]] = []
-        self.reported_at = 0.0
+        self.quiet_since_s = 0.0  # monotonic time of the latest event or the latest attempt to store
         self.is_stored = False
 
 
@@ -54,7 +61,7 @@ class Steps:
     """Collects the events. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
 
     def __init__(self) -> None:
-        self._buffers: dict[str, _Buffer] = {}
+        self._buffers: dict[str, _EventBuffer] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     def on_report(
@@ -62,7 +69,10 @@ class Steps:
     ) -> None:
         for event in reported:
             tx = event.get("tx")
-            if isinstance(tx, str) and tx.startswith(_TRACED_ID_PREFIX) and not events.problems(event):
+            if not isinstance(tx, str) or not tx.startswith(_TRACED_ID_PREFIX):
+                continue
+            is_well_formed = not events.problems(event)
+            if is_well_formed:
                 self._add_event(tx, event)
 
     def on_connect(self, node: NodeId) -> None:
@@ -72,30 +82,31 @@ class Steps:
         """Nothing to do."""
 
     def on_event(self, event: dict[str, Any]) -> None:
-        """Ignore events of the site."""
+        """Ignore the events that the site itself emits."""
 
     def _add_event(self, tx: str, event: dict[str, Any]) -> None:
         buffer = self._buffers.get(tx)
         if buffer is None:
             if len(self._buffers) >= HELD_MAX:
-                oldest = next(iter(self._buffers))
-                del self._buffers[oldest]
-            buffer = self._buffers[tx] = _Buffer()
+                oldest_tx = next(iter(self._buffers))
+                del self._buffers[oldest_tx]
+            buffer = self._buffers[tx] = _EventBuffer()
         if len(buffer.events) >= STEPS_MAX:
             return
         buffer.events.append(event)
-        buffer.reported_at = time.monotonic()
-        # After the first event, or the first since the buffer was stored, no task is waiting to store it.
+        buffer.quiet_since_s = time.monotonic()
+        # The first event starts a task that stores the buffer. So does the first event that arrives after
+        # the buffer was stored, because the previous task has finished by then.
         if len(buffer.events) == 1 or buffer.is_stored:
             buffer.is_stored = False
             task = asyncio.get_running_loop().create_task(self._store_when_quiet(tx, buffer))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    async def _store_when_quiet(self, tx: str, buffer: _Buffer) -> None:
+    async def _store_when_quiet(self, tx: str, buffer: _EventBuffer) -> None:
         """Store the events of ``tx``. Retry a few times, because the transaction's row may not exist yet."""
         for _ in range(STORE_ATTEMPTS_MAX):
-            while (wait_s := buffer.reported_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
+            while (wait_s := buffer.quiet_since_s + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
             written_count = len(buffer.events)
             body = zlib.compress(_encode(_sorted_by_time(buffer.events)), level=1)
@@ -106,30 +117,31 @@ class Steps:
                     return
             except StoreError as error:
                 _log.warning("the steps of %s are not stored: %s", tx, error)
-            buffer.reported_at = time.monotonic()
+            buffer.quiet_since_s = time.monotonic()
 
-    async def find(self, tx: str) -> Collected:
+    async def find(self, tx: str) -> CollectedSteps:
         """The events of a transaction so far. There are none unless its id starts with ``KEPT_PREFIX``."""
         if not tx.startswith(_TRACED_ID_PREFIX):
-            return Collected([], settled=True)
+            return CollectedSteps([], settled=True)
         buffer = self._buffers.get(tx)
         if buffer is not None:
-            return Collected(_sorted_by_time(buffer.events), buffer.is_stored)
+            return CollectedSteps(_sorted_by_time(buffer.events), buffer.is_stored)
         body = await read(records.steps, tx)
         if body is None:
-            return Collected([], settled=False)
-        return Collected(msgspec.json.decode(zlib.decompress(body)), settled=True)
+            return CollectedSteps([], settled=False)
+        return CollectedSteps(msgspec.json.decode(zlib.decompress(body)), settled=True)
 
     async def close(self) -> None:
-        """Stop waiting; events that are not stored are lost."""
+        """Cancel the tasks that wait to store events. Events that are not stored yet are lost."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _sorted_by_time(unsorted: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    return sorted(unsorted, key=lambda event: (event["ts"], event.get("n", 0), event.get("ns", 0)))
+def _sorted_by_time(unsorted_events: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    # "ts" is the time. Ties are broken by the node ("n") and by the event's number at that node ("ns").
+    return sorted(unsorted_events, key=lambda event: (event["ts"], event.get("n", 0), event.get("ns", 0)))
 
 
 _collector: Steps | None = None
@@ -147,6 +159,6 @@ def steps() -> Steps:
 async def close() -> None:
     """Close the collector, at shutdown or in tests; the next use creates a new one."""
     global _collector
-    current, _collector = _collector, None
-    if current is not None:
-        await current.close()
+    open_collector, _collector = _collector, None
+    if open_collector is not None:
+        await open_collector.close()

@@ -1,4 +1,4 @@
-"""REST: the steps of a transaction."""
+"""The REST endpoint that returns the trace events ("steps") of a transaction."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ class TransactionSteps(BankView):
         transaction = await look_up(tx_id)
         if transaction is None:
             raise Problem("not_found", "no transaction with this id was sent through this site")
-        recorded = await steps().find(transaction["id"])
+        collected_steps = await steps().find(transaction["id"])
         clusters = [
             {"id": cluster_id, "nodes": list(topology().cluster_by_id[cluster_id].members)}
             for cluster_id in transaction["clusters"]
         ]
         body = {
             "id": transaction["id"],
-            "settled": recorded.settled,
+            "settled": collected_steps.settled,
             "clusters": clusters,
-            "steps": recorded.steps,
+            "steps": collected_steps.steps,
         }
         return answer(body)

@@ -1,4 +1,4 @@
-"""Stores switches that users turn on or off, so that they survive a restart of the site."""
+"""Stores on/off settings ("switches") in the database, so that they survive a restart of the site."""
 
 from __future__ import annotations
 
@@ -16,17 +16,20 @@ async def read(name: str) -> bool | None:
 
 
 async def write(name: str, *, on: bool, actor: str) -> None:
-    """Store a switch and its entry in the action log in one transaction, so that they never differ.
+    """Store the state of a switch, and record in the action log that the user ``actor`` has set it.
+
+    Both writes are in one database transaction, so the log always agrees with the stored state.
 
     Raises:
         bankweb.store.StoreError: the write failed (see :meth:`bankweb.store.Writer.write`).
     """
     log_entry = action_log.entry(actor, name, {"on": on}, "ok")
-    await store.writer().write_together((_save_rows, Switch(name=name, on=on)), log_entry)
+    switch_write = (_save_rows, Switch(name=name, on=on))  # a handler and the item that it writes
+    await store.writer().write_together(switch_write, log_entry)
 
 
 def _save_rows(rows: list[Any]) -> list[None]:
-    """A handler for the store's writer, which expects one result per row."""
+    """Save model instances. The store's writer calls this, and expects one result per row."""
     for row in rows:
         row.save()
     return [None] * len(rows)
