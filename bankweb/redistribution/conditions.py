@@ -1,4 +1,8 @@
-"""Records the conditions of a throughput measurement, and explains deviations from the prediction."""
+"""Explains why the throughput after a redistribution differs from the prediction of its plan.
+
+For that, it records the conditions under which each throughput was measured. A *load* is a benchmark that
+generates traffic. It is unrelated to the operating system's *load average*.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +20,17 @@ BUSY_LOAD_AVERAGE: Final = 1.0
 
 
 def conditions() -> dict[str, Any]:
-    """The factors besides placement that affect the measured throughput.
+    """The factors, other than the placement of the accounts, that affect the measured throughput.
 
     ``load`` is the name of the running benchmark, or "". ``processes_per_cpu`` is the one-minute load average
     of the site's machine, divided by its CPU count.
     """
-    running = load()
-    per_cpu = os.getloadavg()[0] / (os.cpu_count() or 1)
-    return {"load": "" if running is None else running.name, "processes_per_cpu": round(per_cpu, 1)}
+    benchmark = load()
+    load_average_per_cpu = os.getloadavg()[0] / (os.cpu_count() or 1)
+    return {
+        "load": "" if benchmark is None else benchmark.name,
+        "processes_per_cpu": round(load_average_per_cpu, 1),
+    }
 
 
 def why_not_as_predicted(
@@ -32,26 +39,26 @@ def why_not_as_predicted(
     observed: dict[str, Any] | None,
     not_moved: int,
 ) -> list[str]:
-    """Sentences that explain why the observed throughput is far from the predicted one; none if it is not.
+    """Sentences that explain why the observed throughput is far from the prediction; empty if it is close.
 
     Args:
-        before, predicted, observed: figures of a redistribution.
+        before: the metrics and :func:`conditions` measured before the plan.
+        predicted: the metrics that the plan predicts.
+        observed: the metrics and :func:`conditions` measured after the moves.
         not_moved: the number of accounts of the plan that did not move.
     """
     if not before or not predicted or not observed:
         return []
-    predicted_tps, measured_tps = predicted.get("throughput_tps"), observed.get("throughput_tps")
-    if (
-        not predicted_tps
-        or measured_tps is None
-        or predicted_tps / DEVIATION_FACTOR <= measured_tps <= predicted_tps * DEVIATION_FACTOR
-    ):
+    predicted_tps, observed_tps = predicted.get("throughput_tps"), observed.get("throughput_tps")
+    if not predicted_tps or observed_tps is None:
         return []
-    opening = (
-        f"{measured_tps:,.0f} transactions a second were measured and {predicted_tps:,.0f} predicted."
+    if predicted_tps / DEVIATION_FACTOR <= observed_tps <= predicted_tps * DEVIATION_FACTOR:
+        return []
+    first_sentence = (
+        f"{observed_tps:,.0f} transactions a second were measured and {predicted_tps:,.0f} predicted."
         " The prediction assumes the same load and CPU time as before the plan."
     )
-    sentences = [opening]
+    sentences = [first_sentence]
     sentences += _explain_load(before.get("load"), observed.get("load"))
     sentences += _explain_cpu_usage(before.get("processes_per_cpu"), observed.get("processes_per_cpu"))
     observed_pct, predicted_pct = observed["cross_shard_pct"], predicted["cross_shard_pct"]
@@ -70,18 +77,21 @@ def why_not_as_predicted(
     return sentences
 
 
-def _explain_load(before: str | None, after: str | None) -> list[str]:
-    if before is None or after is None or before == after:
+def _explain_load(load_before: str | None, load_after: str | None) -> list[str]:
+    if load_before is None or load_after is None or load_before == load_after:
         return []
-    if not after:
-        return [f"The load “{before}” had ended by then, so fewer transactions were sent."]
-    if not before:
-        return [f"The load “{after}” began only after the plan was made."]
-    return [f"The load changed from “{before}” to “{after}”."]
+    if not load_after:
+        return [f"The load “{load_before}” had ended by then, so fewer transactions were sent."]
+    if not load_before:
+        return [f"The load “{load_after}” began only after the plan was made."]
+    return [f"The load changed from “{load_before}” to “{load_after}”."]
 
 
-def _explain_cpu_usage(before: float | None, after: float | None) -> list[str]:
-    if before is None or after is None or after <= BUSY_LOAD_AVERAGE:
+def _explain_cpu_usage(average_before: float | None, average_after: float | None) -> list[str]:
+    if average_before is None or average_after is None or average_after <= BUSY_LOAD_AVERAGE:
         return []
-    demand = f"its load average per CPU was {after:.1f}, compared with {before:.1f} before the plan"
-    return [f"The machine of this site was busy: {demand}."]
+    sentence = (
+        f"The machine of this site was busy: its load average per CPU was {average_after:.1f},"
+        f" compared with {average_before:.1f} before the plan."
+    )
+    return [sentence]

@@ -1,4 +1,8 @@
-"""Converts redistributions to documents for REST and pages."""
+"""Builds the JSON documents that describe redistributions and the shard map, for the REST API and pages.
+
+A *redistribution* moves accounts between clusters, so that fewer transactions cross clusters. Its *plan* is
+the list of moves, which a hypergraph partitioner computes from recent traffic.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from bankweb.redistribution.service import lookback, redistributions
 from bankweb.redistribution.traffic import RECENT_S, gatherer
 
 CELLS_MAX: Final = 20_000
+"""The most cells that a client may request from :func:`shard_map`."""
 METHODS: Final = {
     "flat": "Tries to move one account at a time, starting with the move that saves the most.",
     "multilevel": "Merges accounts that trade a lot into groups and places the groups. Then it splits them"
@@ -23,11 +28,12 @@ METHODS: Final = {
 
 
 def summary(row: Redistribution) -> dict[str, Any]:
-    """A redistribution as a list item, without moves and levels."""
+    """A redistribution as a list item, without its moves and the details of the partitioner's search."""
     execution = redistributions().execution
     mover = execution.mover if execution is not None and execution.row.key == row.key else None
-    planning, observing = redistributions().planning, redistributions().observing
-    traffic_wait = observing if planning is not None and planning.key == row.key else None
+    row_in_planning = redistributions().planning
+    is_being_planned = row_in_planning is not None and row_in_planning.key == row.key
+    traffic_wait = redistributions().observing if is_being_planned else None
     return {
         "id": row.key,
         "plan": row.digest,
@@ -53,7 +59,11 @@ def summary(row: Redistribution) -> dict[str, Any]:
 
 
 def detail(row: Redistribution) -> dict[str, Any]:
-    """A single redistribution, with its ``moves``, its table of benefits and its measurements."""
+    """A single redistribution, with the keys of :func:`summary` and three more.
+
+    ``moves`` has rows of account, source cluster and target cluster. ``table`` has the predicted metrics
+    after the first n moves, for several n. ``series`` has the measurements over time.
+    """
     plan = records.unpacked(row.plan)
     return {
         **summary(row),
@@ -66,80 +76,92 @@ def detail(row: Redistribution) -> dict[str, Any]:
 def moves(row: Redistribution) -> list[dict[str, Any]]:
     """The moves in order, with the figures that explain each (see :class:`.schemas.Move`)."""
     plan = records.unpacked(row.plan)
-    names = ("account", "from", "to", "saved", "partners_here", "partners_there", "load")
-    return [dict(zip(names, move, strict=True)) for move in plan["moves"]] if plan else []
+    field_names = ("account", "from", "to", "saved", "partners_here", "partners_there", "load")
+    return [dict(zip(field_names, move, strict=True)) for move in plan["moves"]] if plan else []
 
 
 def search(row: Redistribution) -> list[dict[str, Any]]:
     """The partitioner's search as one row per method and level, coarsest level first.
 
-    Level 0 has the individual accounts, and each higher level merges them into larger groups. ``moves`` is
-    the number of moves, and ``saved`` is the cross-cluster traffic that they remove. They count only moves
-    that were sent as events (see ``planning.MOVES_TRACED_MAX``). ``means`` describes the method. ``trial``
-    marks the rows of the trial plan, which is computed from a part of the traffic and evaluated on the rest.
+    Level 0 has the individual accounts, and each higher level merges them into larger groups. In each row:
+
+    * ``trial`` marks the trial plan, which is computed from a part of the traffic and evaluated on the rest.
+    * ``means`` describes the method.
+    * ``vertices`` is the number of accounts or groups at that level.
+    * ``moves`` is the number of moves, and ``saved`` is the cross-cluster traffic that they remove. Both
+      cover only the moves that the partitioner reported in events, and it reports only a limited number.
     """
     plan = records.unpacked(row.plan)
     if not plan or "scale" not in plan:
         return []
     # Keyed by (trial, method, level).
-    vertices: dict[tuple[bool, str, int], int] = {}
+    vertex_counts: dict[tuple[bool, str, int], int] = {}
     # Maps (trial, method), and then the level, to [number of moves, sum of their gains].
     counts_by_method: dict[tuple[bool, str], dict[int, list[int]]] = {}
     for event in records.unpacked(row.events) or []:
-        trial, method, level = event.get("trial", False), event.get("method", ""), event.get("level", 0)
-        if event["k"] == "hg.level":
-            vertices[trial, method, level] = event["vertices"]
+        is_trial = event.get("trial", False)
+        method, level = event.get("method", ""), event.get("level", 0)
+        if event["k"] == "hg.level":  # "k" is the kind of event, and "hg" stands for hypergraph
+            vertex_counts[is_trial, method, level] = event["vertices"]
         elif event["k"] == "hg.moves":
-            counts = counts_by_method.setdefault((trial, method), {}).setdefault(level, [0, 0])
+            counts = counts_by_method.setdefault((is_trial, method), {}).setdefault(level, [0, 0])
             counts[0] += len(event["moves"])
             counts[1] += sum(move[3] for move in event["moves"])  # move[3] is the move's gain
-    accounts = gatherer().placement.accounts
+    account_count = gatherer().placement.accounts
     return [
         {
-            "trial": trial,
+            "trial": is_trial,
             "method": method,
             "means": METHODS.get(method, ""),
             "level": level,
-            "vertices": vertices.get((trial, method, level), accounts),
+            "vertices": vertex_counts.get((is_trial, method, level), account_count),
             "moves": move_count,
-            "saved": gain // plan["scale"],
+            "saved": gain // plan["scale"],  # a gain of `scale` equals one transaction
         }
-        for (trial, method), levels in counts_by_method.items()
+        for (is_trial, method), levels in counts_by_method.items()
         for level, (move_count, gain) in sorted(levels.items(), reverse=True)
     ]
 
 
 async def shard_map(cells: int) -> dict[str, Any]:
-    """The document of ``shard-map/``: owners as ranges, and the figures of each cell of the map."""
+    """The response of ``/api/shard-map/``: which cluster owns each account, and which accounts are busy.
+
+    The map is drawn as a grid of at most ``cells`` cells, each of which covers adjacent accounts. For each
+    cell, the result has the owner of its first account (``cells``) and its recent accesses (``heat``).
+    """
     import numpy as np
 
     traffic = gatherer()
-    recent = await traffic.recent()
+    recent_accesses = await traffic.recent()
     placement = traffic.placement
-    blocks = placement.blocks  # for each account, the index of its cluster
-    per_cell = max(1, math.ceil(placement.accounts / cells))
-    cell_starts = np.arange(0, placement.accounts, per_cell)
-    heat = np.add.reduceat(recent, cell_starts)
-    moving = redistributions().moving()
-    sizes = np.bincount(blocks, minlength=len(placement.clusters))
+    blocks = placement.blocks  # for each account, its block: the index of its cluster
+    accounts_per_cell = max(1, math.ceil(placement.accounts / cells))
+    cell_starts = np.arange(0, placement.accounts, accounts_per_cell)
+    heat = np.add.reduceat(recent_accesses, cell_starts)
+    moves_in_progress = redistributions().moving()
+    account_counts = np.bincount(blocks, minlength=len(placement.clusters))
     return {
         "epoch": max(placement.epochs.values(), default=0),
         "moved": len(placement.epochs),
         "accounts": placement.accounts,
         "clusters": [
-            {"id": cluster, "accounts": int(sizes[block])} for block, cluster in enumerate(placement.clusters)
+            {"id": cluster, "accounts": int(account_counts[block])}
+            for block, cluster in enumerate(placement.clusters)
         ],
-        "ranges": _ranges(blocks, placement.clusters),
-        "per_cell": per_cell,
+        "ranges": _owner_ranges(blocks, placement.clusters),
+        "per_cell": accounts_per_cell,
         "cells": [placement.clusters[block] for block in blocks[cell_starts].tolist()],
         "heat": heat.tolist(),
         "recent_s": RECENT_S,
-        "moving": [{"account": account, "from": source, "to": target} for account, source, target in moving],
+        "moving": [
+            {"account": account, "from": source, "to": target}
+            for account, source, target in moves_in_progress
+        ],
     }
 
 
-def _ranges(blocks: Any, clusters: list[int]) -> list[list[int]]:
-    """Rows of first account, last account, cluster."""
+def _owner_ranges(blocks: Any, clusters: list[int]) -> list[list[int]]:
+    """A row [first account, last account, cluster] for each run of accounts with the same owner."""
     import numpy as np
 
     owner_changes = np.flatnonzero(np.diff(blocks)) + 1

@@ -1,4 +1,4 @@
-"""Forms of the redistribution pages."""
+"""Forms of the pages that redistribute accounts between clusters or partition an uploaded hypergraph."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ NUMBERS = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0
 
 
 class PlanForm(forms.Form):
-    """The constraints of a plan; empty fields have the planner's defaults."""
+    """The limits on a plan that moves accounts. For an empty field, the planner uses its default.
+
+    ``price`` is the number of cross-cluster transactions that a move must save.
+    """
 
     max_moves = forms.IntegerField(min_value=0, max_value=10_000_000, required=False)
     price = forms.FloatField(min_value=0, max_value=1_000, required=False)
@@ -23,7 +26,7 @@ class PlanForm(forms.Form):
 
 
 class TriggerForm(forms.ModelForm):
-    """The thresholds of the automatic trigger."""
+    """The thresholds at which a redistribution starts automatically (see :class:`.models.Trigger`)."""
 
     class Meta:
         model = Trigger
@@ -44,7 +47,7 @@ def _integer_field(label: str, name: str) -> forms.IntegerField:
 
 
 class PartitionForm(forms.Form):
-    """An uploaded hypergraph and how to divide it; an empty number means its default in :data:`NUMBERS`."""
+    """An uploaded hypergraph and how to divide it. An empty field gets its default from :data:`NUMBERS`."""
 
     file = forms.FileField(label="hMETIS file (.hgr or .hgr.gz)", widget=LimitedFileInput)
     parts = _integer_field("Parts", "parts")
@@ -53,13 +56,14 @@ class PartitionForm(forms.Form):
 
     def numbers(self) -> dict[str, int]:
         """A value for each name in :data:`NUMBERS`."""
-        given = self.cleaned_data
+        form_values = self.cleaned_data
         return {
-            name: default if given[name] is None else given[name] for name, (default, _, _) in NUMBERS.items()
+            name: default if form_values[name] is None else form_values[name]
+            for name, (default, _, _) in NUMBERS.items()
         }
 
 
 class RepartitionForm(PartitionForm):
     """Partitions a stored file again with different parameters."""
 
-    file = None
+    file = None  # removes the inherited field

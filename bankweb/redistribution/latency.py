@@ -12,6 +12,7 @@ from consensus.protocol.types import NodeId
 from consensus.trace.events import hist_bound_us
 
 P99_SPAN_S: Final = 2.0
+"""The 99th percentile is computed over this many seconds."""
 REPLIES_MIN: Final = 50
 """Minimum number of replies needed to compute a 99th percentile."""
 
@@ -24,19 +25,24 @@ class LatencyWatch:
 
     def __init__(self) -> None:
         self._intervals: deque[tuple[float, dict[str, int], int]] = deque(maxlen=4_096)
-        """One entry per reported interval: arrival time, latency histogram, committed transactions."""
+        """One entry per reported interval: arrival time, latency histogram, committed transactions.
+
+        A histogram maps the number of a bucket, as a string, to a count of replies.
+        """
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
     ) -> None:
         now = time.monotonic()
         for event in events:
-            if event.get("k") != "agg":  # "agg" events hold a leader's statistics for one interval
+            # "k" is the kind of event. An "agg" (aggregate) holds a leader's statistics for one interval.
+            if event.get("k") != "agg":
                 continue
-            # Latencies are sampled, so an interval may have none, but its committed transactions count.
-            hist, committed = event.get("hist") or {}, (event.get("tx") or {}).get("committed", 0)
-            if hist or committed:
-                self._intervals.append((now, hist, committed))
+            # Latencies are sampled, so an interval with commits can have an empty histogram.
+            histogram = event.get("hist") or {}
+            commit_count = (event.get("tx") or {}).get("committed", 0)
+            if histogram or commit_count:
+                self._intervals.append((now, histogram, commit_count))
 
     def on_connect(self, node: NodeId) -> None: ...
 
@@ -45,28 +51,32 @@ class LatencyWatch:
     def on_event(self, event: dict[str, Any]) -> None: ...
 
     def p99_ms(self) -> float | None:
-        """The 99th percentile of the last two seconds; None if there were too few answers."""
-        since = time.monotonic() - P99_SPAN_S
-        counts: Counter[int] = Counter()
-        for at, hist, _ in self._intervals:
-            if at >= since:
-                for bucket, count in hist.items():
-                    counts[int(bucket)] += count
-        if counts.total() < REPLIES_MIN:
+        """The 99th percentile of the latency in the last two seconds; None if there were too few replies."""
+        span_start = time.monotonic() - P99_SPAN_S
+        replies_by_bucket: Counter[int] = Counter()
+        for arrived_at, histogram, _ in self._intervals:
+            if arrived_at >= span_start:
+                for bucket, count in histogram.items():
+                    replies_by_bucket[int(bucket)] += count
+        if replies_by_bucket.total() < REPLIES_MIN:
             return None
-        # Walk down from the slowest bucket until 1 % of the replies have been passed.
-        tail_left = counts.total() / 100
-        for slow_bucket in sorted(counts, reverse=True):
-            tail_left -= counts[slow_bucket]
-            if tail_left <= 0:
+        # Walk down from the slowest bucket until 1 % of the replies have been skipped.
+        replies_to_skip = replies_by_bucket.total() / 100
+        for slow_bucket in sorted(replies_by_bucket, reverse=True):
+            replies_to_skip -= replies_by_bucket[slow_bucket]
+            if replies_to_skip <= 0:
                 return round(hist_bound_us(slow_bucket) / 1_000, 2)
         return None
 
     def tps(self, span_s: float = 1.0, until_s: float = 0.0) -> float:
-        """Committed per second in the ``span_s`` seconds that ended ``until_s`` ago."""
-        until = time.monotonic() - until_s
-        counted = sum(committed for at, _, committed in self._intervals if until - span_s <= at < until)
-        return round(counted / span_s, 1)
+        """Commits per second, over a period of ``span_s`` seconds that ended ``until_s`` seconds ago."""
+        span_end = time.monotonic() - until_s
+        total_commits = sum(
+            commit_count
+            for arrived_at, _, commit_count in self._intervals
+            if span_end - span_s <= arrived_at < span_end
+        )
+        return round(total_commits / span_s, 1)
 
 
 @cache

@@ -1,4 +1,7 @@
-"""Tables of plans and their results. The owner of an account is stored only in the bank."""
+"""Database tables for redistributions, which move accounts between clusters, and for partitioning jobs.
+
+These tables do not record which cluster owns an account now. Only the bank's nodes store that.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +21,15 @@ class Redistribution(models.Model):
     digest = models.CharField(max_length=16, default="")
     """A digest of the moves: equal plans have equal digests."""
     status = models.CharField(max_length=10)
+    """One of the constants in :mod:`.records`, such as ``planned`` or ``running``."""
     reason = models.TextField(default="")
-    """Why it was refused or failed."""
+    """Why the plan was refused, or why the redistribution failed."""
     origin = models.CharField(max_length=10)
     """What started it: ``hand`` (a user), ``automatic`` (the trigger), or ``rollback``."""
     undoes = models.CharField(max_length=32, default="")
     """For a rollback: the key of the redistribution that it undoes."""
     actor = models.CharField(max_length=150)
+    """Who asked for it."""
     created = models.DateTimeField()
     started = models.DateTimeField(null=True)
     ended = models.DateTimeField(null=True)
@@ -32,17 +37,22 @@ class Redistribution(models.Model):
     before = models.JSONField(null=True)
     predicted = models.JSONField(null=True)
     observed = models.JSONField(null=True)
-    """``before``, ``predicted`` and ``observed`` each hold metrics (see :class:`.schemas.Figures`)."""
+    """``before``, ``predicted`` and ``observed`` each hold metrics (see :class:`.schemas.Figures`).
+
+    They are measured before the moves, predicted by the plan, and measured after the moves.
+    """
     total = models.IntegerField(default=0)
     """The number of moves in the plan."""
     moved = models.IntegerField(default=0)
+    """The number of accounts that have moved."""
     plan = models.BinaryField(null=True)
-    """JSON of :func:`consensus.redistribution.partitioner.planning.answer`, compressed with zlib.
+    """The plan as JSON, compressed with zlib.
 
-    Accounts are numbered from 1.
+    It is the result of :func:`consensus.redistribution.partitioner.planning.answer`, except that accounts
+    are numbered from 1.
     """
     events = models.BinaryField(null=True)
-    """The partitioner's trace events ``hg.*``, a JSON list compressed with zlib."""
+    """The partitioner's trace events (``hg.*``, for hypergraph), as a JSON list compressed with zlib."""
     series = models.JSONField(default=list)
     """Measurements over time, a row per second (see :class:`.schemas.RedistributionDetail`)."""
 
@@ -51,7 +61,10 @@ class Redistribution(models.Model):
 
 
 class Part(models.Model):
-    """A numbered batch of a plan's moves. It is stored before its number is sent to any node."""
+    """A numbered batch of a plan's moves: ``accounts`` move from cluster ``source`` to cluster ``target``.
+
+    The row is stored before any node learns of the batch's number.
+    """
 
     redistribution = models.ForeignKey(Redistribution, models.CASCADE)
     number = models.IntegerField()
@@ -80,10 +93,11 @@ class Trigger(models.Model):
     high_pct = models.FloatField(default=30.0)
     """The trigger fires if the cross-cluster percentage exceeds this in two successive windows."""
     low_pct = models.FloatField(default=20.0)
-    """The trigger fires again only after the share has dropped below this."""
+    """After firing, the trigger waits until the cross-cluster percentage has dropped below this."""
     load_high_pct = models.FloatField(default=60.0)
-    """Load imbalance above which the trigger also fires."""
+    """The trigger also fires if the busiest cluster's load exceeds the mean by more than this percentage."""
     window_s = models.FloatField(default=30.0)
+    """The length of a window: the period of traffic that the trigger evaluates in each check."""
     cooldown_s = models.FloatField(default=600.0)
     """After a move, an account stays in its cluster for this long."""
 
@@ -92,10 +106,10 @@ class Trigger(models.Model):
 
 
 class Reset(models.Model):
-    """The last reset of the bank that a site noticed; one row."""
+    """The last reset of the bank that the site has noticed. There is one row."""
 
     incarnation = models.IntegerField(primary_key=True)
-    """The incarnation that the reset started."""
+    """The number of the incarnation that the reset started. An incarnation lasts until the next reset."""
     at = models.DateTimeField()
 
     def __str__(self) -> str:
@@ -105,6 +119,10 @@ class Reset(models.Model):
 class Partition(Run):
     """A run of ``manage.py partition`` on an uploaded hypergraph; ``name`` is the file's name.
 
-    ``parameters`` has the options (``parts``, ``imbalance_pct``, ``seed``), the size of the hypergraph
-    (``vertices``, ``nets``, ``pins``) and the name of its ``file`` in the data folder.
+    ``parameters`` has these keys:
+
+    * ``parts``, ``imbalance_pct`` and ``seed``: the options of the run.
+    * ``vertices``, ``nets`` and ``pins``: the size of the hypergraph. A net is a hyperedge, and a pin is one
+      vertex of one net.
+    * ``file``: the name of the stored upload in the site's data folder.
     """

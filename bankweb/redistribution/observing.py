@@ -19,18 +19,19 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
 
 WAIT_MAX_S: Final = 80.0
+"""The longest wait for traffic that a REST client may request."""
 RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
 POLL_S: Final = 0.5
 """The polling interval while waiting for traffic."""
-MINUTES_FROM_S: Final = 100.0
-"""Durations from this length on are shown in minutes."""
+SHOW_MINUTES_FROM_S: Final = 100.0
+"""Durations of at least this many seconds are shown in minutes."""
 _MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
-"""The mean time for which a transaction stays in the window."""
+"""The mean time for which a transaction stays in the window, under the longest half-life."""
 
 
 class Outlook(NamedTuple):
-    """The state of the window of traffic, and its expected growth."""
+    """How full the window is, and when it is expected to be large enough for a plan."""
 
     transactions: int
     """The number of transactions in the window now."""
@@ -50,14 +51,14 @@ class Outlook(NamedTuple):
 
     @property
     def left(self) -> str:
-        """:attr:`eta_s` in words; "" where it is None."""
+        """The remaining time, :attr:`eta_s`, in words; "" if that is None."""
         return "" if self.eta_s is None else in_words(self.eta_s)
 
 
 def in_words(seconds: float) -> str:
     """A duration in words: 40 s, 3 min, 2 h 10 min."""
     minutes = round(seconds / 60)
-    if seconds < MINUTES_FROM_S:
+    if seconds < SHOW_MINUTES_FROM_S:
         return f"{max(1, round(seconds))} s"
     if minutes < 60:
         return f"{minutes} min"
@@ -65,21 +66,23 @@ def in_words(seconds: float) -> str:
 
 
 def outlook(sample: Sample, rate: float) -> Outlook:
-    """Estimate when the window ``sample`` is large enough, if it gains ``rate`` transactions per second.
+    """Estimate when the window ``sample`` will be large enough, if it gains ``rate`` transactions per second.
 
     Old transactions are dropped from the window at random (exponential decay). Under a steady load, its size
     therefore approaches ``rate * half_life / ln 2`` and never exceeds it.
     """
     coverage = coverage_of(sample)
     if coverage.is_enough:
-        return Outlook(coverage.transactions, min(coverage.needed, coverage.transactions), 0.0, True, rate)
+        needed = min(coverage.needed, coverage.transactions)
+        return Outlook(coverage.transactions, needed, eta_s=0.0, enough=True, rate=rate)
     size_limit = rate * _MEAN_LIFETIME_S
-    if size_limit <= coverage.needed or not coverage.active:
-        return Outlook(coverage.transactions, coverage.needed, None, False, rate)
+    if size_limit <= coverage.needed or not coverage.active:  # `active` counts the accounts in the window
+        return Outlook(coverage.transactions, coverage.needed, eta_s=None, enough=False, rate=rate)
     remaining_s = _MEAN_LIFETIME_S * math.log(
         (size_limit - coverage.transactions) / (size_limit - coverage.needed)
     )
-    return Outlook(coverage.transactions, coverage.needed, round(max(remaining_s, POLL_S), 1), False, rate)
+    eta_s = round(max(remaining_s, POLL_S), 1)
+    return Outlook(coverage.transactions, coverage.needed, eta_s=eta_s, enough=False, rate=rate)
 
 
 async def outlook_now() -> tuple[Outlook, Sample]:
@@ -90,8 +93,9 @@ async def outlook_now() -> tuple[Outlook, Sample]:
     # Measure the rate up to the last time that a node answered, so that it does not drop while all nodes are
     # too busy to answer. Ignore the time before the load began.
     until_ms = traffic.answered_ms or now_ms()
-    span_s = min(RATE_SPAN_S, max(POLL_S, (until_ms - loads().began_ms) / 1_000))
-    _share, transactions = traffic.share(span_s, until_s=(now_ms() - until_ms) / 1_000)
+    load_duration_s = (until_ms - loads().began_ms) / 1_000
+    span_s = min(RATE_SPAN_S, max(POLL_S, load_duration_s))
+    _cross_cluster_pct, transactions = traffic.share(span_s, until_s=(now_ms() - until_ms) / 1_000)
     return outlook(sample, rate=transactions / span_s), sample
 
 
@@ -112,18 +116,18 @@ class Observing:
     def __init__(self, wait_s: float) -> None:
         self.outlook: Outlook | None = None
         self._wait_s = wait_s
-        self._stopped = asyncio.Event()
+        self._stop_requested = asyncio.Event()
 
     @property
     def stopped(self) -> bool:
-        return self._stopped.is_set()
+        return self._stop_requested.is_set()
 
     def stop(self) -> None:
         """End the wait early."""
-        self._stopped.set()
+        self._stop_requested.set()
 
     async def wait(self) -> Sample:
-        """Wait until there is enough for a plan, or no more can be expected, and return the window.
+        """Wait until there is enough traffic for a plan, or no more can be expected. Return the window.
 
         The wait also ends after ``wait_s`` seconds, or when :meth:`stop` is called.
         """
@@ -132,11 +136,12 @@ class Observing:
         while True:
             self.outlook, sample = await look()
             eta_s = self.outlook.eta_s
-            more_expected = load() is not None or (eta_s is not None and eta_s <= deadline - now())
-            if self.stopped or self.outlook.enough or not more_expected or now() >= deadline:
+            is_reachable_in_time = eta_s is not None and eta_s <= deadline - now()
+            is_more_expected = load() is not None or is_reachable_in_time
+            if self.stopped or self.outlook.enough or not is_more_expected or now() >= deadline:
                 return sample
             try:
-                await asyncio.wait_for(self._stopped.wait(), POLL_S)
+                await asyncio.wait_for(self._stop_requested.wait(), POLL_S)
             except TimeoutError:
                 continue
             return sample
@@ -154,12 +159,13 @@ class Observing:
 
 def load() -> Benchmark | None:
     """The benchmark that is running or queued on the bank that this site shows, or None."""
-    running = benchmarks().running
-    candidates = [*([running] if running is not None else []), *benchmarks().waiting]
-    return next((row for row in candidates if row.bank == LIVE_BANK), None)
+    running_benchmark = benchmarks().running
+    candidates = [running_benchmark, *benchmarks().waiting]
+    return next((row for row in candidates if row is not None and row.bank == LIVE_BANK), None)
 
 
 def starts() -> bool:
     """Whether a load is starting: it exists, but has not completed a transaction yet."""
-    row = load()
-    return row is not None and not (row.progress or {}).get("ended")  # "ended" counts completed transactions
+    benchmark = load()
+    # "ended" counts the completed transactions.
+    return benchmark is not None and not (benchmark.progress or {}).get("ended")

@@ -1,8 +1,14 @@
-"""Adds account moves that the site has missed to the live feed, such as moves before the site started.
+"""Keeps the live feed up to date on which cluster owns each account.
 
-Nodes report each move while it happens (``mig.flip``, ``map.epoch``), but the site can miss those events.
-Once no account has moved for a while, the site reads the shard map from the clusters. It emits ``map.moved``
-events for the moves that the live feed's state lacks. If no account has moved, it sends no requests.
+The *live feed* is the stream of events that the site sends to browsers, with the state built from them.
+When an account moves to another cluster, nodes report that in the events ``mig.flip`` and ``map.epoch``.
+The site can miss those events, for example if it was not running at the time.
+
+So, shortly after the last move, the site reads the shard map from the clusters. It then emits ``map.moved``
+events for the moves that the live state lacks. In a bank where no account has ever moved, it reads nothing.
+
+An account's *epoch* is the number of times that it has moved. An *incarnation* is the period between two
+resets of the bank.
 """
 
 from __future__ import annotations
@@ -23,11 +29,11 @@ from consensus.trace.fold_moves import OWNERS_MAX
 _log = logging.getLogger(__name__)
 
 QUIET_S: Final = 1.5
-"""How long to wait after a move. It exceeds the report interval, so all its events have arrived by then."""
+"""How long to wait after a move. Nodes report more often than this, so the move's events arrive in time."""
 TRIES_MAX: Final = 5
-"""Maximum number of attempts while a cluster does not answer. The next move triggers new attempts."""
+"""Maximum number of attempts to read the shard map from all clusters. The next move starts new attempts."""
 ROWS_MAX: Final = 1_000
-"""Maximum number of rows per event."""
+"""Maximum number of moves in one ``map.moved`` event."""
 _NOT_MOVED: Final = (0, 0)
 """The (cluster, epoch) assumed for an account that has no move in the live state."""
 _UP_TO_DATE: Final = (0, INT64_MAX)
@@ -38,12 +44,15 @@ No epoch is higher, so moves that do not fit in the table are not emitted again 
 
 
 class OwnersWatch:
-    """Triggers the update after moves. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
+    """Notices in the nodes' reports that accounts have moved, and then calls :func:`add_missing_moves`.
+
+    It is a :class:`bankweb.orchestration.node_connections.Listener`.
+    """
 
     def __init__(self) -> None:
         self._last_reported: dict[NodeId, tuple[int, int]] = {}
-        """The incarnation and the epoch (number of moves) in each node's last report."""
-        self._changed_at = 0.0
+        """The incarnation and the epoch (a count of moves) in each node's last report."""
+        self._last_move_seen_at = 0.0
         self._task: asyncio.Task[None] | None = None
 
     def on_report(
@@ -55,7 +64,7 @@ class OwnersWatch:
         self._last_reported[node] = (incarnation, epoch)
         if epoch == 0:  # no account has moved
             return
-        self._changed_at = time.monotonic()
+        self._last_move_seen_at = time.monotonic()
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._sync_shard_map(), name="owners")
 
@@ -70,15 +79,15 @@ class OwnersWatch:
 
     async def _sync_shard_map(self) -> None:
         for _ in range(TRIES_MAX):
-            while (wait_s := self._changed_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
+            while (wait_s := self._last_move_seen_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
             try:
-                all_answered = await gatherer().place()
+                all_answered = await gatherer().place()  # reads the shard map
                 add_missing_moves()
             except Exception:
                 _log.exception("the shard map was not added to the trace")
                 return
-            if all_answered and time.monotonic() - self._changed_at >= QUIET_S:
+            if all_answered and time.monotonic() - self._last_move_seen_at >= QUIET_S:
                 return
             if not all_answered:
                 await asyncio.sleep(QUIET_S)
@@ -91,19 +100,22 @@ class OwnersWatch:
 
 
 def add_missing_moves() -> None:
-    """Add the moves that the live state lacks to the trace."""
+    """Emit ``map.moved`` events for the moves that are in the shard map but not in the live state."""
     traffic, state = gatherer(), live_feed().state
-    if traffic.incarnation < state["inc"]:  # the placement was read before the last reset of the bank
+    live_incarnation = state["inc"]
+    if traffic.incarnation < live_incarnation:  # the shard map was read before the last reset of the bank
         return
-    known = state["owners"] if traffic.incarnation == state["inc"] else {}  # account -> (cluster, epoch)
-    default = _NOT_MOVED if len(known) < OWNERS_MAX else _UP_TO_DATE
-    missing = [
+    # Maps each moved account to (cluster, epoch).
+    live_owners = state["owners"] if traffic.incarnation == live_incarnation else {}
+    default_entry = _NOT_MOVED if len(live_owners) < OWNERS_MAX else _UP_TO_DATE
+    missing_moves = [
         (account, traffic.placement.owner(account), epoch)
         for account, epoch in sorted(traffic.placement.epochs.items())
-        if epoch > known.get(str(account), default)[1]
+        if epoch > live_owners.get(str(account), default_entry)[1]  # newer than the live epoch
     ]
-    for start in range(0, len(missing), ROWS_MAX):
-        flat_rows = [value for row in missing[start : start + ROWS_MAX] for value in row]
+    for start in range(0, len(missing_moves), ROWS_MAX):
+        flat_rows = [value for row in missing_moves[start : start + ROWS_MAX] for value in row]
+        # "k" is the kind of event, and "n" is its node. Node 0 stands for the site.
         connections().on_event({"k": "map.moved", "n": 0, "inc": traffic.incarnation, "rows": flat_rows})
 
 

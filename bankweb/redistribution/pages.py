@@ -1,4 +1,9 @@
-"""The pages of the shard map and of redistributions. Forms and links work without scripts."""
+"""The pages of the shard map and of redistributions. Forms and links work without scripts.
+
+A *redistribution* moves accounts between clusters, so that fewer transactions cross clusters. Its *plan* is
+the list of moves, which a partitioner computes from recent traffic. A *load* is a benchmark that generates
+such traffic. A request with the header ``HX-Request`` comes from htmx and gets only a fragment of the page.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +51,7 @@ LISTED_MAX: Final = 50
 TRAFFIC_TIMEOUT_S: Final = 0.3
 """How long the shard map page waits for the nodes' traffic statistics."""
 MOVES_SHOWN_MAX: Final = 300
+_ACCOUNT_DIGITS_MAX: Final = 12
 LOAD: Final[dict[str, Any]] = {
     "preset": "communities",
     "duration": 600.0,
@@ -55,12 +61,12 @@ LOAD: Final[dict[str, Any]] = {
 }
 """The benchmark that the page starts to generate traffic.
 
-It is a closed-loop load, so that throughput can rise after the moves. It has few clients, so that the site
-keeps enough CPU time on a small machine.
+Each client sends a new request as soon as it gets a reply, so throughput can rise after the moves. There are
+few clients, so that the site keeps enough CPU time on a small machine.
 """
 LOAD_NAME: Final = "communities, from the redistribution page"
 OBSERVE_S: Final = 900.0
-"""The longest time that a plan from this page waits for enough traffic; the plan's page can stop it."""
+"""The longest time that a plan from this page waits for enough traffic. The user can stop the wait."""
 STEPS: Final[tuple[str, ...]] = (
     "watch the traffic", "find groups", "divide them", "improve", "plan", "move accounts", "measure",
 )  # fmt: skip
@@ -87,7 +93,8 @@ BUTTON_LABELS: Final = {
 async def shards(request: HttpRequest) -> HttpResponse:
     """``/shards/``: the map of all accounts. Template ``shards.html``.
 
-    The page shows the placement as last read, without waiting for slow nodes, and then loads new figures.
+    The page does not wait for slow nodes. It shows the data that the site has, and then requests a fragment
+    with newer figures.
 
     Context:
         stats: the body of ``/api/access-stats/``.
@@ -97,11 +104,11 @@ async def shards(request: HttpRequest) -> HttpResponse:
     """
     traffic = gatherer()
     is_fragment = bool(request.headers.get("HX-Request"))
-    gathering = start(traffic.gather())
-    await asyncio.wait((gathering,), timeout=None if is_fragment else TRAFFIC_TIMEOUT_S)
+    gather_task = start(traffic.gather())
+    await asyncio.wait((gather_task,), timeout=None if is_fragment else TRAFFIC_TIMEOUT_S)
     context = {
         "stats": await traffic.stats(),
-        "is_new": gathering.done(),
+        "is_new": gather_task.done(),
         "moved": len(traffic.placement.epochs),
     }
     if is_fragment:
@@ -111,25 +118,30 @@ async def shards(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def redistributions(request: HttpRequest) -> HttpResponse:
-    """``/redistributions/``: the current traffic, a new plan, the trigger, and earlier redistributions.
+    """``/redistributions/``: the current traffic, the forms for a new redistribution, and the history.
 
-    In a POST, the field ``do`` is ``plan``, ``redistribute``, ``load``, ``load-plan``, ``stop`` or
-    ``automatic``. The template is ``redistributions.html``, or ``partials/traffic_now.html`` with
-    ``HX-Request``. ``?account=`` redirects to the plan that last moved that account, or explains why no plan
-    did.
+    The template is ``redistributions.html``, or ``partials/traffic_now.html`` with ``HX-Request``.
+    ``?account=`` redirects to the plan that last moved that account, or explains why no plan did.
+
+    In a POST, the field ``do`` selects the action:
+
+    * ``plan`` makes a plan, and ``redistribute`` also carries it out.
+    * ``load`` starts the load, ``load-plan`` also makes a plan, and ``stop`` stops the load.
+    * ``automatic`` saves the settings of the trigger, which starts redistributions automatically.
 
     Context:
         traffic: :func:`bankweb.redistribution.traffic_now.traffic_now`.
         plan_form, trigger_form: forms.
-        trigger: its settings; ``trigger_said``: its last decision.
-        rows: newest first, as :func:`bankweb.redistribution.documents.summary`.
-        moved: accounts that are not in their initial cluster, because of plans, scenarios or commands.
+        trigger: the trigger's settings.
+        trigger_said: the trigger's last decision.
+        rows: the :func:`documents.summary` of each redistribution, newest first.
+        moved: the number of accounts that are not in their initial cluster, whatever moved them.
         busy: the key of the redistribution that is being planned or carried out, or "".
-        why: None, or see :func:`_why_moved`.
+        why: the result of :func:`_explain_last_move` if ``?account=`` is given, otherwise None.
         last_moved: :func:`bankweb.redistribution.account_moves.last_moved`.
     """
     plan_form, trigger_form = PlanForm(), None
-    settings = await records.trigger()
+    trigger_settings = await records.trigger()
     if request.method == "POST":
         action = request.POST.get("do", "")
         try:
@@ -146,43 +158,43 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
                 await _start_load(actor_of(request))
                 return redirect("redistributions")
             elif action == "stop":
-                running = load()
-                if running is not None:
-                    await benchmarks().cancel(running, actor_of(request))
+                running_load = load()
+                if running_load is not None:
+                    await benchmarks().cancel(running_load, actor_of(request))
                 return redirect("redistributions")
             elif action == "automatic":
-                trigger_form = TriggerForm(request.POST, instance=settings)
+                trigger_form = TriggerForm(request.POST, instance=trigger_settings)
                 if trigger_form.is_valid():
-                    settings = trigger_form.save(commit=False)
-                    settings.on = request.POST.get("on") == "1"
-                    await trigger().switch(settings, actor_of(request), {"on": settings.on})
+                    trigger_settings = trigger_form.save(commit=False)
+                    trigger_settings.on = request.POST.get("on") == "1"
+                    await trigger().switch(trigger_settings, actor_of(request), {"on": trigger_settings.on})
                     return redirect("redistributions")
         except Problem as problem:
             messages.error(request, problem.detail)
     if request.headers.get("HX-Request"):
         return render(request, "partials/traffic_now.html", {"traffic": await traffic_now()})
     account_text = request.GET.get("account", "")
-    why = await _why_moved(account_text) if account_text else None
-    if why is not None and why["url"]:
-        return redirect(why["url"])
+    explanation = await _explain_last_move(account_text) if account_text else None
+    if explanation is not None and explanation["url"]:
+        return redirect(explanation["url"])
     execution = service().execution
-    busy = service().planning or (execution and execution.row)
+    active_row = service().planning or (execution and execution.row)
     context = {
         "traffic": await traffic_now(),
         "plan_form": plan_form,
-        "trigger_form": trigger_form or TriggerForm(instance=settings),
-        "trigger": settings,
+        "trigger_form": trigger_form or TriggerForm(instance=trigger_settings),
+        "trigger": trigger_settings,
         "trigger_said": trigger().decision,
         "rows": list(map(documents.summary, await records.newest(LISTED_MAX))),
         "moved": len(gatherer().placement.epochs),
-        "busy": busy.key if busy else "",
-        "why": why,
+        "busy": active_row.key if active_row else "",
+        "why": explanation,
         "last_moved": await last_moved(),
     }
     return render(request, "redistributions.html", context, status=422 if request.method == "POST" else 200)
 
 
-async def _why_moved(account_text: str) -> dict[str, str]:
+async def _explain_last_move(account_text: str) -> dict[str, str]:
     """Explain why an account moved.
 
     The result has ``account`` (as typed), and either the ``url`` of the explanation or its ``text``.
@@ -190,8 +202,8 @@ async def _why_moved(account_text: str) -> dict[str, str]:
     try:
         if not account_text.isdecimal():
             raise Problem("invalid", "an account is a number")
-        account = int(account_text[:12])
-        moves = await moves_of(account, 1)
+        account = int(account_text[:_ACCOUNT_DIGITS_MAX])
+        moves = await moves_of(account, 1)  # only the latest move
         if moves:
             return {"account": account_text, "url": moves[0]["url"], "text": ""}
         return {"account": account_text, "url": "", "text": await describe_placement(account)}
@@ -211,23 +223,24 @@ async def redistribution(request: HttpRequest, redistribution: str) -> HttpRespo
 
     The template is ``redistribution.html``. With ``HX-Request`` it is ``partials/redistribution_state.html``,
     or ``partials/move_why.html`` if ``?account=`` is given. The context has ``key`` and the results of
-    :func:`_context` and :func:`_why`.
+    :func:`_state_context` and :func:`_account_context`.
     """
     row = await _get_or_404(redistribution)
     account_text = request.GET.get("account", "")
-    why = {"key": row.key, **await _why(row, account_text)}
+    account_context = {"key": row.key, **await _account_context(row, account_text)}
     if request.headers.get("HX-Request"):
         if account_text:
-            return render(request, "partials/move_why.html", why)
-        response = render(request, "partials/redistribution_state.html", _context(row))
+            return render(request, "partials/move_why.html", account_context)
+        response = render(request, "partials/redistribution_state.html", _state_context(row))
         if row.ended is not None and not row.total:
-            response["HX-Refresh"] = "true"  # the rest of the page shows the state before the plan
+            # Planning ended without any moves. The rest of the page is out of date, so reload all of it.
+            response["HX-Refresh"] = "true"
         return response
-    return render(request, "redistribution.html", {**_context(row), **why})
+    return render(request, "redistribution.html", {**_state_context(row), **account_context})
 
 
-async def _why(row: Redistribution, account_text: str) -> dict[str, Any]:
-    """The plan's explanation for the account in ``account_text``.
+async def _account_context(row: Redistribution, account_text: str) -> dict[str, Any]:
+    """The template context that explains why the plan does or does not move the account in ``account_text``.
 
     Context:
         why: :func:`bankweb.redistribution.reasons.reason`, or None. Its extra key ``halfway_us`` is a time
@@ -237,31 +250,35 @@ async def _why(row: Redistribution, account_text: str) -> dict[str, Any]:
         first_moved: the first account that the plan moves, or "".
     """
     plan = records.unpacked(row.plan)
+    accounts_in_plan = [move[0] for move in plan["moves"]] if plan else []
     context = {
         "why": None,
         "stays": None,
         "why_error": "",
-        "first_moved": plan["moves"][0][0] if plan and plan["moves"] else "",
+        "first_moved": accounts_in_plan[0] if accounts_in_plan else "",
     }
     if not account_text:
         return context
     try:
         if not account_text.isdecimal():
             raise Problem("invalid", "an account is a number")
-        account = int(account_text[:12])
-        if plan and account not in {move[0] for move in plan["moves"]}:
+        account = int(account_text[:_ACCOUNT_DIGITS_MAX])
+        if plan and account not in accounts_in_plan:
             return {**context, "stays": await staying(row, account)}
-        why = await reason(row, account)
-        took_us = 1_000 * (why["took_ms"] or 0)
-        halfway_us = round((why["began_us"] or 0) + took_us / 2)
-        return {**context, "why": {**why, "halfway_us": halfway_us}}
+        explanation = await reason(row, account)
+        took_us = 1_000 * (explanation["took_ms"] or 0)
+        halfway_us = round((explanation["began_us"] or 0) + took_us / 2)
+        return {**context, "why": {**explanation, "halfway_us": halfway_us}}
     except Problem as problem:
         return {**context, "why_error": problem.detail}
 
 
 @require_POST
 async def command(request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
-    """``/redistributions/<id>/<command>/``: no fields; redirects to its page, or to that of the rollback."""
+    """``/redistributions/<id>/<command>/``: runs a command of :data:`COMMANDS_BY_STATUS`.
+
+    It redirects to the redistribution's page. A rollback is a new redistribution and has a separate page.
+    """
     row = await _get_or_404(redistribution)
     try:
         if command == "rollback":
@@ -280,8 +297,8 @@ async def _get_or_404(key: str) -> Redistribution:
         raise Http404(problem.detail) from problem
 
 
-def _context(row: Redistribution) -> dict[str, Any]:
-    """The context of the templates.
+def _state_context(row: Redistribution) -> dict[str, Any]:
+    """The template context that describes the state of the redistribution ``row``.
 
     Context:
         row: :func:`documents.summary`, with a readable ``reason``.
@@ -294,10 +311,10 @@ def _context(row: Redistribution) -> dict[str, Any]:
         over: whether the redistribution has ended or is waiting to be applied.
         percent: the percentage of moves completed.
         moves: the first moves with their reasons; ``moves_more`` counts the rest.
-        table: the plan's table of benefits.
+        table: the predicted metrics after the first n moves, for several n.
         differs: see :func:`bankweb.redistribution.conditions.why_not_as_predicted`.
         search: see :func:`documents.search`.
-        figures: rows of name and metrics.
+        figures: rows of a label (``before``, ``predicted`` or ``measured``) and its metrics.
     """
     plan = records.unpacked(row.plan)
     moves = documents.moves(row)
@@ -307,7 +324,8 @@ def _context(row: Redistribution) -> dict[str, Any]:
     if _planning(row) or summary["observing"]:
         commands = ("abort",)
     if row.status in (DONE, ABORTED, FAILED) and (row.ended is None or not row.moved):
-        commands = ()
+        commands = ()  # a rollback needs a redistribution that has ended and has moved accounts
+    labelled_figures = (("before", row.before), ("predicted", row.predicted), ("measured", row.observed))
     eta_s = (summary["observing"] or {}).get("eta_s")
     return {
         "row": summary,
@@ -315,7 +333,7 @@ def _context(row: Redistribution) -> dict[str, Any]:
         "waits": in_words(eta_s) if eta_s else "",
         "planning": _planning(row),
         "advice": advice(row),
-        "steps": _steps(row),
+        "steps": _step_states(row),
         "commands": [
             (name, BUTTON_LABELS[name], reverse(f"redistribution-{name}", args=[row.key]))
             for name in commands
@@ -327,20 +345,15 @@ def _context(row: Redistribution) -> dict[str, Any]:
         "table": plan["table"] if plan else [],
         "differs": why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved),
         "search": documents.search(row),
-        "figures": [
-            (name, figures)
-            for name, figures in (
-                ("before", row.before), ("predicted", row.predicted), ("measured", row.observed),
-            )
-            if figures
-        ],
-    }  # fmt: skip
+        "figures": [(label, figures) for label, figures in labelled_figures if figures],
+    }
 
 
 def _planning(row: Redistribution) -> dict[str, int] | None:
-    """The partitioner's progress (``done`` steps out of ``of``); None unless it is running.
+    """The partitioner's progress; None unless it is running.
 
-    ``seconds`` is how long it has run, and ``most`` is its timeout in minutes.
+    ``done`` is the number of completed steps, and ``of`` is their total. ``seconds`` is how long the
+    partitioner has run, and ``most`` is its timeout in minutes.
     """
     if row.status != PLANNING or service().observing is not None:
         return None
@@ -353,27 +366,28 @@ def _planning(row: Redistribution) -> dict[str, int] | None:
     }
 
 
-def _steps(row: Redistribution) -> list[tuple[str, str]]:
-    """Each step and its state."""
+def _step_states(row: Redistribution) -> list[tuple[str, str]]:
+    """The name and the state of each of the :data:`STEPS` that apply to ``row``."""
     execution = service().execution
     if row.status == PLANNING:
-        current = _planning_step()
+        current_step = _planning_step()
     elif row.status == RUNNING and execution is not None and execution.phase == "verify":
-        current = _MEASURE
+        current_step = _MEASURE
     elif row.status in (FAILED, ABORTED):
-        current = _step_when_stopped(row)
+        current_step = _step_when_stopped(row)
     else:
-        current = {REFUSED: _PLAN, PLANNED: _MOVE, RUNNING: _MOVE, PAUSED: _MOVE}.get(row.status, len(STEPS))
-    first = _MOVE if row.origin == "rollback" else _WATCH  # a rollback needs no planning
-    current = max(current, first)
+        step_by_status = {REFUSED: _PLAN, PLANNED: _MOVE, RUNNING: _MOVE, PAUSED: _MOVE}
+        current_step = step_by_status.get(row.status, len(STEPS))  # when done, it is past the last step
+    first_step = _MOVE if row.origin == "rollback" else _WATCH  # a rollback needs no planning
+    current_step = max(current_step, first_step)
     state_by_status = {REFUSED: "failed", FAILED: "failed", ABORTED: "failed", PLANNED: "next"}
 
     def state_of(step: int) -> str:
-        if step == current:
+        if step == current_step:
             return state_by_status.get(row.status, "now")
-        return "done" if step < current else "later"
+        return "done" if step < current_step else "later"
 
-    return [(STEPS[step], state_of(step)) for step in range(first, len(STEPS))]
+    return [(STEPS[step], state_of(step)) for step in range(first_step, len(STEPS))]
 
 
 def _step_when_stopped(row: Redistribution) -> int:
@@ -386,12 +400,16 @@ def _step_when_stopped(row: Redistribution) -> int:
 
 
 def _planning_step() -> int:
-    """The index in :data:`STEPS` that the partitioner has reached, in the plan or in its trial run."""
+    """The index in :data:`STEPS` that the partitioner has reached, judging by its events.
+
+    The partitioner first does a trial run on a part of the traffic. Once the real run has sent an event, the
+    events of the trial are ignored.
+    """
     events = service().search_events
-    in_trial = all(event.get("trial", False) for event in events)
-    kinds = {event["k"] for event in events if event.get("trial", False) == in_trial}
-    if not kinds:
+    is_in_trial = all(event.get("trial", False) for event in events)
+    event_kinds = {event["k"] for event in events if event.get("trial", False) == is_in_trial}
+    if not event_kinds:
         return _WATCH if service().observing is not None else _FIND_GROUPS
-    if "hg.quality" in kinds:
+    if "hg.quality" in event_kinds:
         return _IMPROVE
-    return _DIVIDE if "hg.moves" in kinds else _FIND_GROUPS
+    return _DIVIDE if "hg.moves" in event_kinds else _FIND_GROUPS

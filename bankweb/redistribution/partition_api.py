@@ -1,4 +1,8 @@
-"""REST: partitions an uploaded hypergraph (hMETIS format) with the partitioner that places accounts."""
+"""REST endpoints that partition an uploaded hypergraph, given in the hMETIS file format.
+
+They use the same partitioner that assigns the bank's accounts to clusters. A *partition* here is one such
+job, not a network partition. It divides the vertices into *parts*.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,8 @@ from bankweb.rest.parsers import read_bytes
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
-_PARAMS: Final = (
+# NUMBERS supplies the default, the minimum and the maximum of each parameter.
+_NUMERIC_PARAMS: Final = (
     Param("parts", "int", "How many parts.", *NUMBERS["parts"]),
     Param(
         "imbalance_pct",
@@ -34,8 +39,8 @@ _FILE_BODY: Final = {"text/plain": OpenApiTypes.BINARY, "application/gzip": Open
 
 
 def document(row: Partition) -> dict[str, Any]:
-    """A partition as REST shows it."""
-    row = partitions.partitions().current(row)
+    """The JSON document of a partition, without the internal name of its stored file."""
+    row = partitions.partitions().current(row)  # a running job has newer progress in memory
     parameters = {name: value for name, value in row.parameters.items() if name != "file"}
     return {**row.to_json(), "parameters": parameters, "result": row.result}
 
@@ -50,14 +55,14 @@ class PartitionList(BankView):
         "Partition a hypergraph",
         schemas.Partition,
         body=_FILE_BODY,
-        params=(*_PARAMS, NAME),
+        params=(*_NUMERIC_PARAMS, NAME),
         errors=(503,),
     )
     async def post(self, request: HttpRequest) -> HttpResponse:
         """The body is the file, in hMETIS format, optionally gzipped. Fetch the result by the returned id."""
-        query = read_query(request, *_PARAMS, NAME)
-        name = query.pop("name")
-        row = await partitions.partitions().begin(read_bytes(request), name, query, actor_of(request))
+        query = read_query(request, *_NUMERIC_PARAMS, NAME)
+        file_name = query.pop("name")
+        row = await partitions.partitions().begin(read_bytes(request), file_name, query, actor_of(request))
         return answer(document(row))
 
 

@@ -1,4 +1,8 @@
-"""The pages that partition an uploaded hypergraph. Forms and links work without scripts."""
+"""The pages that partition an uploaded hypergraph. Forms and links work without scripts.
+
+A *partition* here is one such job, not a network partition. It divides the vertices into *parts*, which the
+templates call *blocks*. A *net* is a hyperedge, and a *pin* is one vertex of one net.
+"""
 
 from __future__ import annotations
 
@@ -32,13 +36,15 @@ EXAMPLE: Final = b"""% two groups of four, and one net that joins them
 5 7
 4 5
 """
+"""An hMETIS file: a comment, the numbers of nets and of vertices, and then the vertices of each net."""
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def start(request: HttpRequest) -> HttpResponse:
-    """``/partitions/``: upload a file to partition. Template ``partition.html``; POST opens the result.
+    """``/partitions/``: the form for uploading a hypergraph. The template is ``partition.html``.
 
-    A POST with ``do=example`` partitions :data:`EXAMPLE` instead of an upload.
+    A POST queues the job and redirects to its page. With ``do=example``, it partitions :data:`EXAMPLE`
+    instead of an upload.
 
     Context:
         form: :class:`PartitionForm`.
@@ -62,15 +68,17 @@ async def start(request: HttpRequest) -> HttpResponse:
                 return redirect("partition", row.pk)
             except Problem as problem:
                 form.add_error(problem.field if problem.field in form.fields else None, problem.detail)
-    return await _page(request, form, None)
+    return await _render_page(request, form, None)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def result(request: HttpRequest, partition: int) -> HttpResponse:
-    """``/partitions/<id>/``: a result; POST partitions the same file with different parameters.
+    """``/partitions/<id>/``: the progress or the result of a job.
 
-    Template ``partition.html``; with ``HX-Request`` ``partials/partition_state.html``. Context: see
-    :func:`start` and :func:`_result`.
+    A POST partitions the same file again with different parameters.
+
+    The template is ``partition.html``, or ``partials/partition_state.html`` for an htmx request. For the
+    context, see :func:`start` and :func:`_result_context`.
     """
     row = await _get_or_404(partition)
     form = RepartitionForm(initial=row.parameters)
@@ -83,8 +91,8 @@ async def result(request: HttpRequest, partition: int) -> HttpResponse:
             except Problem as problem:
                 form.add_error(problem.field if problem.field in form.fields else None, problem.detail)
     if request.headers.get("HX-Request"):
-        return render(request, "partials/partition_state.html", await _result(row))
-    return await _page(request, form, row)
+        return render(request, "partials/partition_state.html", await _result_context(row))
+    return await _render_page(request, form, row)
 
 
 @require_POST
@@ -94,65 +102,69 @@ async def cancel(request: HttpRequest, partition: int) -> HttpResponse:
     return redirect("partition", partition)
 
 
-async def _get_or_404(key: int) -> Partition:
+async def _get_or_404(partition_id: int) -> Partition:
     try:
-        return partitions.partitions().current(await records.find(key))
+        return partitions.partitions().current(await records.find(partition_id))
     except Problem as problem:
         raise Http404(problem.detail) from problem
 
 
-async def _page(request: HttpRequest, form: PartitionForm, row: Partition | None) -> HttpResponse:
+async def _render_page(request: HttpRequest, form: PartitionForm, row: Partition | None) -> HttpResponse:
     context = {
         "form": form,
         "rows": await records.newest(LISTED_MAX),
         "example": EXAMPLE.decode(),
         "text_max": TEXT_BYTES_MAX,
         "vertices_max": VERTICES_MAX,
-        **(await _result(row) if row is not None else {}),
+        **(await _result_context(row) if row is not None else {}),
     }
     return render(request, "partition.html", context, status=422 if form.errors else 200)
 
 
-async def _result(row: Partition) -> dict[str, Any]:
+async def _result_context(row: Partition) -> dict[str, Any]:
     """The templates' context for a partition.
 
     Context:
-        row: the partition; ``over``: whether it has finished.
+        row: the partition.
+        over: whether it has finished.
         compiling: whether the partitioner has to be compiled first.
-        blocks: rows of number, vertices, weight, and percent of the mean weight.
-        uneven: by how many percent the heaviest block exceeds the mean.
+        blocks: for each part, its number, its vertex count, its weight, and that weight in percent of the
+            mean.
+        uneven: by how many percent the heaviest part exceeds the mean.
         too_uneven: whether that is more than the requested imbalance.
         picture: see :func:`bankweb.redistribution.partition_picture.picture`, or None.
         shell: the equivalent shell command.
     """
-    document = row.result or {}
-    weights = document.get("sizes", [])
-    vertex_counts = document.get("vertices", weights)
+    job_result = row.result or {}
+    weights = job_result.get("sizes", [])
+    vertex_counts = job_result.get("vertices", weights)
     mean_weight = (sum(weights) / max(len(weights), 1)) or 1.0
-    imbalance_pct = 100 * document.get("imbalance", 0.0)
+    imbalance_pct = 100 * job_result.get("imbalance", 0.0)
+    uses_compiled_code = row.status == RUNNING and row.parameters["pins"] > SMALL_PINS
     return {
         "row": row,
         "over": row.status in OVER,
-        "compiling": row.status == RUNNING and row.parameters["pins"] > SMALL_PINS and not await is_warm(),
+        "compiling": uses_compiled_code and not await is_warm(),
         "blocks": [
             (number, vertices, weight, 100 * weight / mean_weight)
             for number, (vertices, weight) in enumerate(zip(vertex_counts, weights, strict=True))
         ],
         "uneven": imbalance_pct,
         "too_uneven": imbalance_pct > row.parameters["imbalance_pct"] + 1e-4,  # allows for rounding
-        "picture": await asyncio.to_thread(_picture, row) if row.status == DONE else None,
+        "picture": await asyncio.to_thread(_load_picture, row) if row.status == DONE else None,
         "shell": partitions.shell_line(row),
     }
 
 
-def _picture(row: Partition) -> dict[str, Any] | None:
+def _load_picture(row: Partition) -> dict[str, Any] | None:
+    """The picture of a finished partition; None if the hypergraph is too large or its files are gone."""
     from consensus.redistribution.partitioner.hgr import parse  # imported here: it imports NumPy
 
     if not is_small(row.parameters["vertices"], row.parameters["pins"]):
         return None
     try:
         graph = parse(partitions.path(row.parameters["file"]).read_bytes(), row.name)
-        parts = list(map(int, partitions.parts_path(row).read_bytes().split()))
+        part_by_vertex = list(map(int, partitions.parts_path(row).read_bytes().split()))
     except FileNotFoundError:
         return None
-    return picture(graph, parts)
+    return picture(graph, part_by_vertex)

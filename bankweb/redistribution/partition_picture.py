@@ -1,4 +1,8 @@
-"""Computes a picture of a small partition: a disc of dots for each part, lines for the nets."""
+"""Draws a small hypergraph whose vertices have been divided into parts.
+
+Each vertex is a dot, and the dots of one part form a disc. Each *net* (hyperedge) is drawn as lines from its
+first vertex to its other vertices. A *pin* is one vertex of one net.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +17,7 @@ if TYPE_CHECKING:
 VERTICES_MAX: Final = 1_000
 PINS_MAX: Final = 5_000
 SIZE: Final = 1_000
+"""The width and height of the picture, in SVG units."""
 HUES: Final = 6
 """The number of colours; further parts repeat them."""
 GOLDEN_ANGLE: Final = math.pi * (3 - math.sqrt(5))
@@ -29,28 +34,33 @@ def picture(graph: ParsedHypergraph, parts: list[int]) -> dict[str, Any]:
 
     ``graph`` is the parsed hMETIS file, and the argument ``parts`` has the part of each vertex.
 
-    In the result, ``within`` and ``across`` draw the nets inside one part and across parts, as lines from a
-    net's first vertex to its others. ``parts`` has a (hue, dots) pair per part, and ``labels`` has a
-    (number, x, y) tuple per part.
+    The result has:
+
+    * ``within``: the path of the nets that lie inside one part.
+    * ``across``: the path of the nets that span several parts.
+    * ``parts``: for each part, the number of its colour and the path of its dots.
+    * ``labels``: for each part, its number and the x and y of its label.
     """
     part_numbers = sorted(set(parts))
     positions, labels = _layout(parts, part_numbers)
-    lines: dict[bool, list[str]] = {False: [], True: []}
+    lines_within: list[str] = []
+    lines_across: list[str] = []
     pins = graph.pins.tolist()
-    for first, last in pairwise(graph.net_start.tolist()):
-        net = pins[first:last]
-        crosses = len({parts[pin] for pin in net}) > 1
-        lines[crosses] += [f"M{positions[net[0]]}L{positions[pin]}" for pin in net[1:]]
+    for start, end in pairwise(graph.net_start.tolist()):
+        net = pins[start:end]
+        spans_parts = len({parts[pin] for pin in net}) > 1
+        lines = lines_across if spans_parts else lines_within
+        lines += [f"M{positions[net[0]]}L{positions[pin]}" for pin in net[1:]]
     return {
         "size": SIZE,
-        "within": "".join(lines[False]),
-        "across": "".join(lines[True]),
-        "parts": [(number % HUES + 1, _dots(positions, parts, number)) for number in part_numbers],
+        "within": "".join(lines_within),
+        "across": "".join(lines_across),
+        "parts": [(number % HUES + 1, _dots_path(positions, parts, number)) for number in part_numbers],
         "labels": labels,
     }
 
 
-def _dots(positions: list[str], parts: list[int], number: int) -> str:
+def _dots_path(positions: list[str], parts: list[int], number: int) -> str:
     """The vertices of one part, as lines of length 0. Round line caps turn them into dots."""
     return "".join(
         f"M{position}h0" for position, part in zip(positions, parts, strict=True) if part == number
@@ -59,25 +69,26 @@ def _dots(positions: list[str], parts: list[int], number: int) -> str:
 
 def _layout(parts: list[int], part_numbers: list[int]) -> tuple[list[str], list[tuple[int, int, int]]]:
     """Positions of the vertices (in a spiral around the centre of each part) and of the part labels."""
-    count = max(len(part_numbers), 1)
+    part_count = max(len(part_numbers), 1)
     # The parts' discs lie on a ring around the centre. Both radii are fractions of SIZE.
-    ring_radius = 0.0 if count == 1 else 0.31
-    disc_radius = 0.4 if count == 1 else min(0.13, ring_radius * math.sin(math.pi / count) * 0.85)
-    centres = {}
+    ring_radius = 0.0 if part_count == 1 else 0.31
+    # The factor 0.85 leaves a gap between neighbouring discs.
+    disc_radius = 0.4 if part_count == 1 else min(0.13, ring_radius * math.sin(math.pi / part_count) * 0.85)
+    centres = {}  # part number -> (x, y, angle on the ring)
     for index, number in enumerate(part_numbers):
-        angle = 2 * math.pi * index / count - math.pi / 2
+        angle = 2 * math.pi * index / part_count - math.pi / 2
         centres[number] = (0.5 + ring_radius * math.cos(angle), 0.5 + ring_radius * math.sin(angle), angle)
     largest_part_size = max(Counter(parts).values(), default=1)
-    placed: Counter[int] = Counter()
+    dots_placed: Counter[int] = Counter()
     positions = []
     for part in parts:
-        radius = disc_radius * math.sqrt((placed[part] + 0.5) / largest_part_size)
-        dot_angle = placed[part] * GOLDEN_ANGLE
-        placed[part] += 1
+        dot_distance = disc_radius * math.sqrt((dots_placed[part] + 0.5) / largest_part_size)
+        dot_angle = dots_placed[part] * GOLDEN_ANGLE
+        dots_placed[part] += 1
         x, y, _ = centres[part]
-        positions.append(
-            f"{SIZE * (x + radius * math.cos(dot_angle)):.0f} {SIZE * (y + radius * math.sin(dot_angle)):.0f}"
-        )
+        dot_x = SIZE * (x + dot_distance * math.cos(dot_angle))
+        dot_y = SIZE * (y + dot_distance * math.sin(dot_angle))
+        positions.append(f"{dot_x:.0f} {dot_y:.0f}")
     label_distance = disc_radius + 0.03
     labels = [
         (

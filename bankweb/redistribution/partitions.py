@@ -24,12 +24,13 @@ from bankweb.runs.records import DONE, Records
 from consensus import project
 
 KEPT_MAX: Final = 50
+"""Maximum number of partitions in the database."""
 FOLDER: Final = "partitions"
 TEXT_BYTES_MAX: Final = 32 << 20
 """Maximum file size after decompression."""
 VERTICES_MAX: Final = 1_000_000
 ORPHAN_AGE_S: Final = 3_600.0
-"""A file without a database row is deleted at this age. A newer file's row may not be stored yet."""
+"""A file without a database row is deleted only at this age, because a new file is written before its row."""
 NICE: Final = "10"
 """The nice value of the partitioner's process, so that the bank gets the CPU first."""
 SMALL_PINS: Final = 500
@@ -43,47 +44,47 @@ records: Final = Records(Partition, "partition", kept_max=KEPT_MAX)
 class Partitions(Processes[Partition]):
     """The queue of partitions."""
 
-    noun = word = "partition"
+    noun = word = "partition"  # what a job is called in messages (noun) and in the action log (word)
 
     def __init__(self) -> None:
         super().__init__(records)
 
     async def begin(self, data: bytes, name: str, parameters: dict[str, int], actor: str) -> Partition:
-        """Queue the partition of a file with the content ``data``.
+        """Store the uploaded file ``data``, and queue a job that partitions it.
 
         Raises:
             Problem: it is not a hypergraph, or too large (400), or the queue is full (503).
         """
         # Keep only harmless characters, and at most the last 80.
         name = re.sub(r"[^\w.+-]+", "-", Path(name).name)[-80:] or "graph.hgr"
-        counts = await asyncio.to_thread(_validate_file, data, name)
-        file = f"{secrets.token_hex(8)}.hgr"
-        await asyncio.to_thread(_write, file, data)
-        row = await self._begin(name, {**parameters, **counts, "file": file}, actor)
-        await _prune()
+        graph_sizes = await asyncio.to_thread(_validate_file, data, name)
+        stored_name = f"{secrets.token_hex(8)}.hgr"
+        await asyncio.to_thread(_store_file, stored_name, data)
+        row = await self._check_and_queue(name, {**parameters, **graph_sizes, "file": stored_name}, actor)
+        await _remove_orphan_files()
         return row
 
     async def again(self, row: Partition, parameters: dict[str, int], actor: str) -> Partition:
-        """Queue another partition of the file of ``row``.
+        """Queue a job that partitions the same file as ``row``, with new ``parameters``.
 
         Raises:
             Problem: the file is gone (404), or the queue is full (503).
         """
         if not path(row.parameters["file"]).is_file():
             raise Problem("not_found", f"the file of partition {row.pk} is gone; upload it again")
-        return await self._begin(row.name, {**row.parameters, **parameters}, actor)
+        return await self._check_and_queue(row.name, {**row.parameters, **parameters}, actor)
 
-    async def _begin(self, name: str, parameters: dict[str, Any], actor: str) -> Partition:
+    async def _check_and_queue(self, name: str, parameters: dict[str, Any], actor: str) -> Partition:
         if parameters["parts"] > parameters["vertices"]:
             detail = f"parts: {parameters['vertices']} vertices cannot fill {parameters['parts']} parts"
             raise Problem("invalid", detail, "parts")
         return await self.queue(Partition(actor=actor, name=name, parameters=parameters))
 
     def options(self, row: Partition) -> list[str]:
-        given = row.parameters
+        parameters = row.parameters
         return [
-            *("partition", str(path(given["file"])), "--k", str(given["parts"])),
-            *("--epsilon", f"{given['imbalance_pct'] / 100:g}", "--seed", str(given["seed"])),
+            *("partition", str(path(parameters["file"])), "--k", str(parameters["parts"])),
+            *("--epsilon", f"{parameters['imbalance_pct'] / 100:g}", "--seed", str(parameters["seed"])),
             *("--output", str(parts_path(row)), "--json", "--progress"),
         ]
 
@@ -96,14 +97,15 @@ class Partitions(Processes[Partition]):
 
 
 def shell_line(row: Partition) -> str:
-    """The shell command for the same partition."""
-    given = row.parameters
-    options = f"--k {given['parts']} --epsilon {given['imbalance_pct'] / 100:g} --seed {given['seed']}"
+    """The shell command with which a user can repeat the job ``row``."""
+    parameters = row.parameters
+    epsilon = parameters["imbalance_pct"] / 100
+    options = f"--k {parameters['parts']} --epsilon {epsilon:g} --seed {parameters['seed']}"
     return f"{project.command('partition')} {row.name} {options} --output {parts_name(row)}"
 
 
 def parts_name(row: Partition) -> str:
-    """The name that hMETIS gives to the file of the parts."""
+    """The name under which the result is downloaded. It follows the convention of hMETIS."""
     return f"{row.name.removesuffix('.gz')}.part.{row.parameters['parts']}"
 
 
@@ -113,12 +115,12 @@ def path(file: str) -> Path:
 
 
 def parts_path(row: Partition) -> Path:
-    """Path of the parts: one line per vertex, with the number of its part from 0."""
+    """Path of the result file. It has one line per vertex, with the number of the vertex's part, from 0."""
     return path(f"{row.pk}.part")
 
 
 async def parts(row: Partition) -> bytes:
-    """The parts as a file.
+    """The content of the result file (see :func:`parts_path`).
 
     Raises:
         Problem: the partition has no parts yet, or failed (409).
@@ -130,7 +132,7 @@ async def parts(row: Partition) -> bytes:
 
 
 def _validate_file(data: bytes, name: str) -> dict[str, int]:
-    """Count ``vertices``, ``nets`` and ``pins`` of a file.
+    """Check that ``data`` is a valid hypergraph, and count its ``vertices``, ``nets`` and ``pins``.
 
     Raises:
         Problem: it is not a hypergraph, or too large (400).
@@ -140,9 +142,12 @@ def _validate_file(data: bytes, name: str) -> dict[str, int]:
     try:
         graph = parse(data, name, bytes_max=TEXT_BYTES_MAX)
     except HmetisError as error:
-        where = f"line {error.line}: " if error.line else ""
+        line_prefix = f"line {error.line}: " if error.line else ""
         raise Problem(
-            "invalid", f"{where}{error.cause}", "file", extra={"line": error.line} if error.line else None
+            "invalid",
+            f"{line_prefix}{error.cause}",
+            "file",
+            extra={"line": error.line} if error.line else None,
         ) from error
     if not 2 <= graph.vertices <= VERTICES_MAX:
         detail = f"{graph.vertices:,} vertices; a file has 2 to {VERTICES_MAX:,}"
@@ -150,22 +155,23 @@ def _validate_file(data: bytes, name: str) -> dict[str, int]:
     return {"vertices": graph.vertices, "nets": len(graph.net_start) - 1, "pins": len(graph.pins)}
 
 
-def _write(file: str, data: bytes) -> None:
+def _store_file(file: str, data: bytes) -> None:
     path(file).parent.mkdir(parents=True, exist_ok=True)
     path(file).write_bytes(data)
 
 
-async def _prune() -> None:
+async def _remove_orphan_files() -> None:
     """Remove the files of deleted rows."""
     rows = Partition.objects.values_list("pk", "parameters__file")
-    in_use = await store.read(lambda: {name for pk, file in rows for name in (file, f"{pk}.part")})
-    await asyncio.to_thread(_remove_all_but, in_use)
+    names_in_use = await store.read(lambda: {name for pk, file in rows for name in (file, f"{pk}.part")})
+    await asyncio.to_thread(_remove_old_files_except, names_in_use)
 
 
-def _remove_all_but(in_use: set[str]) -> None:
-    for file in path("").iterdir():
+def _remove_old_files_except(names_in_use: set[str]) -> None:
+    folder = path("")
+    for file in folder.iterdir():
         with contextlib.suppress(FileNotFoundError):  # another upload may remove it at the same time
-            if file.name not in in_use and time.time() - file.stat().st_mtime > ORPHAN_AGE_S:
+            if file.name not in names_in_use and time.time() - file.stat().st_mtime > ORPHAN_AGE_S:
                 file.unlink()
 
 

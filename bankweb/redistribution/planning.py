@@ -1,4 +1,9 @@
-"""Makes redistribution plans, one at a time: waits for traffic, runs the partitioner, stores the plan."""
+"""Makes redistribution plans, one at a time: waits for traffic, runs the partitioner, stores the plan.
+
+A plan lists the accounts that should move to other clusters, so that fewer transactions cross clusters. The
+*search* is the run of the hypergraph partitioner that computes it. The *trace* is the stream of events that
+the site's pages display.
+"""
 
 from __future__ import annotations
 
@@ -32,15 +37,19 @@ _log = logging.getLogger(__name__)
 THROUGHPUT_SPAN_S: Final = 5.0
 """The time over which the throughput before a plan is averaged."""
 EVENTS_TRACED_MAX: Final = 600
+"""At most this many of the partitioner's events are added to the trace. The stored plan has no such limit."""
 MOVES_TRACED_MAX: Final = 40
-"""Limits on traced partitioner events, and on moves per event. They do not apply to the stored plan."""
+"""An event in the trace lists at most this many moves."""
 PARTITIONER_OPTIONS: Final = ("max_moves", "price", "epsilon", "load_epsilon", "seed")
 OBSERVING_STOPPED: Final = "stopped while observing the traffic; there is no plan, and nothing moved"
 SEARCH_STOPPED: Final = "stopped while searching for a placement; there is no plan, and nothing moved"
 
+_PlanAndEvents = tuple[dict[str, Any], list[dict[str, Any]]]
+"""The result of a search: the plan, and the events that the partitioner sent."""
+
 
 def trace(kind: str, row: Redistribution, **fields: Any) -> None:
-    """Add an event about ``row`` to the trace. Its node (``n``) is 0, which stands for the site."""
+    """Add an event about ``row`` to the trace. ``k`` is its kind, and ``n`` its node; 0 means the site."""
     connections().on_event({"k": kind, "n": 0, "plan": row.key, **fields})
 
 
@@ -49,21 +58,22 @@ class Planning(ABC):
 
     def __init__(self) -> None:
         self.planning: Redistribution | None = None
+        """The redistribution whose plan is being made."""
         self.observing: Observing | None = None
         """Set while the current plan waits for traffic."""
         self.search_began = records.now()
-        """When the current plan began, or stopped waiting for traffic."""
+        """When the wait for traffic ended; if there was no wait, when the current plan was requested."""
         self.compiling = False
         """Whether the current plan is waiting for the partitioner to compile (once per installation)."""
         self.search_events: list[dict[str, Any]] = []
         """The partitioner's events for the current plan, so far."""
-        self._search: asyncio.Future[tuple[dict[str, Any], list[dict[str, Any]]]] | None = None
+        self._search_task: asyncio.Future[_PlanAndEvents] | None = None
         """The running partitioner."""
         self._tasks: set[asyncio.Task[Any]] = set()
 
     @abstractmethod
     def _require_idle(self) -> None:
-        """Raise a 409 Problem if a redistribution is in progress, or if nodes have a different topology."""
+        """Raise a 409 Problem if a redistribution is in progress, or if a node's topology differs."""
 
     @abstractmethod
     async def apply(self, row: Redistribution, actor: str) -> None:
@@ -73,6 +83,8 @@ class Planning(ABC):
         self, options: dict[str, Any], actor: str, origin: str = "hand", locked: set[int] | None = None
     ) -> Redistribution:
         """Make a plan and wait for it. The accounts in ``locked`` must not move.
+
+        ``origin`` records what asked for the plan: ``hand`` (a user) or ``automatic`` (the trigger).
 
         Raises:
             Problem: another plan is being made or carried out (409), or planning failed (503).
@@ -104,11 +116,11 @@ class Planning(ABC):
         return row
 
     def stop_planning(self) -> bool:
-        """Cancel planning; returns False if the plan is already complete."""
+        """Cancel planning; returns False if neither a wait for traffic nor a search is in progress."""
         if self.observing is not None:
             self.observing.stop()
             return True
-        return self._search is not None and self._search.cancel()
+        return self._search_task is not None and self._search_task.cancel()
 
     def plan_on(self, row: Redistribution, apply_as: str | None = None) -> None:
         """Make the plan of ``row`` in the background.
@@ -127,54 +139,55 @@ class Planning(ABC):
         except Exception:
             _log.exception("plan %s failed", row.key)
 
-    async def _plan_and_log(self, row: Redistribution, locked: set[int]) -> None:
+    async def _plan_and_log(self, row: Redistribution, locked_accounts: set[int]) -> None:
         """Make the plan of ``row``, and record its result in the action log."""
         try:
-            await self._plan(row, locked)
+            await self._make_and_store_plan(row, locked_accounts)
         finally:
             if row.status != PLANNING:
                 arguments = {"id": row.key, "moves": row.total}
                 await action_log.record(row.actor, "redistribution-plan", arguments, row.status)
 
-    async def _plan(self, row: Redistribution, locked: set[int]) -> None:
+    async def _make_and_store_plan(self, row: Redistribution, locked_accounts: set[int]) -> None:
         traffic = gatherer()
         try:
             sample = await self._collect_traffic(row)
             if sample is None:
-                await _finish(row, ABORTED, OBSERVING_STOPPED)
+                await _end_without_plan(row, ABORTED, OBSERVING_STOPPED)
                 return
-            now_tps, current_conditions = watch().tps(THROUGHPUT_SPAN_S), conditions()
+            current_tps = watch().tps(THROUGHPUT_SPAN_S)
+            current_conditions = conditions()
             refusal = refusal_of(sample)
-            result: tuple[dict[str, Any], list[dict[str, Any]]] | None  # the plan and the search's events
+            result: _PlanAndEvents | None
             if refusal:
                 result = _refused_plan(refusal, traffic.figures_of(sample)), []
             else:
-                result = await self._run_search(row, sample, locked)
+                result = await self._run_search(row, sample, locked_accounts)
             if result is None:
-                await _finish(row, ABORTED, SEARCH_STOPPED)
+                await _end_without_plan(row, ABORTED, SEARCH_STOPPED)
                 return
         except PlanError as error:
-            await _finish(row, FAILED, str(error))
+            await _end_without_plan(row, FAILED, str(error))
             raise Problem("unavailable", str(error)) from error
         except Problem as problem:
-            await _finish(row, FAILED, problem.detail)
+            await _end_without_plan(row, FAILED, problem.detail)
             raise
         except Exception:
-            await _finish(row, FAILED, "the site's log says why")
+            await _end_without_plan(row, FAILED, "the site's log says why")
             raise
         finally:
             self.planning = None
             if self.compiling:
                 # Planning compiled only the functions that it called. Compile the others now.
                 self.compiling = False
-                self._start(self._compile_the_rest())
+                self._start(self._compile_remaining_functions())
         plan, events = result
-        refused = plan["status"] == "refused"
-        with_throughput(plan["before"], plan["predicted"], now_tps)
+        is_refused = plan["status"] == "refused"
+        with_throughput(plan["before"], plan["predicted"], current_tps)  # adds the throughput to both
         plan["before"] |= current_conditions
-        await _change(
+        await _update_row(
             row,
-            status=REFUSED if refused else PLANNED,
+            status=REFUSED if is_refused else PLANNED,
             reason=plan["reason"],
             digest=plan["id"],
             total=len(plan["moves"]),
@@ -182,25 +195,28 @@ class Planning(ABC):
             predicted=plan["predicted"],
             plan=records.packed(plan),
             events=records.packed(events),
-            ended=records.now() if refused else None,
+            ended=records.now() if is_refused else None,
         )
-        if not refused:
+        if not is_refused:
             trace("mig.plan", row, moves=row.total)
 
     async def _run_search(
-        self, row: Redistribution, sample: Sample, locked: set[int]
-    ) -> tuple[dict[str, Any], list[dict[str, Any]]] | None:
+        self, row: Redistribution, sample: Sample, locked_accounts: set[int]
+    ) -> _PlanAndEvents | None:
         """Run the partitioner; returns its plan document and its events, or None if it was stopped."""
         options = {name: row.options[name] for name in PARTITIONER_OPTIONS if name in row.options}
-        options["locked"] = sorted(account - 1 for account in locked)  # the partitioner counts from 0
+        # The partitioner numbers accounts from 0.
+        options["locked"] = sorted(account - 1 for account in locked_accounts)
         trace("hg.snapshot", row, vertices=coverage_of(sample).active, nets=sample.count)
         self.compiling = not await is_warm()
         placement = gatherer().placement
-        self._search = search = asyncio.ensure_future(make_plan(sample, placement, options, self._on_event))
+        self._search_task = search = asyncio.ensure_future(
+            make_plan(sample, placement, options, self._on_search_event)
+        )
         try:
             await asyncio.wait((search,))
         finally:
-            self._search = None
+            self._search_task = None
             if not search.done():  # the site is shutting down: kill the partitioner's process first
                 search.cancel()
                 await asyncio.gather(search, return_exceptions=True)
@@ -208,20 +224,23 @@ class Planning(ABC):
             return None
         plan, events = search.result()
         if plan["status"] == "refused":
-            # Report the same cause that the page showed before planning.
+            # Pages show the result of likely_refusal() before planning. Report the same cause here.
             plan["cause"] = await asyncio.to_thread(
                 likely_refusal, sample, placement.blocks, len(placement.clusters)
             )
         return plan, events
 
-    async def _compile_the_rest(self) -> None:
+    async def _compile_remaining_functions(self) -> None:
         try:
             await warm()
         except PlanError as error:
             _log.warning("%s", error)
 
     async def _collect_traffic(self, row: Redistribution) -> Sample | None:
-        """The traffic for a plan, when there is enough or ``wait_s`` has passed; None if it was stopped."""
+        """Return the traffic for a plan, or None if a user stopped the wait.
+
+        If there is too little traffic, this waits for more. The option ``wait_s`` limits the wait.
+        """
         wait_s = float(row.options.get("wait_s", 0.0))
         if not wait_s:
             await gatherer().gather(fresh_s=0.0)
@@ -234,10 +253,11 @@ class Planning(ABC):
             self.search_began = records.now()
         if observing.stopped:
             return None
-        await gatherer().gather(fresh_s=0.0)  # the placement may have changed since the last status
+        # Force a new read of the shard map: accounts may have moved since the nodes last reported.
+        await gatherer().gather(fresh_s=0.0)
         return sample
 
-    def _on_event(self, event: dict[str, Any]) -> None:
+    def _on_search_event(self, event: dict[str, Any]) -> None:
         """Keep an event of the partitioner, and add it to the trace in a short form."""
         self.search_events.append(event)
         if self.planning is None or len(self.search_events) > EVENTS_TRACED_MAX:
@@ -255,7 +275,7 @@ class Planning(ABC):
 
 
 def refusal_of(sample: Sample) -> str:
-    """Why ``sample`` is too small for a plan; "" if it is not. This needs no search."""
+    """Why ``sample`` is too small for a plan; "" if it is large enough. This needs no search."""
     coverage = coverage_of(sample)
     return "" if coverage.is_enough else coverage.refusal
 
@@ -266,7 +286,7 @@ def _refused_plan(reason: str, figures: dict[str, Any]) -> dict[str, Any]:
     return {**plan, "before": dict(figures), "predicted": dict(figures)}
 
 
-async def _change(row: Redistribution, **values: Any) -> None:
+async def _update_row(row: Redistribution, **values: Any) -> None:
     """Update ``row``, retrying until the database accepts it.
 
     Raises:
@@ -275,5 +295,5 @@ async def _change(row: Redistribution, **values: Any) -> None:
     await decided(write_until_stored(partial(records.change, row, **values)))
 
 
-async def _finish(row: Redistribution, status: str, reason: str) -> None:
-    await _change(row, status=status, reason=reason, ended=records.now())
+async def _end_without_plan(row: Redistribution, status: str, reason: str) -> None:
+    await _update_row(row, status=status, reason=reason, ended=records.now())

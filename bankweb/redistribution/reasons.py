@@ -1,7 +1,10 @@
-"""Explains why an account moved or stayed, from its trading partners and its load.
+"""Explains why a redistribution plan moves an account to another cluster, or why it does not.
 
-An account's partners are the accounts that it has had transactions with. The partitioner numbers accounts
-from 0, hence the offsets of 1.
+The explanation uses the account's *load*, which is its number of accesses, and its *partners*, which are the
+accounts that it has had transactions with.
+
+The bank numbers accounts from 1, but a sample of traffic numbers them from 0. That is the reason for each
+``account - 1`` and ``partner + 1`` below.
 """
 
 from __future__ import annotations
@@ -23,7 +26,10 @@ FRESH_S: Final = 2.0
 
 
 async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
-    """The document of ``redistributions/{id}/moves/{account}/``.
+    """Explain why the plan of ``row`` moves ``account``.
+
+    This is the response of ``redistributions/{id}/moves/{account}/``. :class:`.schemas.MoveReason` describes
+    its keys.
 
     Raises:
         Problem: the plan does not move that account (404).
@@ -39,7 +45,7 @@ async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
         "place": index + 1,
         "of": len(moves),
         "window": (row.before or {}).get("window"),
-        "partners": await _partners(plan, moves, index),
+        "partners": await _describe_partners(plan, moves, index),
         "from_plan": index < len(plan.get("partners", ())),
         "load_pct": _load_shares(plan, moves, index),
         "undoes": row.undoes or None,
@@ -50,10 +56,13 @@ async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
 async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
     """Explain why the plan of ``row`` does not move an account, by showing where its partners will be.
 
-    The result has ``account``, its ``cluster``, and ``clusters``: rows of ``cluster`` and ``transactions``,
-    highest count first. ``transactions`` is the total (see
-    :meth:`bankweb.redistribution.traffic.Gatherer.recent_transactions`). ``best`` is true if no other cluster
-    has a higher count than the account's own.
+    The counts come from :meth:`bankweb.redistribution.traffic.Gatherer.recent_transactions`. The result has:
+
+    * ``account`` and its ``cluster``.
+    * ``clusters``: for each ``cluster``, the number of ``transactions`` with partners that will be there
+      after the plan. The highest count comes first.
+    * ``transactions``: the sum of these counts.
+    * ``best``: true if no other cluster has a higher count than the account's own.
 
     Raises:
         Problem: the bank has no such account (404).
@@ -64,19 +73,21 @@ async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
     await traffic.gather(fresh_s=FRESH_S)
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
-    targets = {move["account"]: move["to"] for move in documents.moves(row)}
+    target_by_account = {move["account"]: move["to"] for move in documents.moves(row)}
     count_by_cluster: Counter[int] = Counter()
-    for other, count in partners:
-        count_by_cluster[targets.get(other + 1, traffic.placement.owner(other + 1))] += count
+    for partner, count in partners:
+        cluster_after_plan = target_by_account.get(partner + 1, traffic.placement.owner(partner + 1))
+        count_by_cluster[cluster_after_plan] += count
     own_cluster = traffic.placement.owner(account)
     # Highest count first; in a tie, the account's own cluster comes first.
-    ordered = sorted(count_by_cluster.items(), key=lambda item: (-item[1], item[0] != own_cluster, item[0]))
+    ranking = sorted(count_by_cluster.items(), key=lambda item: (-item[1], item[0] != own_cluster, item[0]))
+    best_cluster = ranking[0][0] if ranking else own_cluster
     return {
         "account": account,
         "cluster": own_cluster,
-        "clusters": [{"cluster": cluster, "transactions": count} for cluster, count in ordered],
+        "clusters": [{"cluster": cluster, "transactions": count} for cluster, count in ranking],
         "transactions": sum(count_by_cluster.values()),
-        "best": not ordered or ordered[0][0] == own_cluster,
+        "best": best_cluster == own_cluster,
     }
 
 
@@ -89,73 +100,86 @@ async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]
     bank, traffic = topology(), gatherer()
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
-    home, owner = bank.home(account), traffic.placement.owner(account)
-    assert home is not None, "the caller has checked the number"
-    before = sum(count for other, count in partners if bank.home(other + 1) is not home)
-    now = sum(count for other, count in partners if traffic.placement.owner(other + 1) != owner)
-    return home.id, before, now
+    initial_cluster, current_cluster = bank.home(account), traffic.placement.owner(account)
+    assert initial_cluster is not None, "the caller has checked the account number"
+    initial_count = sum(count for partner, count in partners if bank.home(partner + 1) is not initial_cluster)
+    current_count = sum(
+        count for partner, count in partners if traffic.placement.owner(partner + 1) != current_cluster
+    )
+    return initial_cluster.id, initial_count, current_count
 
 
-async def _partners(plan: dict[str, Any], moves: list[dict[str, Any]], index: int) -> list[dict[str, Any]]:
+async def _describe_partners(
+    plan: dict[str, Any], moves: list[dict[str, Any]], index: int
+) -> list[dict[str, Any]]:
     """The most frequent partners of the account in ``moves[index]``, and their clusters when it moves.
 
     The plan stores the partners only for its first moves. For later moves they come from the current traffic.
     """
     account = moves[index]["account"]
-    position_of = {move["account"]: position for position, move in enumerate(moves)}
+    move_index_of = {move["account"]: move_index for move_index, move in enumerate(moves)}
     partners: list[tuple[int, int, int]]  # account, number of shared transactions, cluster
 
-    def cluster_at_move_time(other: AccountId) -> int:
-        if other not in position_of:
-            return gatherer().placement.owner(other)
-        position = position_of[other]
-        return int(moves[position]["to" if position < index else "from"])
+    def cluster_at_move_time(partner: AccountId) -> int:
+        if partner not in move_index_of:
+            return gatherer().placement.owner(partner)
+        move_index = move_index_of[partner]
+        return int(moves[move_index]["to" if move_index < index else "from"])
 
     if index < len(plan.get("partners", ())):
-        partners = [(row[0], row[1], row[2]) for row in plan["partners"][index]]
+        partners = [(partner, count, cluster) for partner, count, cluster in plan["partners"][index]]
     else:
         traffic = gatherer()
         await traffic.gather(fresh_s=FRESH_S)
         sample = await traffic.recent_transactions()
-        counts = await asyncio.to_thread(sample.partners, account - 1, PARTNERS_MAX)
-        partners = [(other + 1, count, cluster_at_move_time(other + 1)) for other, count in counts]
+        partner_counts = await asyncio.to_thread(sample.partners, account - 1, PARTNERS_MAX)
+        partners = [
+            (partner + 1, count, cluster_at_move_time(partner + 1)) for partner, count in partner_counts
+        ]
     return [
         {
-            "account": other,
+            "account": partner,
             "transactions": count,
             "cluster": cluster,
             # Whether the partner moves to the same cluster later.
-            "follows": other in position_of
-            and position_of[other] > index
-            and moves[position_of[other]]["to"] == moves[index]["to"],
-            "preceded": other in position_of and position_of[other] < index,
+            "follows": partner in move_index_of
+            and move_index_of[partner] > index
+            and moves[move_index_of[partner]]["to"] == moves[index]["to"],
+            # Whether the partner moves before this account does.
+            "preceded": partner in move_index_of and move_index_of[partner] < index,
         }
-        for other, count, cluster in partners
+        for partner, count, cluster in partners
     ]
 
 
 def _load_shares(
     plan: dict[str, Any], moves: list[dict[str, Any]], index: int
 ) -> list[dict[str, Any]] | None:
-    """The load share of both clusters before and after the move; None if the plan has no weights."""
+    """The percentage of all load on the source and the target cluster, before and after ``moves[index]``.
+
+    Returns None if the plan has no ``weights``, which hold each cluster's load before the first move.
+    """
     if "weights" not in plan:
         return None
     clusters = gatherer().placement.clusters
     initial_loads, _account_counts = plan["weights"]
-    load = dict(zip(clusters, initial_loads, strict=True))
-    total = max(1.0, float(sum(load.values())))
+    load_by_cluster = dict(zip(clusters, initial_loads, strict=True))
+    total_load = max(1.0, float(sum(load_by_cluster.values())))
     move = moves[index]
 
-    def shares() -> dict[int, float]:
-        return {cluster: round(100 * load[cluster] / total, 2) for cluster in (move["from"], move["to"])}
+    def current_shares() -> dict[int, float]:
+        return {
+            cluster: round(100 * load_by_cluster[cluster] / total_load, 2)
+            for cluster in (move["from"], move["to"])
+        }
 
-    for earlier in moves[:index]:
-        load[earlier["from"]] -= earlier["load"]
-        load[earlier["to"]] += earlier["load"]
-    before = shares()
-    load[move["from"]] -= move["load"]
-    load[move["to"]] += move["load"]
-    after = shares()
+    for earlier_move in moves[:index]:
+        load_by_cluster[earlier_move["from"]] -= earlier_move["load"]
+        load_by_cluster[earlier_move["to"]] += earlier_move["load"]
+    before = current_shares()
+    load_by_cluster[move["from"]] -= move["load"]
+    load_by_cluster[move["to"]] += move["load"]
+    after = current_shares()
     return [
         {"cluster": cluster_id, "before": before[cluster_id], "after": after[cluster_id]}
         for cluster_id in before
@@ -163,15 +187,18 @@ def _load_shares(
 
 
 async def _move_result(row: Redistribution, account: AccountId) -> dict[str, Any]:
-    """The result of the move: its batch, its time and its duration."""
-    part = await records.part_with(row, account)
-    if part is None:
+    """What happened to the move of ``account``: its batch, its start time and its duration.
+
+    Accounts move in batches. ``part`` is the number of the batch, and ``together`` is its size.
+    """
+    batch = await records.part_with(row, account)
+    if batch is None:
         return {"part": None, "phase": None, "moved": False, "began_us": None, "took_ms": None, "together": 0}
     return {
-        "part": part.number,
-        "phase": part.phase or "moving",
-        "moved": account in part.moved,
-        "began_us": round(part.began_s * 1e6) or None,
-        "took_ms": part.took_ms if part.phase else None,
-        "together": len(part.accounts),
+        "part": batch.number,
+        "phase": batch.phase or "moving",
+        "moved": account in batch.moved,
+        "began_us": round(batch.began_s * 1e6) or None,
+        "took_ms": batch.took_ms if batch.phase else None,
+        "together": len(batch.accounts),
     }

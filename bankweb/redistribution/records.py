@@ -1,4 +1,8 @@
-"""Reads and writes :mod:`bankweb.redistribution.models`, off the event loop."""
+"""Reads and writes the tables of :mod:`bankweb.redistribution.models` without blocking the event loop.
+
+Writes go through the site's database writer (:mod:`bankweb.store`), which groups them into transactions. The
+private functions here are its *handlers*. Each takes a list of items and returns one result per item.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +22,8 @@ from consensus.redistribution import mover
 
 KEPT_MAX: Final = 200
 """Maximum number of stored redistributions; the oldest finished ones are deleted first."""
+
+# The statuses of a redistribution.
 PLANNING: Final = "planning"
 PLANNED: Final = "planned"
 REFUSED: Final = "refused"
@@ -35,10 +41,12 @@ def now() -> datetime.datetime:
 
 
 def packed(document: Any) -> bytes:
+    """``document`` as compressed JSON."""
     return zlib.compress(_encode(document), level=3)
 
 
 def unpacked(data: bytes | memoryview | None) -> Any:
+    """The reverse of :func:`packed`. Returns None if ``data`` is None."""
     return None if data is None else msgspec.json.decode(inflated(data))
 
 
@@ -48,27 +56,32 @@ def inflated(data: bytes | memoryview) -> bytes:
 
 
 ActionLogEntry = tuple[store.Handler, Any]
-"""An entry of the action log (:func:`bankweb.identity.action_log.entry`), stored with its change."""
+"""An entry of the action log, from :func:`bankweb.identity.action_log.entry`.
+
+It is stored in the same transaction as the change that it describes.
+"""
 
 
 async def decide(write: Awaitable[None], row: Redistribution, status: str) -> None:
-    """Await ``write``, which saves ``status`` for ``row``, and read the row back if the write fails.
+    """Await ``write``, which saves ``status`` for ``row``.
 
-    See :func:`bankweb.decisions.stored`.
+    A write that reports an error may still have been committed. So after an error, this reads the row, and
+    raises only if the status is not there (see :func:`bankweb.decisions.stored`).
     """
     await stored(write, Redistribution.objects.filter(key=row.key, status=status).exists)
 
 
-async def add(row: Redistribution, *logged: ActionLogEntry) -> None:
+async def add(row: Redistribution, *log_entries: ActionLogEntry) -> None:
     """Insert a row and set its id."""
-    await store.writer().write_together((_insert, row), *logged)
+    await store.writer().write_together((_insert_and_prune, row), *log_entries)
 
 
-def _insert(rows: list[Redistribution]) -> list[None]:
+def _insert_and_prune(rows: list[Redistribution]) -> list[None]:
     for row in rows:
         row.save(force_insert=True)
-    finished = Redistribution.objects.filter(ended__isnull=False).order_by("-id").values_list("id", flat=True)
-    Redistribution.objects.filter(id__in=list(finished[KEPT_MAX:])).delete()
+    finished_rows = Redistribution.objects.filter(ended__isnull=False).order_by("-id")
+    finished_ids = finished_rows.values_list("id", flat=True)
+    Redistribution.objects.filter(id__in=list(finished_ids[KEPT_MAX:])).delete()
     return [None] * len(rows)
 
 
@@ -79,27 +92,27 @@ async def change(row: Redistribution, **values: Any) -> None:
     await store.writer().write(_update, (row.pk, values))
 
 
-async def begin(row: Redistribution, *logged: ActionLogEntry) -> None:
+async def begin(row: Redistribution, *log_entries: ActionLogEntry) -> None:
     """Mark ``row`` as running.
 
     Raises:
-        StoreError: that could not be stored; the row does not change.
+        StoreError: the status could not be stored; the row does not change.
     """
-    started = now()
-    values = {"status": RUNNING, "started": started}
-    await decide(store.writer().write_together((_update, (row.pk, values)), *logged), row, RUNNING)
-    row.status, row.started = RUNNING, started
+    started_at = now()
+    values = {"status": RUNNING, "started": started_at}
+    write = store.writer().write_together((_update, (row.pk, values)), *log_entries)
+    await decide(write, row, RUNNING)
+    row.status, row.started = RUNNING, started_at
 
 
-async def steer(row: Redistribution, status: str, *logged: ActionLogEntry) -> None:
+async def steer(row: Redistribution, status: str, *log_entries: ActionLogEntry) -> None:
     """Store that a user paused, resumed or aborted ``row``, unless it has already ended.
 
     Raises:
-        StoreError: that could not be stored.
+        StoreError: the status could not be stored.
     """
-    await decide(
-        store.writer().write_together((_set_status_unless_ended, (row.pk, status)), *logged), row, status
-    )
+    write = store.writer().write_together((_set_status_unless_ended, (row.pk, status)), *log_entries)
+    await decide(write, row, status)
     if row.ended is None:
         row.status = status
 
@@ -129,7 +142,7 @@ async def find(key: str) -> Redistribution:
 
 
 async def newest(limit: int, before: int | None = None) -> list[Redistribution]:
-    """Newest first, without plans and events."""
+    """Up to ``limit`` redistributions with an id below ``before``, newest first, without large fields."""
     query = Redistribution.objects.order_by("-id").defer("plan", "events", "series")
     if before is not None:
         query = query.filter(id__lt=before)
@@ -137,27 +150,27 @@ async def newest(limit: int, before: int | None = None) -> list[Redistribution]:
 
 
 async def newest_automatic() -> Redistribution | None:
-    """The last redistribution of the automatic trigger, or None."""
+    """The last redistribution that the automatic trigger started, or None."""
     query = Redistribution.objects.filter(origin="automatic").order_by("-id")
     return await store.read(lambda: query.defer("plan", "events", "series").first())
 
 
 async def unfinished() -> list[Redistribution]:
-    """Redistributions of an earlier process that were planning, running, paused, or still aborting."""
+    """The redistributions that an earlier run of the site left planning, running, paused or aborting."""
     statuses = (PLANNING, RUNNING, PAUSED, ABORTED)
     rows = Redistribution.objects.filter(status__in=statuses, ended=None).order_by("id")
     return await store.read(lambda: list(rows))
 
 
 async def recently_moved(since: datetime.datetime) -> set[int]:
-    """The accounts that have moved since then."""
-    parts = Part.objects.filter(began_s__gte=since.timestamp(), phase="flipped")  # flipped: moved
-    taken = await store.read(lambda: list(parts.values_list("taken", flat=True)))
-    return {account for accounts in taken for account in accounts}
+    """The accounts that were moved by batches that began at or after ``since``."""
+    parts = Part.objects.filter(began_s__gte=since.timestamp(), phase="flipped")  # "flipped" means moved
+    accounts_per_batch = await store.read(lambda: list(parts.values_list("taken", flat=True)))
+    return {account for accounts in accounts_per_batch for account in accounts}
 
 
 async def parts_of(row: Redistribution) -> list[mover.MoveBatch]:
-    """The batches of ``row``, ordered by number."""
+    """The batches of moves of ``row``, ordered by number. Each is stored as a :class:`.models.Part`."""
     rows = await store.read(lambda: list(Part.objects.filter(redistribution=row).order_by("number")))
     return [
         mover.MoveBatch(
@@ -170,16 +183,17 @@ async def parts_of(row: Redistribution) -> list[mover.MoveBatch]:
 
 async def part_with(row: Redistribution, account: AccountId) -> mover.MoveBatch | None:
     """The batch that moved ``account``, else the last batch that tried to; None if none has tried."""
-    tried = [part for part in await parts_of(row) if account in part.accounts]
-    return next((part for part in tried if account in part.moved), tried[-1] if tried else None)
+    attempts = [part for part in await parts_of(row) if account in part.accounts]
+    return next((part for part in attempts if account in part.moved), attempts[-1] if attempts else None)
 
 
 async def save_part(row: Redistribution, part: mover.MoveBatch) -> None:
+    """Insert or update a batch of moves of ``row``."""
     await store.writer().write(_save_parts, (row.pk, part))
 
 
-def _save_parts(saved: list[tuple[int, mover.MoveBatch]]) -> list[None]:
-    for pk, part in saved:
+def _save_parts(keyed_batches: list[tuple[int, mover.MoveBatch]]) -> list[None]:
+    for pk, part in keyed_batches:
         values = {
             "source": part.source,
             "target": part.target,
@@ -190,7 +204,7 @@ def _save_parts(saved: list[tuple[int, mover.MoveBatch]]) -> list[None]:
             "took_ms": part.took_ms,
         }
         Part.objects.update_or_create(redistribution_id=pk, number=part.number, defaults=values)
-    return [None] * len(saved)
+    return [None] * len(keyed_batches)
 
 
 async def last_reset() -> Reset | None:
@@ -200,9 +214,9 @@ async def last_reset() -> Reset | None:
 
 def save_reset(reset: Reset) -> None:
     """Store the last reset in the background. The writer logs a failure."""
-    written = store.writer().put(_save_resets, reset)
+    write_future = store.writer().put(_save_resets, reset)
     # Retrieve the exception, so that asyncio does not log it a second time.
-    written.add_done_callback(lambda future: future.cancelled() or future.exception())
+    write_future.add_done_callback(lambda future: future.cancelled() or future.exception())
 
 
 def _save_resets(rows: list[Reset]) -> list[None]:
@@ -216,9 +230,9 @@ async def trigger() -> Trigger:
     return await store.read(lambda: Trigger.objects.filter(pk=1).first()) or Trigger(pk=1)
 
 
-async def save_trigger(settings: Trigger, *logged: ActionLogEntry) -> None:
+async def save_trigger(settings: Trigger, *log_entries: ActionLogEntry) -> None:
     """Store the trigger's settings."""
-    await store.writer().write_together((_save_trigger, settings), *logged)
+    await store.writer().write_together((_save_trigger, settings), *log_entries)
 
 
 def _save_trigger(rows: list[Trigger]) -> list[None]:

@@ -1,4 +1,8 @@
-"""Describes the last reset of the bank: when it was, and who asked for it."""
+"""Describes the last reset of the bank: when it was, and who asked for it.
+
+The time comes from :func:`bankweb.redistribution.traffic.loads`, which watches the nodes' reports for resets.
+The user or scenario comes from the action log.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +22,16 @@ def reset_at() -> datetime.datetime:
 
 
 async def reset_in_words() -> str:
-    """A sentence on the last reset; "" if none is recorded."""
+    """A sentence that describes the last reset; "" if none is recorded."""
     if not loads().reset_ms:
         return ""
-    last = await store.read(Action.objects.filter(command="reset").first)
-    scenario = last.arguments.get("scenario") if last is not None else None
+    last_reset_action = await store.read(Action.objects.filter(command="reset").first)
+    scenario = last_reset_action.arguments.get("scenario") if last_reset_action is not None else None
     by_whom = ""
     if scenario:
         by_whom = f" by the scenario “{scenario}”"
-    elif last is not None and last.actor not in UNNAMED_ACTORS:
-        by_whom = f" by {last.actor}"
+    elif last_reset_action is not None and last_reset_action.actor not in UNNAMED_ACTORS:
+        by_whom = f" by {last_reset_action.actor}"
     return (
         f"The bank was reset on {reset_at():%b %-d, %H:%M:%S} UTC{by_whom}: every account went back to its"
         " first cluster, and earlier moves are not listed."
