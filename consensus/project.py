@@ -1,7 +1,8 @@
 """Finds the files that come with the bank: templates, static files, the default topology, test sets.
 
-In a checkout they are next to the packages. In an installed package they are in ``bankweb/project``. In both
-cases the folder has a ``manage.py``, which the site and the commands use to start processes.
+In a checkout they are at the top level, next to the Python packages. In an installed package they are in
+``bankweb/project``. In both cases the folder has a ``manage.py``, which the site and the commands use to
+start processes.
 """
 
 from __future__ import annotations
@@ -22,8 +23,10 @@ def folder() -> Path:
 
 
 def command(words: str = "") -> str:
-    """The command line to show users for the subcommand ``words``, such as ``paxos-bank verify``.
+    """The command line that a user types to run a subcommand. ``words`` is the subcommand with its arguments.
 
-    In a checkout, where the package may not be installed, it is ``python manage.py verify``.
+    ``command("verify")`` returns ``paxos-bank verify``. In a checkout, where the package may not be
+    installed, it returns ``python manage.py verify``.
     """
-    return f"{'python manage.py' if _IS_CHECKOUT else 'paxos-bank'} {words}".rstrip()
+    program = "python manage.py" if _IS_CHECKOUT else "paxos-bank"
+    return f"{program} {words}".rstrip()

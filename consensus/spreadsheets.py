@@ -10,11 +10,15 @@ import re
 from typing import Final
 
 SEPARATORS: Final = (",", ";", "\t")
-"""Spreadsheets use semicolons in countries with decimal commas, and tabs for "Unicode text"."""
+"""The characters that may separate cells.
+
+Spreadsheets use semicolons in countries with decimal commas, and tabs when they save as "Unicode text".
+"""
 SEPARATOR_PREFIX: Final = "sep="
 """A first line with this prefix declares the separator; it is not a row of the table."""
 
 _PLAIN_NUMBER: Final = re.compile(r"([+-]?\d{1,18})(?:[.,]0{1,2})?")
+# Groups: the sign and first digit, the digits after the decimal mark, and the exponent.
 _SCIENTIFIC_NUMBER: Final = re.compile(r"([+-]?\d)(?:[.,](\d{1,17}))?E\+?(\d{1,2})", re.IGNORECASE)
 COMPRESSED_MAGICS: Final = (b"\x1f\x8b", b"BZh", b"\xfd7zX")
 """The first bytes of files compressed with gzip, bzip2 and xz."""
@@ -37,7 +41,7 @@ class NoTextError(ValueError):
 
 
 def decoded(data: bytes) -> str:
-    """The text of a whole file, with a line feed at the end of each line.
+    """The text of a whole file, with all line endings converted to line feeds.
 
     Bytes that are not UTF-8 are read as Windows-1252, which older programs in Western Europe write.
 
@@ -48,15 +52,16 @@ def decoded(data: bytes) -> str:
         raise NoTextError("is packed, or a workbook; unpack it, or save it as text")
     check_text(data)
     encoding = encoding_of(data)
+    error_handler = "surrogateescape" if encoding == "utf-8-sig" else "strict"
     try:
-        text = data.decode(encoding, "surrogateescape" if encoding == "utf-8-sig" else "strict")
+        text = data.decode(encoding, error_handler)
     except UnicodeDecodeError as error:
         raise NoTextError(f"is not text, though it begins like {encoding.upper()}") from error
     return printable(text).replace("\r\n", "\n").replace("\r", "\n")
 
 
 def check_text(start: bytes) -> None:
-    """Reject a binary file, based on its first bytes.
+    """Reject a binary file, based on its first bytes, ``start``.
 
     Raises:
         NoTextError: it is not text.
@@ -64,15 +69,18 @@ def check_text(start: bytes) -> None:
     for magic, description in BINARY_FORMATS.items():
         if start.startswith(magic):
             raise NoTextError(f"is {description}")
-    # Only UTF-16 and UTF-32 text has zero bytes.
+    # Only UTF-16 and UTF-32 text has zero bytes, so a file in any other encoding must not have one.
     if b"\0" in start[:4] and encoding_of(start) == "utf-8-sig":
         raise NoTextError("is not text")
 
 
 def printable(text: str) -> str:
-    """Decode the text as Windows-1252 if it contains bytes that were not valid UTF-8."""
+    """Repair text that was decoded as UTF-8 with the error handler ``surrogateescape``.
+
+    If some bytes were not valid UTF-8, the whole text is decoded again as Windows-1252.
+    """
     try:
-        text.encode()
+        text.encode()  # fails on the lone surrogates that stand for invalid bytes
     except UnicodeEncodeError:
         return text.encode("utf-8", "surrogateescape").decode("cp1252", "replace")
     return text
@@ -97,30 +105,35 @@ def encoding_of(data: bytes) -> str:
 
 
 def separator_of(first: str) -> tuple[str, bool]:
-    """The separator of cells, from a table's first line, and whether that line only names the separator.
+    """Find the separator of cells from a table's first line, ``first``.
 
-    If the line names none, use the character in :data:`SEPARATORS` that the line contains most often.
+    The line may declare the separator, as in ``sep=;``. Otherwise the separator is the character in
+    :data:`SEPARATORS` that the line contains most often.
+
+    Returns:
+        The separator, and whether the line is a declaration instead of a row.
     """
     line = first.rstrip("\r\n")
-    if line.lower().startswith(SEPARATOR_PREFIX) and line[len(SEPARATOR_PREFIX) :] in SEPARATORS:
-        return line[len(SEPARATOR_PREFIX) :], True
+    after_prefix = line[len(SEPARATOR_PREFIX) :]
+    if line.lower().startswith(SEPARATOR_PREFIX) and after_prefix in SEPARATORS:
+        return after_prefix, True
     return max(SEPARATORS, key=line.count), False
 
 
 def whole_number(text: str) -> int | None:
-    """A whole number of at most 18 digits in any unambiguous spelling: 12, 12.0, 12,00, 1.2E+01.
+    """Parse a whole number of at most 18 digits, such as ``12``, ``12.0``, ``12,00`` or ``1.2E+01``.
 
-    Returns None for other text, for 1.000 (a thousand in some countries), and for a number that may have been
-    rounded: a spreadsheet writes 3001 as 3E+03, too.
+    Returns None if the text is not a whole number, or if it is ambiguous. ``1.000`` is ambiguous because it
+    means a thousand in some countries. ``3E+03`` is ambiguous because a spreadsheet also rounds 3001 to that.
     """
-    if plain := _PLAIN_NUMBER.fullmatch(text):
-        return int(plain[1])
-    scientific = _SCIENTIFIC_NUMBER.fullmatch(text)
-    if scientific is None:
+    if plain_match := _PLAIN_NUMBER.fullmatch(text):
+        return int(plain_match[1])
+    scientific_match = _SCIENTIFIC_NUMBER.fullmatch(text)
+    if scientific_match is None:
         return None
-    fraction, power = scientific[2] or "", int(scientific[3])
-    may_be_rounded = len(fraction) < power
-    has_decimals = bool(fraction[power:].strip("0"))
+    fraction, exponent = scientific_match[2] or "", int(scientific_match[3])
+    may_be_rounded = len(fraction) < exponent
+    has_decimals = bool(fraction[exponent:].strip("0"))
     if may_be_rounded or has_decimals:
         return None
-    return int(scientific[1] + fraction[:power])
+    return int(scientific_match[1] + fraction[:exponent])

@@ -24,7 +24,7 @@ def opened(path: str | Path) -> io.TextIOWrapper:
         NoTextError: it is not text.
         OSError: it cannot be read. Reading may raise any of ``DECOMPRESSION_ERRORS``, too.
     """
-    file = Path(path).open("rb")  # noqa: SIM115  the returned stream owns it
+    file = Path(path).open("rb")  # noqa: SIM115  (the returned stream owns the file)
     try:
         return as_text(file)
     except BaseException:
@@ -33,39 +33,42 @@ def opened(path: str | Path) -> io.TextIOWrapper:
 
 
 def as_text(file: IO[bytes]) -> io.TextIOWrapper:
-    """The text in ``file``, compressed or not, with a line feed at the end of each line.
+    """A text stream over ``file``, compressed or not, with all line endings converted to line feeds.
 
-    Bytes that are not UTF-8 become lone surrogates. This keeps names in a legacy encoding distinct without
-    having to guess the encoding. :func:`.spreadsheets.printable` turns them into letters.
+    Bytes that are not UTF-8 become lone surrogates. That way, two different names in a legacy encoding
+    stay different, and the encoding need not be guessed. :func:`.spreadsheets.printable` turns the
+    surrogates into letters.
 
     Raises:
         NoTextError: it is not text.
         OSError: it cannot be read. Reading may raise any of ``DECOMPRESSION_ERRORS``, too.
     """
-    binary: Any = file if hasattr(file, "peek") else io.BufferedReader(cast("io.RawIOBase", file))
-    first_bytes = binary.peek(4)[:4]
+    byte_stream: Any = file if hasattr(file, "peek") else io.BufferedReader(cast("io.RawIOBase", file))
+    first_bytes = byte_stream.peek(4)[:4]
     if first_bytes == ZIP:
-        binary = _only_member(binary) or binary
-        first_bytes = binary.peek(4)[:4]
+        byte_stream = _open_only_member(byte_stream) or byte_stream
+        first_bytes = byte_stream.peek(4)[:4]
     openers: tuple[Any, ...] = (gzip.open, bz2.open, lzma.open)
     for magic, open_compressed in zip(COMPRESSED_MAGICS, openers, strict=True):
         if first_bytes.startswith(magic):
-            binary = open_compressed(binary)
-            first_bytes = binary.peek(4)[:4]
+            byte_stream = open_compressed(byte_stream)
+            first_bytes = byte_stream.peek(4)[:4]
             break
     check_text(first_bytes)
     encoding = encoding_of(first_bytes)
-    errors = "surrogateescape" if encoding == "utf-8-sig" else "replace"
-    return io.TextIOWrapper(binary, encoding=encoding, errors=errors)
+    error_handler = "surrogateescape" if encoding == "utf-8-sig" else "replace"
+    return io.TextIOWrapper(byte_stream, encoding=encoding, errors=error_handler)
 
 
-def _only_member(file: Any) -> Any:
+def _open_only_member(file: Any) -> Any:
     """Open the only file in a ZIP archive. Returns None if there are several, as in an Excel workbook."""
     try:
         archive = zipfile.ZipFile(file)
-        # Archives made on macOS have an extra metadata entry for each file.
-        names = [name for name in archive.namelist() if name[-1] != "/" and not name.startswith("__MACOSX/")]
-        return archive.open(names[0]) if len(names) == 1 else None
+        # Skip folders, and the metadata entry that macOS adds for each file.
+        file_names = [
+            name for name in archive.namelist() if name[-1] != "/" and not name.startswith("__MACOSX/")
+        ]
+        return archive.open(file_names[0]) if len(file_names) == 1 else None
     except (zipfile.BadZipFile, NotImplementedError, RuntimeError) as error:  # damaged, or with a password
         raise NoTextError(f"is an archive that cannot be unpacked ({error})") from error
     finally:

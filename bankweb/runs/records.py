@@ -1,4 +1,8 @@
-"""Stores runs (background jobs, such as benchmarks) in the database, off the event loop."""
+"""Stores runs (background jobs, such as benchmarks) in the database, off the event loop.
+
+All writes go through :mod:`bankweb.store`. It calls a handler with a list of waiting items, and expects one
+result for each item. That is why the private methods here take a list and return a list of None.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +22,11 @@ DONE: Final = "done"
 FAILED: Final = "failed"
 CANCELLED: Final = "cancelled"
 OVER: Final = (DONE, FAILED, CANCELLED)
+"""The statuses of a finished run."""
 NEVER_STARTED: Final = "it never started: the site stopped while it waited for its turn; run it again"
 INTERRUPTED: Final = "the site stopped while it ran"
 ID_MAX: Final = 2**63 - 1
+"""The largest id that the database accepts."""
 
 
 def now() -> datetime.datetime:
@@ -38,6 +44,7 @@ class Run(models.Model):
     started = models.DateTimeField(null=True)
     ended = models.DateTimeField(null=True)
     actor = models.CharField(max_length=150)
+    """The name of the user who created the run."""
     name = models.CharField(max_length=100)
     status = models.CharField(max_length=10)
     error = models.TextField(default="")
@@ -45,7 +52,7 @@ class Run(models.Model):
     """The parameters of the POST request that created the run."""
     progress = models.JSONField(default=dict)
     result = models.JSONField(null=True)
-    """The document that the command printed."""
+    """The JSON document that the run produced."""
 
     class Meta:
         abstract = True
@@ -77,11 +84,11 @@ class Records(Generic[Row]):
 
     Args:
         model: the model of the rows.
-        noun: the name of a run in messages.
+        noun: what error messages call a run of this model.
         kept_max: the maximum number of stored runs; the oldest finished ones are deleted first.
-        deferred: large fields, which lists leave out.
-        figures: values that lists load instead of those fields, as a map from name to ORM lookup, such as
-            ``{"tps": "result__throughput_tps"}``.
+        deferred: large fields that :meth:`newest` does not load.
+        figures: single values that :meth:`newest` loads from inside the deferred fields. It maps an
+            attribute name to an ORM lookup, such as ``{"tps": "result__throughput_tps"}``.
     """
 
     def __init__(
@@ -100,23 +107,29 @@ class Records(Generic[Row]):
         self._kept_max = kept_max
 
     async def add(self, row: Row, *logged: tuple[store.Handler, Any]) -> None:
-        """Insert a row and set its id. The action log entries in ``logged`` are stored with that id.
+        """Insert a row and set its id.
+
+        ``logged`` holds pairs of a write handler and an action log entry. Each entry gets the row's id, and
+        is stored in the same transaction as the row.
 
         Raises:
-            StoreError: neither is stored.
+            StoreError: neither the row nor the entries are stored.
         """
-        inserted = self._manager.filter(created=row.created, actor=row.actor, name=row.name)
-        await stored(store.writer().write(self._insert_logged, (row, logged)), inserted.exists)
+        # If the write reports an error, this query finds out whether the row was stored anyway.
+        matching_rows = self._manager.filter(created=row.created, actor=row.actor, name=row.name)
+        await stored(store.writer().write(self._insert_with_log_entries, (row, logged)), matching_rows.exists)
 
-    def _insert_logged(self, items: list[tuple[Row, tuple[tuple[store.Handler, Any], ...]]]) -> list[None]:
-        for row, logged in items:
-            self._insert([row])
-            for write_log, action in logged:
-                action.arguments = {"id": row.pk, **action.arguments}
-                write_log([action])
+    def _insert_with_log_entries(
+        self, items: list[tuple[Row, tuple[tuple[store.Handler, Any], ...]]]
+    ) -> list[None]:
+        for row, log_entries in items:
+            self._insert_and_prune([row])
+            for write_log, entry in log_entries:
+                entry.arguments = {"id": row.pk, **entry.arguments}
+                write_log([entry])
         return [None] * len(items)
 
-    def _insert(self, rows: list[Row]) -> list[None]:
+    def _insert_and_prune(self, rows: list[Row]) -> list[None]:
         for row in rows:
             row.save(force_insert=True)
         finished_ids = self._manager.filter(status__in=OVER).order_by("-id").values_list("id", flat=True)
@@ -124,7 +137,7 @@ class Records(Generic[Row]):
         return [None] * len(rows)
 
     async def change(self, row: Row, **values: Any) -> None:
-        """Set fields of a row, first in the database and then in memory, which pages read."""
+        """Set fields of a row, first in the database and then on the ``row`` object, which pages read."""
         await self.write(row, **values)
         for name, value in values.items():
             setattr(row, name, value)
@@ -134,12 +147,12 @@ class Records(Generic[Row]):
         await store.writer().write(self._update, (row.pk, values))
 
     def _update(self, changes: list[tuple[int, dict[str, Any]]]) -> list[None]:
-        for key, values in changes:
-            self._manager.filter(pk=key).update(**values)
+        for run_id, values in changes:
+            self._manager.filter(pk=run_id).update(**values)
         return [None] * len(changes)
 
     async def find(self, key: int) -> Row:
-        """The row with that id.
+        """The row whose id is ``key``.
 
         Raises:
             Problem: there is none (404).
@@ -150,7 +163,10 @@ class Records(Generic[Row]):
         return row
 
     async def newest(self, limit: int, before: int | None = None) -> list[Row]:
-        """The newest runs, with the ``figures`` in place of the deferred fields."""
+        """The newest runs, with the ``figures`` in place of the deferred fields.
+
+        If ``before`` is given, only runs with a smaller id are returned.
+        """
         query = self._manager.order_by("-id").defer(*self._deferred).annotate(**self._figures)
         if before is not None:
             query = query.filter(id__lt=before)
@@ -158,12 +174,12 @@ class Records(Generic[Row]):
 
     async def found(self, keys: list[int]) -> list[Row]:
         """The existing runs with ids in ``keys``, in that order."""
-        keys = [key for key in keys if key <= ID_MAX]  # the database accepts no larger number
-        rows = await store.read(lambda: {row.pk: row for row in self._manager.filter(pk__in=keys)})
-        return [rows[key] for key in keys if key in rows]
+        run_ids = [run_id for run_id in keys if run_id <= ID_MAX]
+        row_by_id = await store.read(lambda: {row.pk: row for row in self._manager.filter(pk__in=run_ids)})
+        return [row_by_id[run_id] for run_id in run_ids if run_id in row_by_id]
 
     async def fail_unfinished(self) -> None:
-        """Mark unfinished runs of earlier processes as failed."""
+        """Mark as failed the runs that were still unfinished when the site last stopped."""
         await store.writer().write(self._fail_unfinished, None)
 
     def _fail_unfinished(self, calls: list[None]) -> list[None]:

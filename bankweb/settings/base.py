@@ -3,19 +3,20 @@
 ``PAXOS_BANK_DATA``
     data folder of the bank (default ``var`` next to manage.py).
 ``PAXOS_BANK_TOPOLOGY``
-    topology file; default ``nodes.yaml`` of the data folder, else ``config/nodes.yaml``.
+    topology file; default: the data folder's ``nodes.yaml`` if it exists, else ``config/nodes.yaml``.
 ``PAXOS_BANK_SECRET``
-    shared secret of nodes and site; default: the data folder's file ``secret``.
+    secret that the nodes and the site share; default: the data folder's file ``secret``.
 ``PAXOS_BANK_TOKEN``
     admin token for browsers and scripts; default: the data folder's file ``token``.
 ``PAXOS_BANK_HOSTS``
-    host names the site answers to, separated by commas; default: the loopback names, which
-    ``runbank`` always adds to the given ones.
+    host names the site answers to, separated by commas; default: the loopback names.
+    The command ``runbank`` always adds the loopback names to this list.
 ``PAXOS_BANK_DJANGO_SECRET``
     key that signs cookies; default: the data folder's file ``django-secret``.
 ``PAXOS_BANK_AMBIENT``
-    whether the site sends background transfers: ``on``, ``off``, or ``fresh`` (on until a user turns
-    them off; ``runbank`` sets this). By default they are off until a user turns them on.
+    whether the site sends background transfers: ``on``, ``off`` or ``fresh``. With ``fresh``, which
+    ``runbank`` sets, they are on until a user turns them off. If the variable is unset, they are off
+    until a user turns them on.
 """
 
 from __future__ import annotations
@@ -32,9 +33,9 @@ from consensus.supervisor.folder import DataFolder, FolderError
 BASE_DIR = project.folder()
 
 
-def _secret(name: str, variable: str) -> str:
+def _secret(file_name: str, env_variable: str) -> str:
     """A secret of the bank: from the environment, else from its file, which is created on first use."""
-    return os.environ.get(variable, "") or DataFolder(BANK_DATA).secret(name)
+    return os.environ.get(env_variable, "") or DataFolder(BANK_DATA).secret(file_name)
 
 
 # --- the bank ------------------------------------------------------------------------------------
@@ -48,21 +49,22 @@ BANK_TOPOLOGY = os.environ.get("PAXOS_BANK_TOPOLOGY", "")
 BANK_SECRET = _secret("secret", "PAXOS_BANK_SECRET")
 BANK_TOKEN = _secret("token", "PAXOS_BANK_TOKEN")
 BANK_ACTOR = "local"
-"""The user name of the token's holder."""
+"""The user name for anyone who signs in with the admin token, ``BANK_TOKEN``."""
 
 BODY_BYTES_MAX = 4 << 20
-# Uploads are spooled to disk and may be larger: a compressed recording can have 64 MiB.
+"""The size limit of a request body. A larger body is refused with 413."""
 UPLOAD_BYTES_MAX = 96 << 20
+"""The size limit of an upload, which is spooled to disk. A compressed recording can be as large as 64 MiB."""
 UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
-"""Paths of uploads. A request body above its limit is refused with 413."""
+"""The paths for which ``UPLOAD_BYTES_MAX`` applies instead of ``BODY_BYTES_MAX``."""
 KEY_HOURS = 24
 """How long an Idempotency-Key is remembered."""
 KEPT_TRANSACTIONS_MAX = 20_000
-"""Maximum number of stored transactions from forms and single REST calls; the oldest are deleted first."""
+"""Maximum number of stored single transactions, from forms or REST. The oldest are deleted first."""
 KEPT_BATCHES_MAX = 200
 """Maximum number of stored batches that had no Idempotency-Key."""
 AUDIT_ROWS_MAX = 100_000
-"""Maximum number of entries in the action log."""
+"""Maximum number of entries in the action log, which records what users did."""
 BANK_AMBIENT = os.environ.get("PAXOS_BANK_AMBIENT", "")
 if BANK_AMBIENT not in ("", "on", "off", "fresh"):
     raise ImproperlyConfigured(f"PAXOS_BANK_AMBIENT: must be on, off or fresh, not {BANK_AMBIENT!r:.20}")
@@ -72,7 +74,7 @@ if BANK_AMBIENT not in ("", "on", "off", "fresh"):
 SECRET_KEY = _secret("django-secret", "PAXOS_BANK_DJANGO_SECRET")
 DEBUG = False
 CHECK_DEPLOYMENT = False
-"""Whether the site starts only if ``manage.py check --deploy`` finds nothing."""
+"""Whether the site starts only if ``manage.py check --deploy`` reports no problem."""
 ALLOWED_HOSTS = os.environ.get("PAXOS_BANK_HOSTS", "localhost,127.0.0.1,[::1]").split(",")
 ROOT_URLCONF = "bankweb.urls"
 ASGI_APPLICATION = "bankweb.asgi.application"
@@ -148,7 +150,8 @@ KNOX_TOKEN_MODEL = "identity.PersonalToken"
 REST_KNOX = {"TOKEN_MODEL": KNOX_TOKEN_MODEL, "TOKEN_PREFIX": "person-"}
 LOGIN_REDIRECT_URL = "cluster"
 
-# Cookies are shared between ports, so with a common name each local bank would sign out the others.
+# Browsers share cookies between the ports of a host. If two local banks used the same cookie name,
+# signing in to one would sign the user out of the other.
 _COOKIE_SUFFIX = hashlib.sha256(str(BANK_DATA).encode()).hexdigest()[:8]
 SESSION_COOKIE_NAME = f"bank_session_{_COOKIE_SUFFIX}"
 SESSION_COOKIE_AGE = 14 * 24 * 3600

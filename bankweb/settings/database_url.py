@@ -31,7 +31,7 @@ def database(url: str) -> dict[str, Any]:
         raise ValueError(f"must be {URL_FORMAT}")
     try:
         port = str(parts.port or "")
-        query = parse_qsl(parts.query, keep_blank_values=True, strict_parsing=bool(parts.query))
+        query_params = parse_qsl(parts.query, keep_blank_values=True, strict_parsing=bool(parts.query))
     except ValueError as error:
         raise ValueError(f"{error}; must be {URL_FORMAT}") from None
     entry = {
@@ -41,8 +41,8 @@ def database(url: str) -> dict[str, Any]:
         "HOST": unquote(parts.hostname or ""),
         "PORT": port,
     }
-    entry |= {_DJANGO_KEYS[name]: value for name, value in query if name in _DJANGO_KEYS}
+    entry |= {_DJANGO_KEYS[name]: value for name, value in query_params if name in _DJANGO_KEYS}
     if not entry["NAME"]:
         raise ValueError(f"names no database; must be {URL_FORMAT}")
-    options = {name: value for name, value in query if name not in _DJANGO_KEYS}
+    options = {name: value for name, value in query_params if name not in _DJANGO_KEYS}
     return {"ENGINE": "django.db.backends.postgresql", **entry, "OPTIONS": options}

@@ -1,4 +1,7 @@
-"""Settings for one machine: loopback, and SQLite in the data folder. ``make run`` uses them."""
+"""Settings for a site on one machine, as ``make run`` starts it.
+
+The site listens on the loopback interface, and keeps its tables in an SQLite file in the data folder.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +17,10 @@ DATABASES = {
         "CONN_MAX_AGE": None,
         "OPTIONS": {
             "timeout": 10,
-            # Writers queue for the lock at BEGIN instead of failing in the middle.
+            # Writers wait for the lock at BEGIN, instead of failing halfway through a transaction.
             "transaction_mode": "IMMEDIATE",
-            # FULL, because an Idempotency-Key must be on disk before its transactions are submitted.
+            # synchronous=FULL, because a request's Idempotency-Key must be on disk before the site
+            # submits the request's transactions to the bank.
             # Checkpoint every 150 pages: at the default of 1,000, a checkpoint delayed a request by 200 ms.
             "init_command": "PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL; PRAGMA fullfsync=ON; "
             "PRAGMA cache_size=-4000; PRAGMA wal_autocheckpoint=150",

@@ -1,7 +1,10 @@
 """REST views for running a file of test sets, one set at a time.
 
-A *run* is one uploaded or built-in file with its progress. PrintBalance, PrintReshard and the like are the
-functions that the university course requires. The bank ``shown`` is the live bank that the site displays.
+A test set is a test case in the format of the university course for which the bank was written. That course
+also requires the Print functions, such as PrintBalance and PrintReshard.
+
+A *run* is one uploaded or built-in file with its progress. It uses either a private bank, which is started
+for the run, or the live bank that the site displays. Requests call the live bank ``shown``.
 """
 
 from __future__ import annotations
@@ -45,8 +48,8 @@ class Testsets(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Give either `file`, the name of a built-in file, or `content`. No set runs until `next` is called.
 
-        A malformed file is rejected with the `line` and `column` of the error. A set that needs a bank of
-        different sizes runs on the smallest suitable one, and the `notes` of its report say so.
+        A malformed file is rejected with the `line` and `column` of the error. If a set does not fit the
+        requested sizes, it runs on the smallest bank that suits it, and the `notes` of its report say so.
         """
         read_query(request)
         run = await _add_run(read_body(request, schemas.TestsetFile))
@@ -56,11 +59,12 @@ class Testsets(BankView):
 
 async def _add_run(body: schemas.TestsetFile) -> Run:
     size_overrides = {field: value for field, value in members(body).items() if field in _SIZE_FIELDS}
-    if body.bank == "shown" and size_overrides:
+    on_live_bank = body.bank == "shown"
+    if on_live_bank and size_overrides:
         raise invalid("bank", "the live bank has its own sizes")
     if isinstance(body.file, str) and body.content is UNSET:
-        shipped, data = files.read_shipped(body.file)
-        sizes, name = shipped.sizes, shipped.name
+        built_in_file, data = files.read_shipped(body.file)
+        sizes, name = built_in_file.sizes, built_in_file.name
     elif isinstance(body.content, str) and body.file is UNSET:
         try:
             data = body.content.encode()
@@ -70,7 +74,7 @@ async def _add_run(body: schemas.TestsetFile) -> Run:
     else:
         raise invalid("file", "give either file or content")
     sizes = msgspec.structs.replace(sizes, **size_overrides)
-    return await runs().add(name, data, sizes, on_show=body.bank == "shown")
+    return await runs().add(name, data, sizes, on_show=on_live_bank)
 
 
 class TestsetDetail(BankView):
@@ -101,17 +105,19 @@ class TestsetSkip(BankView):
         read_query(request)
         no_body(request, read_bytes(request))
         test_run = runs().get(run)
-        number = runs().skip(test_run)
-        await action_log.record(actor_of(request), "testset-skip", {"run": run, "set": number}, "ok")
+        skipped_set_number = runs().skip(test_run)
+        await action_log.record(
+            actor_of(request), "testset-skip", {"run": run, "set": skipped_set_number}, "ok"
+        )
         return answer(test_run.summary())
 
 
 class TestsetStop(BankView):
     @documented("Stop the running set", schemas.TestsetRun, errors=(404, 409, 413, 503))
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
-        """Also stops a running PrintReshard.
+        """Stops the running set, or a running PrintReshard.
 
-        Returns once the bank is stopped. `next` then repeats the set.
+        Returns once the bank is stopped. Calling `next` then runs the stopped set again.
         """
         read_query(request)
         no_body(request, read_bytes(request))
@@ -126,7 +132,7 @@ class TestsetReshard(BankView):
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """Move accounts between clusters, based on the transfers that committed in the last set.
 
-        Once this has finished, the run's `resharded` lists the moved accounts.
+        Once this has finished, the run's field `resharded` lists the moved accounts.
         """
         read_query(request)
         no_body(request, read_bytes(request))
@@ -156,7 +162,7 @@ class TestsetPrint(BankView):
         errors=(404, 409),
     )
     async def get(self, request: HttpRequest, run: int) -> HttpResponse:
-        """Prints the state of the run's bank after its last set. 409 if the run has no bank."""
+        """Prints the state of the run's bank after its last set. Answers 409 if the run has no bank."""
         query = read_query(request, FUNCTION_PARAM, ARGUMENT_PARAM)
         text = await runs().print(runs().get(run), query["function"], query["argument"])
         return answer({"text": text})

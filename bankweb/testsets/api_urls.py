@@ -1,4 +1,4 @@
-"""URLs under ``/api/``."""
+"""URLs of the REST API for test sets, under ``/api/``."""
 
 from __future__ import annotations
 

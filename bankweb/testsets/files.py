@@ -1,6 +1,8 @@
-"""The built-in files of test sets in ``testcases/``, and the sizes of the banks that test sets run on.
+"""Reads files of test sets, and describes the sizes of the banks that they run on.
 
-A private bank is a temporary one started for a run. The live (or *shown*) bank is the one that the site
+A file is either uploaded or built in. The built-in ("shipped") files are in ``testcases/``.
+
+A file runs either on a private bank, which is started just for it, or on the live bank that the site
 displays.
 """
 
@@ -29,10 +31,11 @@ CLUSTERS_MAX: Final = 25
 ACCOUNTS_MAX: Final = 90_000
 BALANCE_MAX: Final = 1_000_000
 COURSE_FILE: Final = "course-testcases.csv"
+"""The test sets of the university course for which the bank was written."""
 
 
 class Sizes(msgspec.Struct, frozen=True):
-    """Sizes of a private bank: clusters, nodes per cluster, total accounts, initial balance."""
+    """Sizes of a bank: clusters, nodes per cluster, total accounts, initial balance."""
 
     clusters: int = 3
     nodes: int = 3
@@ -42,8 +45,8 @@ class Sizes(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, bank: Topology) -> Sizes:
         """The sizes of a bank."""
-        nodes = max(len(cluster.members) for cluster in bank.clusters)
-        return cls(len(bank.clusters), nodes, bank.accounts, bank.initial_balance)
+        nodes_per_cluster = max(len(cluster.members) for cluster in bank.clusters)
+        return cls(len(bank.clusters), nodes_per_cluster, bank.accounts, bank.initial_balance)
 
     def topology(self) -> Topology:
         """A topology of these sizes, without ports.
@@ -63,13 +66,15 @@ class Sizes(msgspec.Struct, frozen=True):
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
         """The topology on which to run a set, and a note for the set's report.
 
-        The note is empty unless the set needs other sizes than these.
+        If the set does not fit these sizes, the topology has different ones and the note says so.
+        Otherwise the note is empty.
 
         Raises:
             Problem: there are too few accounts for that topology (400).
         """
-        size, note = bank_for(test_set, BankSize(self.clusters, self.nodes))
-        return msgspec.structs.replace(self, clusters=size.clusters, nodes=size.nodes).topology(), note
+        needed_size, note = bank_for(test_set, BankSize(self.clusters, self.nodes))
+        adjusted_sizes = msgspec.structs.replace(self, clusters=needed_size.clusters, nodes=needed_size.nodes)
+        return adjusted_sizes.topology(), note
 
 
 def shown_sizes() -> Sizes:
@@ -104,8 +109,9 @@ def shipped() -> list[ShippedFile]:
     files = []
     for path in sorted(_folder().glob("*.csv"), key=lambda path: (path.name != COURSE_FILE, path.name)):
         sets = parse(path.read_bytes())
-        commands = sum(len(test_set.commands) for test_set in sets)
-        files.append(ShippedFile(path.name, len(sets), commands, _SIZES_BY_FILE.get(path.name, Sizes())))
+        command_count = sum(len(test_set.commands) for test_set in sets)
+        sizes = _SIZES_BY_FILE.get(path.name, Sizes())
+        files.append(ShippedFile(path.name, len(sets), command_count, sizes))
     return files
 
 
@@ -122,7 +128,7 @@ def read_shipped(name: str) -> tuple[ShippedFile, bytes]:
 
 
 async def read_sets(data: bytes) -> list[TestSet]:
-    """The sets of a file.
+    """Parse the contents of a file into test sets.
 
     Raises:
         Problem: the file is malformed; the message gives the line and column (400).

@@ -15,7 +15,10 @@ from bankweb.testsets.runs import FUNCTIONS, runs
 
 
 class UploadForm(forms.Form):
-    """A file of test sets, and the bank it is for."""
+    """Uploads a file of test sets, and chooses the bank to run it on.
+
+    That is either the site's live bank, or a private bank that is started with the sizes in this form.
+    """
 
     file = forms.FileField(
         widget=LimitedFileInput(
@@ -31,7 +34,7 @@ class UploadForm(forms.Form):
     )
 
     async def run(self) -> Run | None:
-        """Create the run from a valid form.
+        """Create a run of the uploaded file. The form must be valid.
 
         If the file or the sizes are rejected, this adds an error to the form and returns None.
         """
@@ -48,7 +51,7 @@ class UploadForm(forms.Form):
 
 
 class PrintForm(forms.Form):
-    """One of the course's Print functions, with its argument."""
+    """Chooses a function that prints the bank's state, such as PrintBalance, and its argument."""
 
     function = forms.ChoiceField(choices=[(name, name) for name in FUNCTIONS])
     argument = forms.CharField(required=False, max_length=40)

@@ -23,7 +23,7 @@ from consensus.course.testset.runner import SetRunner
 from consensus.protocol.topology import Topology
 
 ACTOR = "test set"
-"""The name under which the healing of faults is recorded."""
+"""The user name that is recorded when this module heals faults."""
 
 
 class LiveBank:
@@ -40,7 +40,7 @@ class LiveBank:
         return await SetRunner(live_topology(), settings.BANK_SECRET, on_progress=on_progress).run(test_set)
 
     async def close(self) -> None:
-        """Disconnect, and recover the nodes that the last set left failed."""
+        """Disconnect, and recover any nodes that are still down after the last set."""
         await self._exit_stack.aclose()
         await actions.heal(ACTOR)
 
@@ -49,7 +49,7 @@ async def open_live_bank(topology: Topology) -> LiveBank:
     """Heal all faults of the live bank and connect to it.
 
     Raises:
-        OperatorError: something could not be healed.
+        OperatorError: a fault could not be healed.
     """
     exit_stack: Any
     try:

@@ -1,7 +1,10 @@
-"""The pages that run a file of test sets and show the output of the course's Print functions.
+"""The pages that run a file of test sets, one set at a time.
 
-They work without JavaScript. Each POST view returns the updated run to an htmx request, and otherwise
-redirects to the run's page.
+A *run* is one such file with its progress. The pages also show the output of the Print functions, such as
+PrintBalance, which print the state of the run's bank.
+
+The pages work without JavaScript. A view that changes a run redirects to the run's page. For an htmx request,
+it returns the updated HTML of the run instead.
 """
 
 from __future__ import annotations
@@ -50,13 +53,14 @@ async def testsets(request: HttpRequest) -> HttpResponse:
 
     Context:
         form: :class:`UploadForm`.
-        shipped: :func:`bankweb.testsets.files.shipped`.
-        shown_sizes: the sizes of the live bank; files for a bank of those sizes can be run there.
+        shipped: the built-in files, from :func:`bankweb.testsets.files.shipped`.
+        shown_sizes: the sizes of the site's live bank. Files that need these sizes can run on it.
         runs: newest first, each a :class:`bankweb.testsets.run.Run`.
         bytes_max: the size limit if the upload exceeded it, else None.
 
-    POST creates a run of a built-in file (field ``shipped``) or an upload, and redirects to it. A
-    form with errors is shown again with status 422; errors in the file give the line and column.
+    POST creates a run and redirects to its page. The file is either an upload, or the built-in file
+    that the field ``shipped`` names. A form with errors is shown again with status 422. The message for an
+    error in the file gives the line and column.
     """
     form = UploadForm()
     bytes_max = exceeded_limit(request)  # None unless the upload was too large
@@ -82,13 +86,16 @@ async def testsets(request: HttpRequest) -> HttpResponse:
 
 
 async def _create_run(request: HttpRequest) -> tuple[Run | None, UploadForm]:
+    """Return the new run and the upload form to show. The run is None if the request is invalid."""
     if "shipped" not in request.POST:
         form = UploadForm(request.POST, request.FILES)
-        return (await form.run() if form.is_valid() else None), form
+        run = await form.run() if form.is_valid() else None
+        return run, form
     try:
-        shipped, data = files.read_shipped(request.POST["shipped"])
-        on_show = request.POST.get("bank") == "shown"
-        return await runs().add(shipped.name, data, shipped.sizes, on_show=on_show), UploadForm()
+        built_in_file, data = files.read_shipped(request.POST["shipped"])
+        on_live_bank = request.POST.get("bank") == "shown"
+        run = await runs().add(built_in_file.name, data, built_in_file.sizes, on_show=on_live_bank)
+        return run, UploadForm()
     except Problem as problem:
         messages.error(request, problem.detail)
         return None, UploadForm()
@@ -100,24 +107,24 @@ async def testset(request: HttpRequest, run: int) -> HttpResponse:
 
     :func:`_context` builds the context. An htmx request gets only ``partials/testset_run.html``.
     """
-    return await _page(request, _run_or_404(run))
+    return await _render_run(request, _run_or_404(run))
 
 
 @require_POST
 async def next_set(request: HttpRequest, run: int) -> HttpResponse:
     """``/testsets/<run>/next/``: start the next set.
 
-    The optional fields hold the visitor's prediction (:func:`bankweb.testsets.predictions.guess_of`).
+    The form may hold the visitor's prediction of the results (:func:`bankweb.testsets.predictions.guess_of`).
     """
 
-    def begin(test_run: Run) -> None:
-        upcoming = test_run.upcoming
+    def start_set_and_save_guess(test_run: Run) -> None:
+        upcoming_set = test_run.upcoming
         runs().next(test_run)
-        if upcoming is not None:
-            topology, _note = test_run.fitting(upcoming)
-            test_run.guess = guess_of(request.POST, upcoming, topology)
+        if upcoming_set is not None:
+            topology, _note = test_run.fitting(upcoming_set)
+            test_run.guess = guess_of(request.POST, upcoming_set, topology)
 
-    return await _change_and_answer(request, _run_or_404(run), "testset-next", begin)
+    return await _change_and_answer(request, _run_or_404(run), "testset-next", start_set_and_save_guess)
 
 
 @require_POST
@@ -140,13 +147,14 @@ async def reshard(request: HttpRequest, run: int) -> HttpResponse:
 
 @require_POST
 async def release(request: HttpRequest, run: int) -> HttpResponse:
-    """``/testsets/<run>/release/``: release the run's bank."""
+    """``/testsets/<run>/release/``: stop the run's private bank, or release the live bank."""
     return await _change_and_answer(request, _run_or_404(run), "testset-release", runs().release)
 
 
 async def _change_and_answer(
     request: HttpRequest, run: Run, action_name: str, change: Callable[[Run], Any]
 ) -> HttpResponse:
+    """Apply ``change`` to the run, record it in the action log, and show the run or the error."""
     try:
         result = change(run)
         if isawaitable(result):
@@ -155,7 +163,7 @@ async def _change_and_answer(
     except Problem as problem:
         messages.error(request, problem.detail)
     if request.headers.get("HX-Request"):
-        return await _page(request, run)
+        return await _render_run(request, run)
     return redirect("testset", run.id)
 
 
@@ -171,7 +179,8 @@ async def print_text(request: HttpRequest, run: int) -> HttpResponse:
     printed: dict[str, Any] = {"title": "", "text": "", "failed": True}
     if form.is_valid():
         function, argument = form.cleaned_data["function"], form.cleaned_data["argument"]
-        argument = argument if function in ("printbalance", "printlog") else ""
+        if function not in ("printbalance", "printlog"):  # only these two take an argument
+            argument = ""
         printed["title"] = f"{function} {argument}".strip()
         try:
             printed |= {"text": await runs().print(test_run, function, argument), "failed": False}
@@ -181,7 +190,7 @@ async def print_text(request: HttpRequest, run: int) -> HttpResponse:
         printed["text"] = "; ".join(f"{name}: {' '.join(errors)}" for name, errors in form.errors.items())
     if request.headers.get("HX-Request"):
         return render(request, "partials/testset_printed.html", {"printed": printed})
-    return await _page(request, test_run, printed)
+    return await _render_run(request, test_run, printed)
 
 
 def _run_or_404(number: int) -> Run:
@@ -191,10 +200,10 @@ def _run_or_404(number: int) -> Run:
         raise Http404(problem.detail) from problem
 
 
-async def _page(request: HttpRequest, run: Run, printed: dict[str, Any] | None = None) -> HttpResponse:
-    fragment = bool(request.headers.get("HX-Request"))
-    template = "partials/testset_run.html" if fragment else "testset.html"
-    return render(request, template, {**await _context(run), "printed": printed, "fragment": fragment})
+async def _render_run(request: HttpRequest, run: Run, printed: dict[str, Any] | None = None) -> HttpResponse:
+    is_htmx = bool(request.headers.get("HX-Request"))
+    template = "partials/testset_run.html" if is_htmx else "testset.html"
+    return render(request, template, {**await _context(run), "printed": printed, "fragment": is_htmx})
 
 
 async def _context(run: Run) -> dict[str, Any]:
@@ -206,43 +215,45 @@ async def _context(run: Run) -> dict[str, Any]:
     * ``earlier``: how many older sets are left out.
     * ``questions``: the form for predicting the results of the next set, or None.
     """
-    upcoming = run.upcoming
-    total = len(upcoming.commands) if upcoming else 0
-    indexes = range(max(0, len(run.ended) - SETS_MAX), len(run.ended))
-    if unrendered := [index for index in indexes if index not in run.html_by_index]:
+    upcoming_set = run.upcoming
+    command_count = len(upcoming_set.commands) if upcoming_set else 0
+    visible_indexes = range(max(0, len(run.ended) - SETS_MAX), len(run.ended))
+    if uncached_indexes := [index for index in visible_indexes if index not in run.html_by_index]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
-        rendered = await asyncio.to_thread(
-            lambda: [_render_set(run.ended[index], run.on_show) for index in unrendered]
+        html_of_sets = await asyncio.to_thread(
+            lambda: [_render_set(run.ended[index], run.on_show) for index in uncached_indexes]
         )
-        run.html_by_index |= zip(unrendered, rendered, strict=True)
+        run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
     return {
         "run": run,
-        "upcoming": upcoming,
-        "percent": 100 * run.commands_finished // total
-        if total
-        else 0,  # run.commands_finished counts finished commands
-        "ended": [run.html_by_index[index] for index in reversed(indexes)],
-        "earlier": indexes.start,
-        "questions": None if run.busy or upcoming is None else _questions(run, upcoming),
+        "upcoming": upcoming_set,
+        "percent": 100 * run.commands_finished // command_count if command_count else 0,
+        "ended": [run.html_by_index[index] for index in reversed(visible_indexes)],
+        "earlier": visible_indexes.start,
+        "questions": None if run.busy or upcoming_set is None else _prediction_form(run, upcoming_set),
     }
 
 
-def _questions(run: Run, upcoming: TestSet) -> dict[str, Any] | None:
+def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
     try:
-        topology, _note = run.fitting(upcoming)
-        return questions(upcoming, topology, run.guess)
+        topology, _note = run.fitting(upcoming_set)
+        return questions(upcoming_set, topology, run.guess)
     except Problem:  # no bank fits this set; the Next button will report the error
         return None
 
 
-def _render_set(ended: Ended, on_show: bool) -> SafeString:
+def _render_set(finished_set: Ended, on_live_bank: bool) -> SafeString:
     """Render a set that was run or skipped."""
-    report, topology = ended.report, ended.topology
-    context: dict[str, Any] = {"number": ended.test_set.number, "report": report, "on_show": on_show}
+    report, topology = finished_set.report, finished_set.topology
+    context: dict[str, Any] = {
+        "number": finished_set.test_set.number,
+        "report": report,
+        "on_show": on_live_bank,
+    }
     if report is not None:
-        reasons = Reasons([""] * len(report.commands), {})
+        reasons = Reasons(commands=[""] * len(report.commands), balances={})  # no explanations
         if len(report.commands) <= EXPLAINED_MAX:
-            reasons = explain(ended.test_set, report.commands, report.balances, topology)
+            reasons = explain(finished_set.test_set, report.commands, report.balances, topology)
         rows = list(zip(report.commands, reasons.commands, strict=True))
         later_failures = (
             (command, reason)
@@ -259,6 +270,6 @@ def _render_set(ended: Ended, on_show: bool) -> SafeString:
             "left_out": len(rows) - len(listed_rows),
             "balances": balances,
             "balances_left_out": len(report.balances) - len(balances),
-            "guess": ended.guess and marked(ended.guess, report, topology, reasons),
+            "guess": finished_set.guess and marked(finished_set.guess, report, topology, reasons),
         }
     return render_to_string("partials/testset_set.html", {"set": context})

@@ -25,7 +25,7 @@ async def parse_in_background(data: bytes) -> list[TestSet]:
     """Parse a file as :func:`consensus.course.testset.parser.parse` does.
 
     Raises:
-        FaultError: the first error, with its line and column.
+        FaultError: the file is malformed. The exception has the line and column of the first error.
     """
     if len(data) <= SMALL_BYTES:
         return await asyncio.to_thread(parse, data)
@@ -49,7 +49,10 @@ async def parse_in_background(data: bytes) -> list[TestSet]:
 
 
 async def _read_result(process: asyncio.subprocess.Process, data: bytes) -> list[TestSet]:
-    """Send the file to the parser process, and read its length-prefixed frames until a length of 0."""
+    """Send the file to the parser process, and read its length-prefixed frames until a length of 0.
+
+    A frame holds either the next part of the sets, or an error as (line, column, cause).
+    """
     assert process.stdin is not None
     assert process.stdout is not None
     process.stdin.write(data)
@@ -59,5 +62,5 @@ async def _read_result(process: asyncio.subprocess.Process, data: bytes) -> list
         frame = decode(await process.stdout.readexactly(length))
         if frame.fault is not None:
             raise FaultError(*frame.fault)
-        join(sets, frame)
+        join(sets, frame)  # appends to sets
     return sets

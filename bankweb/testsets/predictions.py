@@ -18,14 +18,14 @@ from consensus.protocol.types import AccountId, NodeId
 
 COMMANDS_MAX: Final = 30
 ACCOUNTS_MAX: Final = 24
-"""A set with more commands or accounts gets no form, because it would have hundreds of cells."""
+"""A set that exceeds either limit gets no form, because the form would have hundreds of cells."""
 ANSWER_LENGTH_MAX: Final = 9
 """The maximum length of a typed balance. The form's fields have the same limit."""
 YES_OR_NO: Final = {"yes": True, "no": False}
 
 
 class Guess(msgspec.Struct, frozen=True):
-    """A filled-in form.
+    """A visitor's prediction for one set.
 
     Attributes:
         commits: whether each transfer is predicted to commit, by its index in the set.
@@ -56,12 +56,13 @@ def guess_of(fields: Mapping[str, Any], test_set: TestSet, topology: Topology) -
 def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None) -> dict[str, Any] | None:
     """The template context of the form, prefilled from ``guess``. Returns None if the set is too large.
 
-    ``commands`` lists the set's commands; only a transfer has a ``place`` (its index) and an ``answer``.
-    ``tables`` has one table per cluster, with a row per node and a cell per account. ``balance`` is the
-    initial balance of every account.
+    * ``balance``: the initial balance of every account.
+    * ``commands``: the set's commands. Only a transfer has a ``place`` (its index) and an ``answer``.
+    * ``tables``: one table per cluster, with a row per node and a cell per account. A row's ``live`` says
+      whether the node is up when the set starts.
     """
-    tables = _accounts_by_cluster(test_set, topology)
-    account_count = sum(len(accounts) for _, accounts in tables)
+    cluster_accounts = _accounts_by_cluster(test_set, topology)
+    account_count = sum(len(accounts) for _, accounts in cluster_accounts)
     if not 0 < account_count <= ACCOUNTS_MAX or len(test_set.commands) > COMMANDS_MAX:
         return None
     guess = guess or Guess({}, {})
@@ -91,7 +92,7 @@ def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None)
                     for node in cluster.members
                 ],
             }
-            for cluster, accounts in tables
+            for cluster, accounts in cluster_accounts
         ],
     }
 
@@ -99,47 +100,56 @@ def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None)
 def marked(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons) -> dict[str, Any]:
     """Grade a prediction, and return the template context that shows each answer next to the result.
 
-    ``right`` and ``total`` count the answers. ``commands`` and ``tables`` are laid out as in
-    :func:`questions`. In their entries, ``said`` is the visitor's answer, ``right`` says whether it was
-    correct, and ``was`` is the actual balance. ``reasons`` has sentences that explain the wrong answers.
+    * ``right`` and ``total``: the number of correct answers, and of all graded answers.
+    * ``commands``: the transfers for which the visitor gave an answer.
+    * ``tables``: one table per cluster, with a row per node and a cell per account.
+    * ``reasons``: sentences that explain the wrong answers.
+
+    In a command or a cell, ``said`` is the visitor's answer and ``right`` says whether it was correct.
+    A cell also has ``was``, the actual balance.
     """
-    commands, sentences = [], []
-    for index, predicted in guess.commits.items():
-        row = report.commands[index]
-        # row.resolved is the final outcome of a transfer whose outcome was unknown at first.
-        committed = "committed" in (row.outcome, row.resolved)
-        right = predicted is committed
-        commands.append({"text": row.command, "said": predicted, "right": right})
-        if not right:
-            why = reasons.commands[index] or "each cluster had a majority, and the sender had the money"
-            sentences.append(f"{row.command} {'did not commit' if predicted else 'committed'}: {why}")
-    tables, wrong_accounts = [], []
-    cells: list[dict[str, Any]] = []
-    for cluster, accounts in _group_by_cluster({account for account, _ in guess.balances}, topology):
+    graded_commands, explanations = [], []
+    for index, predicted_commit in guess.commits.items():
+        result = report.commands[index]
+        # result.resolved is the final outcome of a transfer whose outcome was unknown at first.
+        has_committed = "committed" in (result.outcome, result.resolved)
+        is_correct = predicted_commit is has_committed
+        graded_commands.append({"text": result.command, "said": predicted_commit, "right": is_correct})
+        if not is_correct:
+            reason = reasons.commands[index] or "each cluster had a majority, and the sender had the money"
+            outcome_text = "did not commit" if predicted_commit else "committed"
+            explanations.append(f"{result.command} {outcome_text}: {reason}")
+    tables, mispredicted_accounts = [], []
+    all_cells: list[dict[str, Any]] = []
+    predicted_accounts = {account for account, _node in guess.balances}
+    for cluster, accounts in _group_by_cluster(predicted_accounts, topology):
         rows = []
         for node in cluster.members:
             row_cells = [_grade_balance(guess, report, account, node) for account in accounts]
-            wrong_accounts += [cell["account"] for cell in row_cells if cell["right"] is False]
+            mispredicted_accounts += [cell["account"] for cell in row_cells if cell["right"] is False]
             rows.append({"node": node, "cells": row_cells})
-            cells += row_cells
+            all_cells += row_cells
         tables.append({"cluster": cluster.id, "accounts": accounts, "rows": rows})
-    sentences += [f"{account}: {reasons.balances[account]}" for account in sorted(set(wrong_accounts))]
-    grades = [entry["right"] for entry in (*commands, *cells) if entry["right"] is not None]
+    explanations += [
+        f"{account}: {reasons.balances[account]}" for account in sorted(set(mispredicted_accounts))
+    ]
+    grades = [entry["right"] for entry in (*graded_commands, *all_cells) if entry["right"] is not None]
     return {
         "right": sum(grades),
         "total": len(grades),
-        "commands": commands,
+        "commands": graded_commands,
         "tables": tables,
-        "reasons": sentences,
+        "reasons": explanations,
     }
 
 
 def _grade_balance(guess: Guess, report: SetReport, account: AccountId, node: NodeId) -> dict[str, Any]:
     """Grade one balance. ``right`` is None if the visitor gave no answer or the node reported no balance."""
-    predicted = guess.balances.get((account, node), "")
-    actual = report.balances.get(str(account), {}).get(str(node))
-    right = None if not predicted or actual is None else predicted == str(actual)
-    return {"account": account, "said": predicted, "was": actual, "right": right}
+    predicted_balance = guess.balances.get((account, node), "")
+    actual_balance = report.balances.get(str(account), {}).get(str(node))
+    can_be_graded = bool(predicted_balance) and actual_balance is not None
+    is_correct = predicted_balance == str(actual_balance) if can_be_graded else None
+    return {"account": account, "said": predicted_balance, "was": actual_balance, "right": is_correct}
 
 
 def _accounts_by_cluster(test_set: TestSet, topology: Topology) -> list[tuple[Cluster, list[AccountId]]]:
@@ -152,9 +162,9 @@ def _group_by_cluster(accounts: set[AccountId], topology: Topology) -> list[tupl
     """Group accounts by the cluster that owns them initially. Accounts that do not exist are left out."""
     groups = []
     for cluster in topology.clusters:
-        in_cluster = sorted(
+        owned_accounts = sorted(
             account for account in accounts if cluster.first_account <= account <= cluster.last_account
         )
-        if in_cluster:
-            groups.append((cluster, in_cluster))
+        if owned_accounts:
+            groups.append((cluster, owned_accounts))
     return groups

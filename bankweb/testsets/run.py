@@ -38,11 +38,18 @@ class Run:
     """A run of one file.
 
     Attributes:
-        state: ``ready``, ``starting`` (the bank is starting), ``running`` (a set is running), ``resharding``
-            (PrintReshard is moving accounts), ``stopping`` (the user has asked to stop one of these) or
-            ``failed`` (the last attempt failed, and may be repeated).
+        state: one of the following.
+
+            * ``ready``: nothing is in progress.
+            * ``starting``: the bank is starting.
+            * ``running``: a set is running.
+            * ``resharding``: the function PrintReshard is moving accounts between clusters.
+            * ``stopping``: the user has asked to stop the work in progress.
+            * ``failed``: the last attempt failed, and may be repeated.
+
         resharded: the output of PrintReshard after the last set; empty if it did not run.
-        topology: the topology of its bank. It differs from the sizes that the user chose if a set needs that.
+        sizes: the sizes that the user chose for the bank.
+        topology: the actual topology of the bank. It differs from ``sizes`` if a set does not fit them.
         command_count: the number of commands in the file.
         next_index: index of the next set.
         commands_finished: the number of finished commands in the running set.
@@ -51,6 +58,7 @@ class Run:
         guess: the visitor's prediction for the next set.
         html_by_index: cached HTML of finished sets, by index in ``ended``.
         bank: the bank that the run is using, or None if it has none at the moment.
+        task: the latest background task, which runs a set, reshards or stops the run.
     """
 
     def __init__(
@@ -103,7 +111,8 @@ class Run:
     def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
         """The topology on which to run a set, and a note for the set's report.
 
-        The note is empty unless the set needs other sizes than the user chose.
+        If the set does not fit the sizes that the user chose, the topology has different ones and the note
+        says so. Otherwise the note is empty.
 
         Raises:
             Problem: there are too few accounts for that topology (400).
@@ -111,7 +120,7 @@ class Run:
         return (self.topology, "") if self.on_show else self.sizes.fitting(test_set)
 
     def summary(self) -> dict[str, Any]:
-        """The run as lists show it (``schemas.TestsetRun``)."""
+        """The run without its reports, for REST (``schemas.TestsetRun``)."""
         upcoming = self.upcoming
         return {
             "id": self.id,
@@ -132,10 +141,10 @@ class Run:
 
     def document(self) -> dict[str, Any]:
         """The run with the report of each set, for REST."""
-        ended = list(self.ended)  # copied, since this function runs in a thread and the list may grow
-        sets = [result.report.to_json() for result in ended if result.report is not None]
-        skipped = [result.test_set.number for result in ended if result.report is None]
-        return {**self.summary(), "sets": sets, "skipped": skipped}
+        results = list(self.ended)  # copied, since this function runs in a thread and the list may grow
+        reports = [result.report.to_json() for result in results if result.report is not None]
+        skipped_numbers = [result.test_set.number for result in results if result.report is None]
+        return {**self.summary(), "sets": reports, "skipped": skipped_numbers}
 
     def kept(self) -> StoredRun:
         """The record that stores this run on disk. Its sets are stored in separate records."""
@@ -143,7 +152,10 @@ class Run:
 
     @classmethod
     def of(cls, kept: StoredRun, sets: list[TestSet], ended: list[StoredResult], topology: Topology) -> Run:
-        """Restore a stored run, ready for its next set on the bank ``topology``."""
+        """Restore a stored run, ready to run its next set on a bank with this ``topology``.
+
+        ``kept`` is the run's stored record, and ``ended`` holds the stored results of its finished sets.
+        """
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created
         run.ended = [

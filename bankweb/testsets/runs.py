@@ -1,7 +1,10 @@
 """Manages the runs of test sets. A run is one file of sets, which a user runs one set at a time.
 
-A set runs on a private bank, which is started for the run, or on the live (*shown*) bank that the site
-displays. A run's ``bench`` is its handle on that bank. Only one run at a time has a bank.
+A set runs on a private bank, which is started for the run, or on the live bank that the site displays.
+``run.on_show`` is true in the second case. Only one run at a time has a bank.
+
+After a set, the user can call the Print functions on its bank. Most of them print the bank's state, but
+PrintReshard moves accounts between clusters.
 
 Runs are stored in the data folder and restored after a restart (:mod:`bankweb.testsets.stored_runs`).
 """
@@ -41,10 +44,11 @@ PARALLEL_PARSES_MAX: Final = 2
 IDLE_S: Final = 900.0
 """A private bank is stopped after this time without use; the next set starts another."""
 LIVE_BANK_IDLE_S: Final = 120.0
-"""The idle timeout for the live bank. It is shorter, because other experiments may be waiting for it."""
+"""The idle timeout for the live bank. It is shorter, because others may be waiting to reserve it."""
 PRINT_WIDTH: Final = 100_000
 """The console width for the Print functions. It is so large that no line is wrapped."""
 FUNCTIONS: Final = ("printbalance", "printdb", "printview", "printlog", "performance")
+"""The Print functions that only read the bank's state."""
 
 _EXPECTED_ERRORS: Final = (
     StartError, FolderError, PortBusyError, OperatorError, ClientError, TimeoutError, OSError,
@@ -60,34 +64,34 @@ class Runs:
 
     def __init__(self) -> None:
         self._runs: dict[int, Run] = {}
-        self._last_number = 0
+        self._last_run_number = 0
         self._idle_timer: asyncio.TimerHandle | None = None
         self._bank_stop_tasks: set[asyncio.Task[None]] = set()
-        self._parsing = asyncio.Semaphore(PARALLEL_PARSES_MAX)
+        self._parse_semaphore = asyncio.Semaphore(PARALLEL_PARSES_MAX)
         self._last_write: asyncio.Task[None] | None = None
 
     def restore(self) -> None:
         """Restore the runs that an earlier process stored."""
-        for stored, sets, ended in stored_runs.read_all():
+        for stored_run, sets, stored_results in stored_runs.read_all():
             try:
-                topology = live_topology() if stored.on_show else stored.sizes.topology()
-                self._runs[stored.number] = Run.of(stored, sets, ended, topology)
+                topology = live_topology() if stored_run.on_show else stored_run.sizes.topology()
+                self._runs[stored_run.number] = Run.of(stored_run, sets, stored_results, topology)
             except Problem as problem:
-                _log.warning("run %d cannot be restored: %s", stored.number, problem.detail)
-            self._last_number = stored.number
+                _log.warning("run %d cannot be restored: %s", stored_run.number, problem.detail)
+            self._last_run_number = stored_run.number
 
-    def _write_in_background(self, work: Callable[[], None]) -> None:
-        """Run ``work`` in a thread, after all earlier writes.
+    def _write_in_background(self, write: Callable[[], None]) -> None:
+        """Run ``write`` in a thread, after all earlier writes.
 
         If it fails, the error is logged and the run continues in memory.
         """
-        previous = self._last_write
+        previous_write = self._last_write
 
         async def write_after_previous() -> None:
-            if previous is not None:
-                await previous
+            if previous_write is not None:
+                await previous_write
             try:
-                await asyncio.to_thread(work)
+                await asyncio.to_thread(write)
             except OSError as error:
                 _log.error(
                     "a run of test sets cannot be stored, and will be lost when the site stops: %s", error
@@ -117,32 +121,34 @@ class Runs:
         if on_show:
             sizes = shown_sizes()
         topology = live_topology() if on_show else sizes.topology()
-        async with self._parsing:
+        async with self._parse_semaphore:
             sets = await read_sets(data)
         self._make_room(sum(len(test_set.commands) for test_set in sets))
-        self._last_number += 1
-        run = self._runs[self._last_number] = Run(
-            self._last_number, name, sizes, topology, sets, on_show=on_show
-        )
+        self._last_run_number += 1
+        run = Run(self._last_run_number, name, sizes, topology, sets, on_show=on_show)
+        self._runs[run.id] = run
         self._write_in_background(partial(stored_runs.begin, run.kept(), sets))
         return run
 
-    def _make_room(self, commands: int) -> None:
-        """Delete the oldest runs until there is room for one more with this many ``commands``.
+    def _make_room(self, new_command_count: int) -> None:
+        """Delete the oldest runs until there is room for one more that has this many commands.
 
         Raises:
             Problem: the other runs are all in use (409).
         """
-        stored_commands = sum(run.command_count for run in self._runs.values())
+        stored_command_count = sum(run.command_count for run in self._runs.values())
         while self._runs and (
-            len(self._runs) >= STORED_RUNS_MAX or stored_commands + commands > STORED_COMMANDS_MAX
+            len(self._runs) >= STORED_RUNS_MAX
+            or stored_command_count + new_command_count > STORED_COMMANDS_MAX
         ):
-            oldest = next((run for run in self._runs.values() if run.bank is None and not run.busy), None)
-            if oldest is None:
+            oldest_unused = next(
+                (run for run in self._runs.values() if run.bank is None and not run.busy), None
+            )
+            if oldest_unused is None:
                 raise Problem("conflict", "all stored runs are in use")
-            stored_commands -= oldest.command_count
-            del self._runs[oldest.id]
-            self._write_in_background(partial(stored_runs.forget, oldest.id))
+            stored_command_count -= oldest_unused.command_count
+            del self._runs[oldest_unused.id]
+            self._write_in_background(partial(stored_runs.forget, oldest_unused.id))
 
     def next(self, run: Run) -> None:
         """Run the next set in the background, after starting a bank if the run has none.
@@ -151,14 +157,14 @@ class Runs:
             Problem: a set is running in this or another run, or no set is left (409).
         """
         self._require_next_set(run)
-        busy = next((other for other in self._runs.values() if other.busy), None)
-        if busy is not None:
-            raise Problem("conflict", f"run {busy.id} is in progress; only one can run at a time")
+        busy_run = next((other_run for other_run in self._runs.values() if other_run.busy), None)
+        if busy_run is not None:
+            raise Problem("conflict", f"run {busy_run.id} is in progress; only one can run at a time")
         if run.on_show and run.experiment not in experiments().holders:
             experiments().take(run.experiment)  # reserves the live bank
         run.state = "running" if run.bank else "starting"
         run.error = run.resharded = ""
-        run.commands_finished = 0  # the number of finished commands
+        run.commands_finished = 0
         run.task = asyncio.create_task(self._run_next_set(run), name=f"testset-{run.id}")
 
     def skip(self, run: Run) -> int:
@@ -183,10 +189,12 @@ class Runs:
         if not run.busy or run.state == "stopping" or run.task is None:
             raise Problem("conflict", "this run has nothing to stop")
         run.state = "stopping"
-        run.task = asyncio.create_task(self._cancel(run, run.task), name=f"testset-stop-{run.id}")
+        run.task = asyncio.create_task(
+            self._cancel_and_stop_bank(run, run.task), name=f"testset-stop-{run.id}"
+        )
         await asyncio.shield(run.task)  # shielded: the stop continues if the client disconnects
 
-    async def _cancel(self, run: Run, task: asyncio.Task[None]) -> None:
+    async def _cancel_and_stop_bank(self, run: Run, task: asyncio.Task[None]) -> None:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         await self._stop_bank(run)
@@ -206,12 +214,12 @@ class Runs:
         """The output of one of :data:`FUNCTIONS` for the run's bank after its last set.
 
         Raises:
-            Problem: no set was run, its bank is gone, or the argument is invalid (409, 400).
+            Problem: the run is busy or has no bank (409), or the function or argument is invalid (400).
         """
-        bench = self._require_bank(run)
+        bank = self._require_bank(run)
         if function not in FUNCTIONS:
             raise Problem("invalid", f"function: must be one of {', '.join(FUNCTIONS)}", "function")
-        succeeded, text = await self._execute(run, bench, f"{function} {argument}".strip())
+        succeeded, text = await self._run_shell_command(run, bank, f"{function} {argument}".strip())
         if not succeeded:
             raise Problem("invalid", f"argument: {text.removeprefix('error: ')}", "argument")
         return text
@@ -220,15 +228,15 @@ class Runs:
         """Start PrintReshard, which moves accounts between clusters based on the last set's transfers.
 
         Raises:
-            Problem: no set was run, its bank is gone, or the run is busy (409).
+            Problem: the run is busy or has no bank (409).
         """
-        bench = self._require_bank(run)
+        bank = self._require_bank(run)
         run.state, run.error, run.resharded = "resharding", "", ""
-        run.task = asyncio.create_task(self._reshard(run, bench), name=f"reshard-{run.id}")
+        run.task = asyncio.create_task(self._reshard(run, bank), name=f"reshard-{run.id}")
 
-    async def _reshard(self, run: Run, bench: BankHandle) -> None:
+    async def _reshard(self, run: Run, bank: BankHandle) -> None:
         try:
-            succeeded, text = await self._execute(run, bench, "printreshard")
+            succeeded, text = await self._run_shell_command(run, bank, "printreshard")
         except Exception:
             _log.exception("PrintReshard of run %d", run.id)
             run.state, run.error = "failed", "the site failed; its log has the reason"
@@ -247,17 +255,18 @@ class Runs:
         self._restart_idle_timer(run)
         return run.bank
 
-    async def _execute(self, run: Run, bench: BankHandle, line: str) -> tuple[bool, str]:
+    async def _run_shell_command(self, run: Run, bank: BankHandle, command_line: str) -> tuple[bool, str]:
         """Run a bankshell command on the run's bank; returns whether it succeeded, and its output."""
-        from rich.console import Console  # imported here, since only this function needs them
+        # Imported here, since only this function needs the console and the shell.
+        from rich.console import Console
 
         from consensus.cli.shell.commands import Shell
 
-        out = io.StringIO()
-        shell = Shell(bench.backend, Console(file=out, width=PRINT_WIDTH, highlight=False))
-        shell.last = run.last
-        succeeded = await shell.execute(line)
-        return succeeded, "\n".join(row.rstrip() for row in out.getvalue().splitlines())
+        output = io.StringIO()
+        shell = Shell(bank.backend, Console(file=output, width=PRINT_WIDTH, highlight=False))
+        shell.last = run.last  # some commands use the report of the last set
+        succeeded = await shell.execute(command_line)
+        return succeeded, "\n".join(line.rstrip() for line in output.getvalue().splitlines())
 
     async def close(self) -> None:
         """Stop any running work and the bank."""
@@ -284,12 +293,12 @@ class Runs:
         test_set = run.upcoming
         assert test_set is not None
         try:
-            bench, note = await self._bank_for_set(run, test_set)
+            bank, note = await self._bank_for_set(run, test_set)
 
             def on_progress(finished_commands: int) -> None:
                 run.commands_finished = finished_commands
 
-            report = await bench.run(test_set, on_progress)
+            report = await bank.run(test_set, on_progress)
             if note:
                 report.notes.insert(0, note)
         except (*_EXPECTED_ERRORS, Problem) as error:
@@ -310,15 +319,16 @@ class Runs:
     async def _bank_for_set(self, run: Run, test_set: TestSet) -> tuple[BankHandle, str]:
         """Return the bank for a set, starting a new one if the run's current bank does not fit.
 
-        The second result is a note for the report if the bank's sizes differ from the chosen ones.
+        Also returns a note for the report, which is empty unless the bank's sizes differ from those that
+        the user chose.
         """
         topology, note = run.fitting(test_set)
         if run.bank is not None and topology == run.topology:
             return run.bank, note
         run.state, run.topology = "starting", topology
-        for other in self._runs.values():
-            if other.bank is not None:
-                await self._stop_bank(other)
+        for other_run in self._runs.values():
+            if other_run.bank is not None:
+                await self._stop_bank(other_run)
         factory = live_bank_factory if run.on_show else bank_factory
         run.bank = await factory(topology)
         run.state = "running"
@@ -340,10 +350,10 @@ class Runs:
         task.add_done_callback(self._bank_stop_tasks.discard)
 
     async def _stop_bank(self, run: Run) -> None:
-        bench, run.bank = run.bank, None
+        bank, run.bank = run.bank, None
         try:
-            if bench is not None:
-                await bench.close()
+            if bank is not None:
+                await bank.close()
         except Problem as problem:  # live bank only: a node could not be recovered
             run.error = problem.detail
         finally:
@@ -355,7 +365,7 @@ _runs: Runs | None = None
 
 def runs() -> Runs:
     """The runs in this process."""
-    global _runs  # noqa: PLW0603  (one per process, closed by shutdown)
+    global _runs  # noqa: PLW0603  (one instance per process; close() discards it)
     if _runs is None:
         _runs = Runs()
     return _runs
@@ -365,5 +375,5 @@ async def close() -> None:
     """Stop the running set and its bank. The runs stay in the data folder."""
     global _runs
     if _runs is not None:
-        to_close, _runs = _runs, None
-        await to_close.close()
+        open_runs, _runs = _runs, None
+        await open_runs.close()

@@ -21,10 +21,10 @@ class TestsetRun(Body):
     state: Literal["ready", "starting", "running", "resharding", "stopping", "failed"]
     error: Annotated[str | None, about("Why the last attempt failed.")]
     sets_total: int
-    sets_over: Annotated[int, about("Sets that have run or were skipped.")]
+    sets_over: Annotated[int, about("How many sets have run or were skipped.")]
     next: Annotated[int | None, about("Number of the next set; null at the end.")]
-    commands_over: Annotated[int, about("Finished commands of the running set.")]
-    commands_total: Annotated[int, about("Commands of the next set.")]
+    commands_over: Annotated[int, about("How many commands of the running set have finished.")]
+    commands_total: Annotated[int, about("Number of commands in the running or next set.")]
     bank: Annotated[bool, about("Whether the run has a bank at the moment.")]
     on_show: Annotated[bool, about("Whether the run uses the live bank instead of a private one.")]
     resharded: Annotated[str | None, about("Output of PrintReshard after the last set.")]
@@ -35,7 +35,7 @@ class TestsetRunDetail(TestsetRun):
         list[Document],
         about("The report of each set that has run: commands, balances, views, performance, notes."),
     ]
-    skipped: list[int]
+    skipped: list[int]  # the numbers of the skipped sets
 
 
 class Printed(Body):
@@ -54,7 +54,10 @@ class TestsetFile(RequestBody):
     balance: Annotated[int, Meta(ge=0, le=files.BALANCE_MAX)] | UnsetType = UNSET
     bank: Annotated[
         Literal["private", "shown"],
-        about("shown: the live bank, which is reset before each set and has its own sizes."),
+        about(
+            "`private`: a temporary bank with the given sizes. "
+            "`shown`: the live bank, which is reset before each set and has its own sizes."
+        ),
     ] = "private"
 
 

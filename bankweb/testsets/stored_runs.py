@@ -1,8 +1,8 @@
 """Stores each run of test sets in a file in the data folder, so that it survives a restart of the site.
 
 A file is a sequence of length-prefixed records: the run, its sets, and the result of each finished set.
-Records are small, so that encoding one does not delay the site. A record that a crash left incomplete is
-dropped, and its set has to be run again.
+Records are small, so that encoding one does not delay the site. If a crash leaves a set's result incomplete,
+that result is dropped, and the set has to be run again.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ ROWS_PER_RECORD: Final = 500
 
 
 class StoredRun(msgspec.Struct, frozen=True, tag="run"):
-    """The first record: the run without its sets."""
+    """The first record: the run without its sets.
+
+    ``on_show`` is true if the run uses the site's live bank instead of a temporary one.
+    """
 
     number: int
     name: str
@@ -53,7 +56,10 @@ class StoredRows(msgspec.Struct, frozen=True, tag="rows"):
 
 
 class StoredResult(msgspec.Struct, frozen=True, tag="end"):
-    """The last record of a set that was run or skipped. ``sizes`` describes the bank that it ran on."""
+    """The last record of a set that was run or skipped. ``sizes`` describes the bank that it ran on.
+
+    A skipped set has no ``report``. ``guess`` is the visitor's prediction of the results.
+    """
 
     sizes: Sizes
     report: SetReport | None = None
@@ -82,32 +88,34 @@ def begin(run: StoredRun, sets: list[TestSet]) -> None:
     """
     path = _path(run.number)
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_suffix(".new")
-    temporary.unlink(missing_ok=True)  # a crash may have left one
+    temporary_path = path.with_suffix(".new")
+    temporary_path.unlink(missing_ok=True)  # a crash may have left one
     try:
-        _append(temporary, [run, *map(StoredSets, frames_of(sets))])
-        os.replace(temporary, path)
+        _append(temporary_path, [run, *map(StoredSets, frames_of(sets))])
+        os.replace(temporary_path, path)
     finally:
-        temporary.unlink(missing_ok=True)
+        temporary_path.unlink(missing_ok=True)
 
 
 def end(number: int, ended: StoredResult) -> None:
-    """Store the result of the next set of a run.
+    """Append the result of a finished set to the file of run ``number``.
 
     Raises:
         OSError: it cannot be written.
     """
     if _path(number).exists():
-        _append(_path(number), _records(ended))
+        _append(_path(number), _split_into_records(ended))
 
 
-def _records(ended: StoredResult) -> Iterator[Record]:
-    if ended.report is not None:
-        rows = ended.report.commands
-        for first in range(0, len(rows), ROWS_PER_RECORD):
-            yield StoredRows(rows[first : first + ROWS_PER_RECORD])
-        ended = msgspec.structs.replace(ended, report=msgspec.structs.replace(ended.report, commands=[]))
-    yield ended
+def _split_into_records(result: StoredResult) -> Iterator[Record]:
+    """Yield the command results in chunks, and then the result itself without them."""
+    if result.report is not None:
+        rows = result.report.commands
+        for start in range(0, len(rows), ROWS_PER_RECORD):
+            yield StoredRows(rows[start : start + ROWS_PER_RECORD])
+        report_without_rows = msgspec.structs.replace(result.report, commands=[])
+        result = msgspec.structs.replace(result, report=report_without_rows)
+    yield result
 
 
 def _append(path: Path, records: Iterable[Record]) -> None:
@@ -140,37 +148,38 @@ def read_all() -> list[tuple[StoredRun, list[TestSet], list[StoredResult]]]:
             runs.append(_read(path))
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             _log.warning("%s cannot be read: %s", path, error)
-    return sorted(runs, key=lambda run: run[0].number)
+    return sorted(runs, key=lambda run_with_sets: run_with_sets[0].number)
 
 
 def _read(path: Path) -> tuple[StoredRun, list[TestSet], list[StoredResult]]:
     """Read a file, and truncate it after the last complete result."""
     run: StoredRun | None = None
     sets: list[TestSet] = []
-    rows: list[CommandResult] = []
+    pending_rows: list[CommandResult] = []
     results: list[StoredResult] = []
     data = memoryview(path.read_bytes())
-    offset = complete_up_to = 0
+    offset = valid_length = 0
     while (body_start := offset + LENGTH_BYTES) < len(data):
-        offset = body_start + int.from_bytes(data[offset:body_start])
-        if offset > len(data):
+        body_length = int.from_bytes(data[offset:body_start])
+        offset = body_start + body_length
+        if offset > len(data):  # the record is incomplete
             break
         record = _decode(data[body_start:offset])
         if isinstance(record, StoredRows):
-            rows += record.commands
-            continue
+            pending_rows += record.commands
+            continue  # the rows only count as valid once their StoredResult has been read
         if isinstance(record, StoredRun):
             run = record
         elif isinstance(record, StoredSets):
-            join(sets, record.frame)
-        else:
+            join(sets, record.frame)  # appends to sets
+        else:  # a StoredResult
             if record.report is not None:
-                record.report.commands.extend(rows)
-            rows = []
+                record.report.commands.extend(pending_rows)
+            pending_rows = []
             results.append(record)
-        complete_up_to = offset
+        valid_length = offset
     if run is None:
         raise ValueError("it does not begin with a run")
-    if complete_up_to < len(data):
-        os.truncate(path, complete_up_to)
+    if valid_length < len(data):
+        os.truncate(path, valid_length)
     return run, sets, results

@@ -26,7 +26,7 @@ from consensus.supervisor.ports import free_ports
 class BankHandle(Protocol):
     """A bank on which test sets can run: a :class:`PrivateBank` or the site's live bank.
 
-    ``backend`` is the connection through which the Print functions query it.
+    ``backend`` is the connection through which PrintBalance and similar functions query the bank.
     """
 
     backend: Backend

@@ -1,4 +1,4 @@
-"""URLs of the pages."""
+"""URLs of the pages that run test sets."""
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.workloads import WORKLOADS
 
 COMMUNITIES: Final = "communities"
+"""A value of the option ``population``: each account pays the same few others repeatedly."""
 DISTRIBUTION_SENTENCES: Final = {
     ZIPF: "A few accounts are used often, and most are used rarely.",
     HOTSPOT: "Four fifths of the operations use one tenth of the accounts.",
@@ -20,7 +21,7 @@ DISTRIBUTION_SENTENCES: Final = {
 
 def announced(load: BenchOptions) -> str:
     """Describe a load: its clients, pace, length and operations."""
-    sentences = [f"{_pace(load)}, {_duration(load)}.", _operation_mix(load)]
+    sentences = [f"{_describe_pace(load)}, {_describe_duration(load)}.", _describe_mix(load)]
     if load.population == COMMUNITIES:
         sentences.append("Each account pays a few others again and again.")
     if load.distribution in DISTRIBUTION_SENTENCES:
@@ -28,33 +29,36 @@ def announced(load: BenchOptions) -> str:
     return " ".join(sentences)
 
 
-def _pace(load: BenchOptions) -> str:
-    clients = "1 client" if load.clients == 1 else f"{load.clients:,} clients"
-    begin, send = ("begins", "sends") if load.clients == 1 else ("begin", "send")
+def _describe_pace(load: BenchOptions) -> str:
+    clients_text = "1 client" if load.clients == 1 else f"{load.clients:,} clients"
+    begin_verb, send_verb = ("begins", "sends") if load.clients == 1 else ("begin", "send")
     if load.rate:
-        return f"{clients} {begin} {number(load.rate)} operations each second"
-    return f"{clients} {send} one operation after the other, each as soon as the last is answered"
+        return f"{clients_text} {begin_verb} {number(load.rate)} operations each second"
+    return f"{clients_text} {send_verb} one operation after the other, each as soon as the last is answered"
 
 
-def _duration(load: BenchOptions) -> str:
-    if not load.transactions:
+def _describe_duration(load: BenchOptions) -> str:
+    if not load.transactions:  # the load is limited by time, not by a number of transactions
         return f"for {seconds(load.duration_s)}"
-    until = f"until {load.transactions:,} have ended"
-    return f"{until}: about {seconds(load.transactions / load.rate)}" if load.rate else until
+    until_text = f"until {load.transactions:,} have ended"
+    return f"{until_text}: about {seconds(load.transactions / load.rate)}" if load.rate else until_text
 
 
-def _operation_mix(load: BenchOptions) -> str:
+def _describe_mix(load: BenchOptions) -> str:
     workload = WORKLOADS.get(load.mix)
     if workload and workload.sentence:
         return workload.sentence
     if load.read_pct >= 100:
         return "All of them read a balance."
-    if load.mix == ycsb.ANY:  # the YCSB workload whose shares come from the options
+    if load.mix == ycsb.ANY:  # the YCSB workload whose percentages come from the options
         write_pct = 100 - load.read_pct
         read_write_pct = write_pct * load.modify_pct / 100
         write_only_pct = write_pct - read_write_pct
-        ending = f", {read_write_pct:.3g} % read one and then change it" if read_write_pct else ""
-        return f"{load.read_pct:.3g} % of them read a balance, {write_only_pct:.3g} % change one{ending}."
-    opening = f"{load.read_pct:.3g} % of them read a balance, the others" if load.read_pct else "All of them"
-    across = f", {load.cross_pct:.3g} % of these across two clusters" if load.cross_pct else ""
-    return f"{opening} move money{across}."
+        read_write_clause = f", {read_write_pct:.3g} % read one and then change it" if read_write_pct else ""
+        return (
+            f"{load.read_pct:.3g} % of them read a balance, "
+            f"{write_only_pct:.3g} % change one{read_write_clause}."
+        )
+    subject = f"{load.read_pct:.3g} % of them read a balance, the others" if load.read_pct else "All of them"
+    cross_cluster_clause = f", {load.cross_pct:.3g} % of these across two clusters" if load.cross_pct else ""
+    return f"{subject} move money{cross_cluster_clause}."

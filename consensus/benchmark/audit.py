@@ -1,4 +1,4 @@
-"""Checks a bank after a load: the total money, and whether the replicas hold the same state."""
+"""Checks after a benchmark that the bank's total money is unchanged and that its replicas agree."""
 
 from __future__ import annotations
 
@@ -17,51 +17,56 @@ POLL_S: Final = 0.05
 async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict[str, Any]:
     """Add up the money of the whole bank, then compare the state of its nodes once they are idle.
 
-    ``conserved`` is true if a consistent snapshot (a *cut*) of all clusters holds the initial total.
-    ``replicas_agree`` is true if the nodes of each cluster report the same state hash and the same total
-    balance at the same slot.
+    ``fleet`` is the admin connection to all nodes.
 
     Returns:
-        ``conserved``, ``replicas_agree``, and ``audit``: the cut's total, the expected one, and the
-        findings for each cluster.
+        A dict with three keys.
+
+        * ``conserved``: whether a consistent snapshot (a *cut*) of all clusters holds the initial total.
+        * ``replicas_agree``: whether the nodes of each cluster report the same state hash and the same
+          total balance at the same slot.
+        * ``audit``: the cut's total, the expected total, and the findings for each cluster.
 
     Raises:
         OperatorError: a node refused a request.
     """
     topology = fleet.topology
-    expected = topology.accounts * topology.initial_balance
-    money = await _count_money(fleet, timeout_s)
-    clusters = await _compare(fleet, timeout_s)
+    expected_total = topology.accounts * topology.initial_balance
+    money_count = await _count_money(fleet, timeout_s)
+    cluster_states = await _compare_replicas(fleet, timeout_s)
     return {
-        "conserved": money.get("total") == expected,
-        "replicas_agree": bool(clusters) and all(entry["agree"] for entry in clusters),
-        "audit": {**money, "expected_total": expected, "clusters": clusters},
+        "conserved": money_count.get("total") == expected_total,
+        "replicas_agree": bool(cluster_states) and all(state["agree"] for state in cluster_states),
+        "audit": {**money_count, "expected_total": expected_total, "clusters": cluster_states},
     }
 
 
-async def _compare(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]:
+async def _compare_replicas(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]:
     """Compare the nodes of each cluster at a common slot. Returns an empty list on timeout.
 
-    After a load, leaders still append entries for finished transactions for a while, so a slot may be applied
-    between two queries. The nodes are queried again until all answers refer to the same slots.
+    For a while after a benchmark, leaders still append log entries for finished transactions. So a node may
+    apply a slot between two queries. The nodes are queried again until all answers refer to the same slots.
     """
     topology = fleet.topology
     nodes = list(topology.nodes)
-    clusters: list[dict[str, Any]] = []
+    cluster_states: list[dict[str, Any]] = []
     try:
         async with asyncio.timeout(timeout_s):
             while True:
                 await fleet.wait(nodes, lambda statuses: at_rest(topology, statuses), timeout_s)
                 # Slot 0 asks for the hash at the slot that each node has applied last.
-                before = await fleet.ask(nodes, "hash", slot=0)
-                clusters = [await _cluster_state(fleet, cluster, before) for cluster in topology.clusters]
-                after = await fleet.ask(nodes, "hash", slot=0)
-                if before == after and all(entry["slot"] is not None for entry in clusters):
-                    return clusters
-                clusters = []
+                hashes_before = await fleet.ask(nodes, "hash", slot=0)
+                cluster_states = [
+                    await _cluster_state(fleet, cluster, hashes_before) for cluster in topology.clusters
+                ]
+                hashes_after = await fleet.ask(nodes, "hash", slot=0)
+                have_common_slots = all(state["slot"] is not None for state in cluster_states)
+                if hashes_before == hashes_after and have_common_slots:
+                    return cluster_states
+                cluster_states = []
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
-        return clusters
+        return cluster_states
 
 
 async def _cluster_state(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, Any]) -> dict[str, Any]:
@@ -69,18 +74,19 @@ async def _cluster_state(fleet: AdminClient, cluster: Cluster, hashes: dict[Node
     members = cluster.members
     summaries = await fleet.ask(members, "summary", **{"from": 1, "to": fleet.topology.accounts})
     totals = [summaries[node]["total"] if node in summaries else None for node in members]
-    states = [hashes.get(node) for node in members]
-    slots = {state["slot"] if state is not None else None for state in states}
-    same_state = all(state == states[0] for state in states)
+    hash_replies = [hashes.get(node) for node in members]
+    slots = {reply["slot"] if reply is not None else None for reply in hash_replies}
+    has_same_hash = all(reply == hash_replies[0] for reply in hash_replies)
     return {
         "cluster": cluster.id,
         "totals": totals,
-        "agree": same_state and all(total == totals[0] for total in totals),
+        "agree": has_same_hash and all(total == totals[0] for total in totals),
         "slot": slots.pop() if len(slots) == 1 else None,
     }
 
 
 async def _count_money(fleet: AdminClient, timeout_s: float) -> dict[str, Any]:
+    """The total money in a cut of the bank. ``in_flight`` is the part that is moving between clusters."""
     try:
         cut = await take_cut(
             fleet.topology, fleet.ask_one, lambda cluster: cluster.members, timeout_s=timeout_s
