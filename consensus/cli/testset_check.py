@@ -1,4 +1,8 @@
-"""``manage.py testset FILE --check``: checks a file of test sets without running it."""
+"""``manage.py testset FILE --check``: checks a file of test sets without running it.
+
+A *test set* is a numbered list of transfers, reads and node failures. It also names its *live* nodes, which
+are the nodes that are up at the start.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +21,19 @@ _KIND_LABELS: Final = {
     "fail": ("F", "F"),
     "recover": ("R", "R"),
 }
-"""The singular and plural label of each kind of command. F and R are the notation of the CSV file."""
+"""The singular and plural label of each kind of command. The CSV file writes F for fail, R for recover."""
+_MISSING_ACCOUNTS_LISTED_MAX: Final = 5
 
 
-def judged(sets: list[TestSet], chosen: BankSize, accounts: int) -> list[dict[str, Any]]:
-    """Describe each set: its commands, the size of its bank, and nodes or accounts that the bank lacks."""
+def describe_sets(sets: list[TestSet], default_size: BankSize, account_count: int) -> list[dict[str, Any]]:
+    """Describe each set: its commands, the size of the bank that it would run on, and remarks for the user.
+
+    A remark says that the size differs from ``default_size``, or that the bank lacks a node or an account.
+    """
     descriptions = []
     for test_set in sets:
-        size, remark = bank_for(test_set, chosen)
+        size, size_remark = bank_for(test_set, default_size)
+        remarks = (size_remark, *_remarks_on_missing_ids(test_set, size, account_count))
         descriptions.append(
             {
                 "set": test_set.number,
@@ -32,7 +41,7 @@ def judged(sets: list[TestSet], chosen: BankSize, accounts: int) -> list[dict[st
                 "clusters": size.clusters,
                 "nodes": size.nodes,
                 "commands": [_describe_command(command) for command in test_set.commands],
-                "remarks": [text for text in (remark, *_missing_remarks(test_set, size, accounts)) if text],
+                "remarks": [remark for remark in remarks if remark],
             }
         )
     return descriptions
@@ -48,8 +57,8 @@ def _describe_command(command: Command) -> dict[str, Any]:
     return fields | {"level": command.level.name.lower()}
 
 
-def _missing_remarks(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
-    """Remarks about nodes and accounts of the set that the bank does not have."""
+def _remarks_on_missing_ids(test_set: TestSet, size: BankSize, account_count: int) -> list[str]:
+    """Remarks about nodes and accounts that the set mentions but the bank does not have."""
     node_count = size.clusters * size.nodes
     named_nodes = {*test_set.live, *(command.node for command in test_set.commands)}
     missing_nodes = sorted(node for node in named_nodes if node > node_count)
@@ -58,33 +67,35 @@ def _missing_remarks(test_set: TestSet, size: BankSize, accounts: int) -> list[s
             account
             for command in test_set.commands
             for account in command.accounts
-            if not 1 <= account <= accounts
+            if not 1 <= account <= account_count
         }
     )
     remarks = []
     if missing_nodes:
         remarks.append(f"the bank has no {nodes_text(missing_nodes)}")
     if missing_accounts:
-        names = ", ".join(map(str, missing_accounts[:5]))
-        if len(missing_accounts) > 5:
-            names += ", …"
-        remarks.append(f"the bank has no account {names}; its accounts are 1 to {accounts}")
+        account_list = ", ".join(map(str, missing_accounts[:_MISSING_ACCOUNTS_LISTED_MAX]))
+        if len(missing_accounts) > _MISSING_ACCOUNTS_LISTED_MAX:
+            account_list += ", …"
+        remarks.append(f"the bank has no account {account_list}; its accounts are 1 to {account_count}")
     return remarks
 
 
-def show_check(console: Console, name: str, sets: list[dict[str, Any]]) -> None:
-    """A line for each set, and one for each remark."""
-    total = sum(len(test_set["commands"]) for test_set in sets)
-    console.print(f"{escape(name)}: {len(sets)} sets, {total} commands; nothing was run")
-    for test_set in sets:
-        kinds = [command["kind"] for command in test_set["commands"]]
-        counts = [
+def show_check(console: Console, file_name: str, descriptions: list[dict[str, Any]]) -> None:
+    """Print the result of :func:`describe_sets`: a line for each set, and a line for each remark."""
+    command_count = sum(len(description["commands"]) for description in descriptions)
+    console.print(f"{escape(file_name)}: {len(descriptions)} sets, {command_count} commands; nothing was run")
+    for description in descriptions:
+        kinds = [command["kind"] for command in description["commands"]]
+        count_texts = [
             f"{count} {singular if count == 1 else plural}"
             for kind, (singular, plural) in _KIND_LABELS.items()
             if (count := kinds.count(kind))
         ]
-        size = BankSize(test_set["clusters"], test_set["nodes"])
-        live = nodes_text(test_set["live"])
-        console.print(f"set {test_set['set']}: {', '.join(counts) or 'no command'}; live {live}; {size}")
-        for remark in test_set["remarks"]:
+        size = BankSize(description["clusters"], description["nodes"])
+        live_nodes = nodes_text(description["live"])
+        console.print(
+            f"set {description['set']}: {', '.join(count_texts) or 'no command'}; live {live_nodes}; {size}"
+        )
+        for remark in description["remarks"]:
             console.print(f"  [yellow]note:[/yellow] {escape(remark)}")

@@ -18,7 +18,7 @@ from consensus.cli.shell.backend import Backend, BackendError
 from consensus.cli.shell.commands import Shell
 from consensus.cli.shell.prompt import converse
 from consensus.cli.testset_banks import AutoSizingBackend
-from consensus.cli.testset_check import judged, show_check
+from consensus.cli.testset_check import describe_sets, show_check
 from consensus.cli.testset_tables import show_set
 from consensus.course.testset.banks import BankSize
 from consensus.course.testset.parser import TestSet, parse
@@ -27,7 +27,7 @@ from consensus.protocol.topology_file import generate
 from consensus.supervisor.temporary_bank import to_stderr
 
 BALANCE: Final = 10
-"""Initial balance of each account in the course's rules."""
+"""The default initial balance of each account, as the course prescribes."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -43,7 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: all chosen sets ran, whatever the outcomes of their transfers."""
+    """Run the command. Returns 0 if all selected sets ran, whatever the outcomes of their transfers."""
     return run("testset", _main(options))
 
 
@@ -54,34 +54,37 @@ async def _main(options: dict[str, Any]) -> int:
         sets = parse(options["file"].read_bytes())
     except OSError as error:
         raise UsageError(f"{options['file']}: {error.strerror}") from error
-    chosen = choose(sets, options["sets"])
-    if not chosen:
+    selected_sets = choose(sets, options["sets"])
+    if not selected_sets:
         raise UsageError(f"{options['file']}: the file holds no set")
-    size = BankSize(options["clusters"], options["nodes"])
-    # The topology is generated only to validate the sizes; an invalid one raises TopologyError.
+    default_size = BankSize(options["clusters"], options["nodes"])
+    # The topology is generated only for validation: an invalid size raises TopologyError.
     generate(
-        clusters=size.clusters, nodes=size.nodes, accounts=options["accounts"], balance=options["balance"]
+        clusters=default_size.clusters,
+        nodes=default_size.nodes,
+        accounts=options["accounts"],
+        balance=options["balance"],
     )
     console = table_console()
     if options["check"]:
-        descriptions = judged(chosen, size, options["accounts"])
+        descriptions = describe_sets(selected_sets, default_size, options["accounts"])
         if options["json"]:
             print_json({"sets": descriptions})
         else:
             show_check(console, options["file"].name, descriptions)
         return 0
     async with AutoSizingBackend(
-        size, options["accounts"], options["balance"], options["deadline"]
+        default_size, options["accounts"], options["balance"], options["deadline"]
     ) as backend:
-        no_prompt = options["all"] or options["json"]
-        if not no_prompt and sys.stdin.isatty() and sys.stdout.isatty():
-            await backend.prepare(chosen[0])
-            return await _open_shell(chosen, backend, console)
-        return await _run_all(chosen, backend, None if options["json"] else console)
+        is_unattended = options["all"] or options["json"]
+        if not is_unattended and sys.stdin.isatty() and sys.stdout.isatty():
+            await backend.prepare(selected_sets[0])  # starts the bank for the first set
+            return await _open_shell(selected_sets, backend, console)
+        return await _run_all(selected_sets, backend, None if options["json"] else console)
 
 
 async def _run_all(sets: list[TestSet], backend: AutoSizingBackend, console: Console | None) -> int:
-    """Run all sets; print tables to ``console``, or JSON to stdout if there is none."""
+    """Run all sets, and print their reports as tables. If ``console`` is None, print JSON to stdout."""
     reports = []
     for test_set in sets:
         to_stderr(f"set {test_set.number}: {len(test_set.commands)} commands")
@@ -107,18 +110,18 @@ async def _open_shell(sets: list[TestSet], backend: AutoSizingBackend, console: 
 
 
 def choose(sets: list[TestSet], wanted: str) -> list[TestSet]:
-    """The sets named by ``--sets``; all sets if it is empty.
+    """Select sets by number. ``wanted`` is the value of ``--sets``; if it is empty, all sets are selected.
 
     Raises:
-        UsageError: not a list of numbers, or a number that the file does not have.
+        UsageError: ``wanted`` is not a list of numbers, or it names a set that the file does not have.
     """
     if not wanted.strip():
         return sets
-    words = [word.strip() for word in wanted.split(",")]
-    if not all(word.isdecimal() for word in words):
+    number_texts = [text.strip() for text in wanted.split(",")]
+    if not all(text.isdecimal() for text in number_texts):
         raise UsageError(f"--sets: expects numbers like 1,3, not {wanted!r:.60}")
-    numbers = {int(word) for word in words}
-    missing = sorted(numbers - {test_set.number for test_set in sets})
-    if missing:
-        raise UsageError(f"--sets: the file has no set {', '.join(map(str, missing))}")
+    numbers = {int(text) for text in number_texts}
+    missing_numbers = sorted(numbers - {test_set.number for test_set in sets})
+    if missing_numbers:
+        raise UsageError(f"--sets: the file has no set {', '.join(map(str, missing_numbers))}")
     return [test_set for test_set in sets if test_set.number in numbers]

@@ -1,7 +1,7 @@
 """Prints a test set's report as tables.
 
-PrintBalance, PrintView and Performance are output functions that the university course's assignment
-specifies.
+A *test set* is a list of transfers, reads and node failures from the university course that this project
+comes from. The course also specifies three parts of the output: PrintBalance, PrintView and Performance.
 """
 
 from __future__ import annotations
@@ -21,19 +21,20 @@ OUTCOME_STYLES = {
     "unknown": "red",
 }
 BALANCES_SHOWN = 40
-"""If a set has more accounts than this, those with equal balances share a line."""
+"""If a set has more accounts than this, accounts with equal balances share a line."""
 COMMANDS_SHOWN = 40
-"""If a set has more commands than this, the table lists only the first ones and those that failed."""
+"""If a set has more commands than this, its table is shortened (see :func:`_listed_commands`)."""
+_ACCOUNT_IDS_PER_LINE_MAX = 5
 
 
 def show_set(console: Console, report: SetReport) -> None:
-    """Print one set: commands, balances, views, performance, notes."""
-    live = ", ".join(f"n{node}" for node in report.live)
-    console.print(f"\n[bold]Set {report.set}[/bold]  live: {live}")
+    """Print one set's report: commands, balances, changes of leader, performance and notes."""
+    live_nodes = ", ".join(f"n{node}" for node in report.live)
+    console.print(f"\n[bold]Set {report.set}[/bold]  live: {live_nodes}")
     console.print(_command_table(report.commands))
-    left_out = len(report.commands) - len(_listed_commands(report.commands))
-    if left_out:
-        console.print(f"… and {left_out} more that committed")
+    omitted_count = len(report.commands) - len(_listed_commands(report.commands))
+    if omitted_count:
+        console.print(f"… and {omitted_count} more that committed")
     show_balances(console, report.balances)
     show_views(console, report.views)
     show_performance(console, report.performance)
@@ -42,6 +43,7 @@ def show_set(console: Console, report: SetReport) -> None:
 
 
 def _listed_commands(commands: list[CommandResult]) -> list[CommandResult]:
+    """The rows of the table. A long set shows only its first commands, and later ones that failed."""
     if len(commands) <= COMMANDS_SHOWN:
         return commands
     return [
@@ -54,6 +56,7 @@ def _listed_commands(commands: list[CommandResult]) -> list[CommandResult]:
 def _command_table(commands: list[CommandResult]) -> Table:
     table = Table("command", "level", "outcome", "reason", "balance", "ms", box=None, header_style="bold")
     for command in _listed_commands(commands):
+        # ``resolved`` is the final outcome of a transfer that was still ``unknown`` at its deadline.
         outcome = (
             command.outcome if command.resolved is None else f"{command.outcome}, then {command.resolved}"
         )
@@ -70,19 +73,23 @@ def _command_table(commands: list[CommandResult]) -> Table:
 
 
 def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None:
-    """Print balances in the course's form. If there are many accounts, equal balances share a line."""
-    groups: dict[str, list[str]] = {}
-    for account, by_node in balances.items():
-        text = ", ".join(f"n{node} : {balance}" for node, balance in by_node.items())
-        key = text if len(balances) > BALANCES_SHOWN else f"{account} {text}"
-        groups.setdefault(key, []).append(account)
-    for accounts in groups.values():
-        by_node = balances[accounts[0]]
-        text = ", ".join(f"n{node} : {balance}" for node, balance in by_node.items())
-        names = ", ".join(accounts[:5])
-        if len(accounts) > 5:
-            names += f", … {accounts[-1]}: {len(accounts)} accounts"
-        console.print(f"PrintBalance({names}) → {text}")
+    """Print each account's balance on each node, in the course's format.
+
+    If there are many accounts, accounts with the same balances on the same nodes share a line.
+    """
+    should_share_lines = len(balances) > BALANCES_SHOWN
+    accounts_by_line: dict[str, list[str]] = {}
+    for account, balance_by_node in balances.items():
+        balances_text = ", ".join(f"n{node} : {balance}" for node, balance in balance_by_node.items())
+        line_key = balances_text if should_share_lines else f"{account} {balances_text}"
+        accounts_by_line.setdefault(line_key, []).append(account)
+    for accounts in accounts_by_line.values():
+        balance_by_node = balances[accounts[0]]
+        balances_text = ", ".join(f"n{node} : {balance}" for node, balance in balance_by_node.items())
+        accounts_text = ", ".join(accounts[:_ACCOUNT_IDS_PER_LINE_MAX])
+        if len(accounts) > _ACCOUNT_IDS_PER_LINE_MAX:
+            accounts_text += f", … {accounts[-1]}: {len(accounts)} accounts"
+        console.print(f"PrintBalance({accounts_text}) → {balances_text}")
 
 
 def show_views(console: Console, views: list[dict[str, Any]]) -> None:
@@ -91,6 +98,7 @@ def show_views(console: Console, views: list[dict[str, Any]]) -> None:
         console.print("PrintView: no NEW-VIEW")
     for view in views:
         ballot = view["ballot"]
+        # ``slots`` is a count in a test set's report, and a list in a node's reply.
         slot_count = view["slots"] if isinstance(view["slots"], int) else len(view["slots"])
         console.print(
             f"NEW-VIEW c{view['cluster']} ballot ({ballot[0]},{ballot[1]}) leader n{view['leader']} "
@@ -100,7 +108,7 @@ def show_views(console: Console, views: list[dict[str, Any]]) -> None:
 
 
 def show_performance(console: Console, figures: dict[str, Any]) -> None:
-    """Throughput and latency of one set."""
+    """Print the throughput and latency of one set."""
     latency = figures["latency_ms"]
     if latency["mean"] is None:
         console.print("Performance: no answers")

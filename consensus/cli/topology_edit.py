@@ -19,8 +19,8 @@ def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:
         TopologyError: the file or the change is invalid.
         OSError: the file cannot be written; it is left unchanged.
     """
-    # ``load`` validates with errors that include the file name. Its result is not used, because it has an
-    # absolute TLS path, which must not be written back.
+    # ``load`` is called only for validation, because its errors include the file name. Its result must not
+    # be saved: ``load`` makes the TLS path absolute. So the file is parsed a second time.
     topology_file.load(path)
     topology = change(topology_file.parse(decoded(path.read_bytes())))
     write_durably(path, topology_file.dump(topology))
@@ -28,11 +28,12 @@ def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:
 
 
 def next_steps(path: Path, topology: Topology, later_steps: Iterable[str]) -> str:
-    """A numbered list: how to copy the file to the hosts, then ``later_steps``."""
+    """Numbered instructions for the user: how to copy the edited file to the hosts, then ``later_steps``."""
     copy_steps = [f"Copy {path.name} to all hosts, and the secret to new ones."]
     if topology.tls:
         copy_steps = [
             f"Write the hosts' folders again: {project.command('certificates')} --topology {path}",
             "Copy each folder to its host.",
         ]
-    return "".join(f"{number}. {step}\n" for number, step in enumerate((*copy_steps, *later_steps), 1))
+    steps = (*copy_steps, *later_steps)
+    return "".join(f"{number}. {step}\n" for number, step in enumerate(steps, 1))

@@ -1,4 +1,9 @@
-"""``manage.py verify``: runs a real bank under faults and checks the history of its clients."""
+"""``manage.py verify``: injects faults into a temporary bank, and checks what its clients observed.
+
+The bank runs as real processes, together with its Django site. Some clients connect to the nodes, and others
+make payments through the site's REST API. Their requests and answers form the *history*, which is checked for
+anomalies such as a lost update.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +30,11 @@ from consensus.verification.nemesis.run import break_bank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
 ACCOUNTS: Final = 360
-"""The number of accounts. A REST client needs fresh accounts after each unanswered payment."""
+"""The number of accounts. It includes spares: after a payment with an unknown outcome, a REST client switches
+to unused accounts, so that the checker can attribute each change of a balance to one payment.
+"""
 BALANCE: Final = 1_000
+"""The initial balance of each account."""
 DURATION_MAX_S: Final = 3_600
 """The duration is limited because the history is kept in memory until it is checked."""
 UNAVAILABLE_MS_MAX: Final = 1_500.0
@@ -48,23 +56,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: no anomaly, and no cluster was unavailable for too long."""
+    """Run the command. Returns 0 if there was no violation and no cluster was unavailable for too long."""
     return run("verify", _main(options))
 
 
 async def _main(options: dict[str, Any]) -> int:
-    kinds = tuple(kind for kind in options["faults"].split(",") if kind)
-    unknown = sorted(set(kinds) - set(ALL_KINDS))
-    if unknown or not kinds:
-        raise UsageError(f"--faults: {', '.join(unknown) or 'none'}; there are {', '.join(ALL_KINDS)}")
+    fault_kinds = tuple(kind for kind in options["faults"].split(",") if kind)
+    unknown_kinds = sorted(set(fault_kinds) - set(ALL_KINDS))
+    if unknown_kinds or not fault_kinds:
+        raise UsageError(f"--faults: {', '.join(unknown_kinds) or 'none'}; there are {', '.join(ALL_KINDS)}")
     if not 1 <= options["duration"] <= DURATION_MAX_S:
         raise UsageError(f"--duration: must be 1 to {DURATION_MAX_S}, not {options['duration']:g}")
     if not 1 <= options["clients"] <= 200:
         raise UsageError(f"--clients: must be 1 to 200, not {options['clients']}")
 
-    if NETWORK in kinds:
+    if NETWORK in fault_kinds:
         try:
-            enter_own_network()
+            enter_own_network()  # a new Linux network namespace, in which packets can be dropped
         except NetworkError as error:
             raise UsageError(str(error)) from error
 
@@ -77,24 +85,24 @@ async def _main(options: dict[str, Any]) -> int:
     topology = topology_of(3, 3, ACCOUNTS, BALANCE)  # three clusters of three nodes
     async with _bank_with_site(topology) as (bank, site):
         outcome = await break_bank(
-            bank, kinds, options["duration"], options["clients"], options["seed"], on_fault, site
+            bank, fault_kinds, options["duration"], options["clients"], options["seed"], on_fault, site
         )
     if options["history"]:
         write(Path(options["history"]), outcome.events)
     document = judged(
         outcome.events, outcome.conserved, outcome.injected, outcome.unavailable_ms(), outcome.rest
     )
-    document["leaders_hit"] = sum(fault.leader for fault in outcome.faults)
+    document["leaders_hit"] = sum(fault.leader for fault in outcome.faults)  # faults aimed at a leader
     if options["json"]:
         print_json(document)
     else:
-        _show(document)
+        _print_summary(document)
     return 0 if document["verdict"] == "ok" and document["available"] else EXIT_FAILED
 
 
 @asynccontextmanager
 async def _bank_with_site(topology: Topology) -> AsyncIterator[tuple[LocalBank, SiteProcess]]:
-    """Start a temporary bank that accepts disk and clock faults, and its site."""
+    """Start a temporary bank and its site. ``NEMESIS_VARIABLE`` enables disk and clock faults."""
     (port,) = free_ports(1)
     environment = {**os.environ, NEMESIS_VARIABLE: "1"}
     async with private_bank(
@@ -121,11 +129,13 @@ def judged(
     Args:
         conserved: whether the bank's total money is unchanged.
         injected: the number of faults of each kind.
-        unavailable_ms: the longest unavailability for each kind of fault.
-        rest: the results of the payments that were sent over REST.
+        unavailable_ms: for each kind of fault, the longest time for which a cluster committed nothing.
+        rest: statistics of the payments that were sent over REST. Its ``unfinished`` lists the payments that
+            never got a final answer.
     """
     rest = rest or RestCounters()
-    verdict = judge(collect(enumerate(events, 1)))
+    history = collect(enumerate(events, 1))
+    verdict = judge(history)
     anomalies = verdict.to_json()["anomalies"]
     longest_ms = max(unavailable_ms.values(), default=0.0)
     return {
@@ -141,8 +151,8 @@ def judged(
         "available": longest_ms <= UNAVAILABLE_MS_MAX,
         "rest": {
             "payments": rest.payments,
-            "repeated": rest.repeated,
-            "followed": rest.followed,
+            "repeated": rest.repeated,  # requests that were sent again
+            "followed": rest.followed,  # payments whose unknown outcome was polled
             "paid_twice": sum(anomaly["kind"] == "paid_twice" for anomaly in anomalies),
             "unfinished": rest.unfinished,
             "answers": {str(status) if status else "none": count for status, count in rest.answers.items()},
@@ -150,26 +160,26 @@ def judged(
     }
 
 
-def _show(document: dict[str, Any]) -> None:
+def _print_summary(document: dict[str, Any]) -> None:
     console = table_console()
     outcomes = ", ".join(f"{count:,} {name}" for name, count in sorted(document["outcomes"].items()))
     console.print(f"{document['verdict']}: {document['operations']:,} operations ({outcomes})")
-    shortest_first = sorted(document["anomalies"], key=lambda anomaly: len(anomaly["evidence"]))
-    for anomaly in shortest_first[:3]:
+    simplest_anomalies = sorted(document["anomalies"], key=lambda anomaly: len(anomaly["evidence"]))[:3]
+    for anomaly in simplest_anomalies:
         console.print(f"{anomaly['kind']}: {anomaly['text']}")
         for line in anomaly["evidence"]:
             console.print(f"  {line}")
-    rest = document["rest"]
-    answers = ", ".join(f"{count:,} × {status}" for status, count in rest["answers"].items())
+    rest_stats = document["rest"]
+    answers = ", ".join(f"{count:,} × {status}" for status, count in rest_stats["answers"].items())
     console.print(
-        f"over REST: {rest['payments']:,} payments, {rest['paid_twice']} of them paid twice, "
-        f"{rest['repeated']:,} requests repeated; answers: {answers}"
+        f"over REST: {rest_stats['payments']:,} payments, {rest_stats['paid_twice']} of them paid twice, "
+        f"{rest_stats['repeated']:,} requests repeated; answers: {answers}"
     )
-    for text in rest["unfinished"]:
+    for text in rest_stats["unfinished"]:
         console.print(f"without a final answer: {text}")
     faults = ", ".join(f"{count} {kind}" for kind, count in document["faults_injected"].items())
     console.print(f"faults: {faults}; {document['leaders_hit']} of them hit a leader")
-    gaps = ", ".join(f"{kind} {ms:,.0f} ms" for kind, ms in document["unavailable_ms"].items())
-    console.print(f"longest silence with a healthy majority, by fault: {gaps}")
+    unavailable_times = ", ".join(f"{kind} {ms:,.0f} ms" for kind, ms in document["unavailable_ms"].items())
+    console.print(f"longest silence with a healthy majority, by fault: {unavailable_times}")
     if not document["available"]:
         console.print(f"that is more than {UNAVAILABLE_MS_MAX:,.0f} ms")

@@ -1,6 +1,7 @@
-"""The client library, used by your own programs and by the site, the shell, the test sets and the benchmark.
+"""The bank's client library.
 
-Programs begin with :func:`connect`; docs/howto/client.md has an example.
+Call :func:`connect` to get a client; docs/howto/client.md has an example. The Django site, the shell, the
+test set runner and the benchmark use this library too.
 """
 
 from consensus.client.bank import BankClient

@@ -1,4 +1,8 @@
-"""Operator connections to every node of a bank: query all nodes, wait for a state, reset the bank."""
+"""A client that administers a whole bank: it queries the nodes, waits for a state, and resets the bank.
+
+It sends *operator commands*, such as ``status`` (see docs/protocol/operator-commands.md). An
+:class:`Operator` is the connection that carries these commands to one node.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +20,19 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 POLL_S: Final = 0.01
 RESET_TIMEOUT_S: Final = 15.0
 ASK_TIMEOUT_S: Final = 1.0
+"""The short timeout of :meth:`AdminClient.ask_one` and :meth:`AdminClient.owner`."""
 
 Status = dict[str, Any]
+"""A node's reply to the ``status`` command."""
 Ask = Callable[..., Coroutine[Any, Any, Any]]
-"""A function ``await ask(node, command, **arguments)``. It returns the reply's body, or None if no reply
-came.
+"""The type of a function like :meth:`AdminClient.ask_one`: ``await ask(node, command, **arguments)``.
+
+It returns the body of the reply, or None if no reply came.
 """
 
 
 class AdminClient:
-    """One operator connection per node, opened when first used."""
+    """Sends operator commands to the nodes. The connection to each node is opened on first use."""
 
     def __init__(self, topology: Topology, secret: str) -> None:
         self.topology = topology
@@ -44,7 +51,7 @@ class AdminClient:
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
 
     async def call(self, node: NodeId, name: str, *, timeout_s: float = CALL_TIMEOUT_S, **args: Any) -> Any:
-        """Send a command to one node and return the body of its reply.
+        """Send the command ``name`` to one node and return the body of its reply.
 
         Raises:
             KeyError: the topology has no such node.
@@ -59,12 +66,14 @@ class AdminClient:
 
         Raises:
             OperatorError: a node refuses the command.
-            SecretError: no node replies, and one refuses the secret.
+            SecretError: no node replies, and at least one node rejects the secret.
         """
         node_ids = list(nodes)
         calls = (self._call_or_none(node, name, timeout_s, args) for node in node_ids)
-        answers = await asyncio.gather(*calls)
-        replies = {node: answer for node, answer in zip(node_ids, answers, strict=True) if answer is not None}
+        replies_or_none = await asyncio.gather(*calls)
+        replies = {
+            node: reply for node, reply in zip(node_ids, replies_or_none, strict=True) if reply is not None
+        }
         if not replies and any(self._operators[node].secret_refused for node in node_ids):
             raise SecretError(SECRET_REFUSED)
         return replies
@@ -92,17 +101,18 @@ class AdminClient:
         """The cluster that owns an account now; None when there is no such account.
 
         Raises:
-            OperatorError, SecretError: as :meth:`ask`.
+            OperatorError, SecretError: see :meth:`ask`.
         """
-        if self.topology.home(account) is None:
+        if self.topology.home(account) is None:  # ``home`` is the account's initial cluster
             return None
-        # Ask every node for the first row of its shard map from this account on, and merge the rows.
-        answers = await self.ask(self._operators, "map", timeout_s=ASK_TIMEOUT_S, after=account - 1, limit=1)
-        shards = ShardMap(self.topology)
-        for answer in answers.values():
-            for row in answer["rows"]:
-                shards.update(*row)
-        return shards.owner(account)
+        # A node's shard map has a row (account, cluster, epoch) for each account that has moved. Ask every
+        # node for the one row that could be this account's, and merge the rows.
+        replies = await self.ask(self._operators, "map", timeout_s=ASK_TIMEOUT_S, after=account - 1, limit=1)
+        shard_map = ShardMap(self.topology)
+        for reply in replies.values():
+            for row in reply["rows"]:
+                shard_map.update(*row)
+        return shard_map.owner(account)
 
     async def wait(
         self,
@@ -126,14 +136,18 @@ class AdminClient:
     async def wait_leaders(
         self, clusters: Iterable[ClusterId], among: Iterable[NodeId], timeout_s: float
     ) -> dict[ClusterId, NodeId]:
-        """Wait until each of ``clusters`` has a leader among the nodes ``among``.
+        """Wait until each of ``clusters`` has a leader, and return the leaders.
+
+        Only the nodes in ``among`` are polled, so the leaders must be among them.
 
         Raises:
             TimeoutError: a cluster had no leader in time.
         """
-        wanted = set(clusters)
-        nodes = [node for node in among if self.topology.cluster_by_node[node].id in wanted]
-        statuses = await self.wait(nodes, lambda polled: wanted.issubset(leaders_in(polled)), timeout_s)
+        wanted_clusters = set(clusters)
+        nodes = [node for node in among if self.topology.cluster_by_node[node].id in wanted_clusters]
+        statuses = await self.wait(
+            nodes, lambda polled_statuses: wanted_clusters.issubset(leaders_in(polled_statuses)), timeout_s
+        )
         return leaders_in(statuses)
 
     async def wait_led_by(self, leaders: Mapping[ClusterId, NodeId], timeout_s: float) -> None:
@@ -144,17 +158,19 @@ class AdminClient:
         """
         nodes = [node for cluster in leaders for node in self.topology.cluster_by_id[cluster].members]
 
-        def led_as_wanted(statuses: dict[NodeId, Status]) -> bool:
-            current = leaders_in(statuses)
-            return all(current.get(cluster) == node for cluster, node in leaders.items())
+        def has_wanted_leaders(statuses: dict[NodeId, Status]) -> bool:
+            current_leaders = leaders_in(statuses)
+            return all(current_leaders.get(cluster) == node for cluster, node in leaders.items())
 
-        await self.wait(nodes, led_as_wanted, timeout_s)
+        await self.wait(nodes, has_wanted_leaders, timeout_s)
 
     async def hold(self, nodes: Iterable[NodeId], span_s: float) -> None:
-        """Suspend elections: for ``span_s``, none of ``nodes`` campaigns or steps down. 0 resumes them.
+        """Suspend elections: for ``span_s`` seconds, none of ``nodes`` campaigns or steps down.
+
+        A ``span_s`` of 0 ends the suspension.
 
         Raises:
-            OperatorError, SecretError: as :meth:`ask`.
+            OperatorError, SecretError: see :meth:`ask`.
         """
         await self.ask(nodes, "hold", span_ms=1_000 * span_s)
 
@@ -163,10 +179,15 @@ class AdminClient:
     ) -> int:
         """Reset the bank: remove all faults, and give every account its initial balance.
 
-        Each reset starts a new numbered *incarnation* of the bank. Returns that number, once every node has
-        switched to it and each cluster has a leader. With ``hold_s``, elections are suspended for that time
-        (:meth:`hold`), so that each cluster keeps its first leader even on a busy machine. After restoring a
-        backup, pass the number of the restored incarnation as ``incarnation``.
+        Each reset starts a new numbered *incarnation* of the bank. The method returns that number once every
+        node has switched to it and each cluster has a leader.
+
+        Args:
+            timeout_s: the time limit for the whole reset.
+            hold_s: suspend elections for this long (see :meth:`hold`), so that each cluster keeps its first
+                leader even on a busy machine.
+            incarnation: the number of the new incarnation; 0 means the next number. To restore a backup,
+                pass the number under which its state was uploaded to the nodes.
 
         Raises:
             TimeoutError: a node did not reply or a cluster had no leader in time.
@@ -182,18 +203,23 @@ class AdminClient:
 
     async def _reset(self, nodes: list[NodeId], timeout_s: float, hold_s: float, incarnation: int) -> int:
         statuses = await self.statuses(nodes, timeout_s)
-        unreachable = sorted(set(nodes) - statuses.keys())
-        if unreachable:
-            raise OperatorError(f"nodes {unreachable} do not reply; start them before a reset")
+        unreachable_nodes = sorted(set(nodes) - statuses.keys())
+        if unreachable_nodes:
+            raise OperatorError(f"nodes {unreachable_nodes} do not reply; start them before a reset")
         if not incarnation:
             incarnation = 1 + max(status["incarnation"] for status in statuses.values())
-        for name in ("heal", "recover"):
-            await asyncio.gather(*(self.call(node, name, timeout_s=timeout_s) for node in nodes))
+        # ``heal`` clears a node's link faults, and ``recover`` ends its simulated failure.
+        for command in ("heal", "recover"):
+            await asyncio.gather(*(self.call(node, command, timeout_s=timeout_s) for node in nodes))
         reset_args: dict[str, float] = {"incarnation": incarnation}
         if hold_s:
             reset_args["hold_ms"] = 1_000 * hold_s
         await asyncio.gather(*(self.call(node, "reset", timeout_s=timeout_s, **reset_args) for node in nodes))
-        await self.wait(nodes, lambda polled: _all_in_incarnation(polled, incarnation, len(nodes)), timeout_s)
+        await self.wait(
+            nodes,
+            lambda polled_statuses: _all_in_incarnation(polled_statuses, incarnation, len(nodes)),
+            timeout_s,
+        )
         clusters = [cluster.id for cluster in self.topology.clusters if cluster.nodes]
         await self.wait_leaders(clusters, nodes, timeout_s)
         return incarnation
@@ -202,11 +228,14 @@ class AdminClient:
 def leaders_in(statuses: dict[NodeId, Status]) -> dict[ClusterId, NodeId]:
     """The leader of each cluster that has one. If several nodes claim to lead, the highest ballot counts."""
     leaders: dict[ClusterId, NodeId] = {}
-    for node, status in sorted(statuses.items(), key=lambda item: list(item[1]["ballot"])):
+    for node in sorted(statuses, key=lambda node: list(statuses[node]["ballot"])):
+        status = statuses[node]
         if status["role"] == "leader" and status["state"] == "up":
             leaders[status["cluster"]] = node
     return leaders
 
 
 def _all_in_incarnation(statuses: dict[NodeId, Status], incarnation: int, node_count: int) -> bool:
-    return len(statuses) == node_count and all(s["incarnation"] >= incarnation for s in statuses.values())
+    return len(statuses) == node_count and all(
+        status["incarnation"] >= incarnation for status in statuses.values()
+    )

@@ -13,14 +13,22 @@ from consensus.client.results import ABORTED, TRANSIENT, TxResult
 
 PAUSE_FIRST_S: Final = 0.005
 PAUSE_MAX_S: Final = 0.16
+"""The pause between attempts doubles each time, up to this limit."""
 
 
 async def submit_until(client: BankClient, legs: tuple[int, ...], deadline_s: float) -> TxResult:
     """Run a transaction; if it aborts for a :data:`TRANSIENT` reason, run it again until the deadline.
 
-    Each attempt is a separate transaction. It is submitted only after the previous one has aborted, so at
-    most one commits. All attempts carry the timestamp of the first one. Under the wait-die rule, an older
-    transaction waits for a lock where a younger one aborts, so later attempts are more likely to succeed.
+    Each attempt is a separate transaction. It is submitted only after the previous attempt has aborted, so at
+    most one attempt commits.
+
+    Lock conflicts follow the wait-die rule: a transaction waits if it is older than the holder of the lock,
+    and aborts if it is younger. All attempts carry the timestamp of the first attempt, so each retry counts
+    as older and is more likely to succeed.
+
+    Args:
+        legs: the accounts and the changes of their balances, as ``(account, delta, account, delta, …)``.
+        deadline_s: the time limit for all attempts together, in seconds from now.
 
     Returns:
         The last attempt's result, with the latency of all attempts together.
@@ -29,18 +37,18 @@ async def submit_until(client: BankClient, legs: tuple[int, ...], deadline_s: fl
         ValueError, ClientError: see :meth:`BankClient.submit`.
     """
     loop = asyncio.get_running_loop()
-    started = loop.time()
+    started_at = loop.time()
     first_attempt_us = age_now_us()
     pause_s = PAUSE_FIRST_S
     elapsed_s = 0.0
     while True:
         result = await client.submit(legs, deadline_s=deadline_s - elapsed_s, age_us=first_attempt_us)
-        next_attempt_s = loop.time() - started + pause_s
+        elapsed_after_pause_s = loop.time() - started_at + pause_s
         is_transient = result.outcome == ABORTED and result.reason in TRANSIENT
-        if not is_transient or next_attempt_s >= deadline_s:
+        if not is_transient or elapsed_after_pause_s >= deadline_s:
             return msgspec.structs.replace(result, latency_ms=elapsed_s * 1e3 + result.latency_ms)
         await asyncio.sleep(pause_s)
-        elapsed_s = loop.time() - started
+        elapsed_s = loop.time() - started_at
         if elapsed_s >= deadline_s:
             return msgspec.structs.replace(result, latency_ms=elapsed_s * 1e3)
         pause_s = min(2 * pause_s, PAUSE_MAX_S)

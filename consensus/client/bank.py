@@ -1,8 +1,11 @@
 """The client's public interface: transfers, transactions, reads, and resolving unknown outcomes.
 
 A transaction is a list of *legs*, each an account and the change to its balance. Its *payer* is the first
-debited account; the cluster that owns the payer coordinates the transaction and stores its outcome. A
-transaction id consists of the client's *session* id and a sequence number.
+debited account. The cluster that owns the payer coordinates the transaction and stores its outcome.
+
+A transaction id consists of the client's *session* id and a sequence number. The client *opens* its session
+in every cluster that it uses. If no answer arrives in time, the outcome is ``unknown``; to *resolve* the
+transaction is to get its final outcome from the coordinating cluster.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from functools import partial
 from typing import Self
 
 from consensus.client import checks
-from consensus.client.arguments import INT_MAX as INT_MAX  # programs import these names from here
+from consensus.client.arguments import INT_MAX as INT_MAX  # ``X as X`` re-exports a name
 from consensus.client.arguments import check_integer, flatten
 from consensus.client.core import TICK_S
 from consensus.client.errors import UnknownTransactionError
@@ -31,20 +34,20 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, TxId, payer_o
 class BankClient(ReadingClient):
     """A client for the whole bank. Use it on one event loop; :mod:`consensus.client.sync` is for threads.
 
-    A client from :func:`consensus.client.connect` raises an exception if a transaction does not commit. A
-    directly constructed client by default returns every outcome as a result, which suits programs that count
-    outcomes::
+    A client from :func:`consensus.client.connect` raises an exception if a transaction does not commit. If
+    you call the constructor yourself, the default is to return every outcome as a result instead. That suits
+    programs that count outcomes::
 
         async with BankClient(topology, secret) as bank:
             result = await bank.transfer(1001, 1002, 5)
             print(result.outcome, result.positions)
 
-    Any number of tasks may share a client; requests made in one event-loop iteration share a message.
+    Any number of tasks may share a client. Requests made in the same event-loop iteration are batched.
 
     Args:
-        topology: clusters, addresses, account ranges, the client deadline.
+        topology: the bank's configuration: clusters, addresses, account ranges and the default deadline.
         secret: the cluster secret; nodes refuse connections without it.
-        name: shown in the nodes' logs.
+        name: the client's name in the nodes' logs.
         raises: raise an exception for a transaction that did not commit and for a read without an answer.
     """
 
@@ -56,11 +59,13 @@ class BankClient(ReadingClient):
         await self.close()
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        """Start connecting, and return immediately. Transactions wait for the bank until their deadline.
+        """Start connecting, and return immediately.
+
+        You can submit transactions right away: each waits for a connection until its deadline.
 
         Args:
-            clusters: clusters to connect to and open a session in now; the default is all of them. The client
-                connects to the others when it first needs them.
+            clusters: the clusters in which to open the session now; the default is all clusters. The client
+                connects to any other cluster when it first needs it.
         """
         self._loop = asyncio.get_running_loop()
         self._running = True
@@ -85,18 +90,20 @@ class BankClient(ReadingClient):
     async def wait_open(
         self, tx_id: TxId, payers: Iterable[AccountId], *, timeout_s: float | None = None
     ) -> bool:
-        """Wait until the clusters that own ``payers`` have opened the session of a reserved id.
+        """Wait until the clusters that own ``payers`` have opened the session that ``tx_id`` belongs to.
 
-        A cluster can resolve only transactions of sessions that it has opened. If you store an id so that
-        another process can :meth:`resolve` it later, call this method before you store it. Returns False
-        after ``timeout_s`` (by default, the topology's client deadline), or if the secret is refused.
+        A cluster can resolve a transaction only if it has opened the transaction's session. This matters if
+        you reserve an id with :meth:`new_tx_id` and store it, so that another process can :meth:`resolve` it
+        later. In that case, call this method before you store the id.
+
+        Returns False if the secret is refused, or after ``timeout_s`` (None for the topology's deadline).
 
         Raises:
             ClientError: ``tx_id`` is not an unused id of this client.
         """
         session, _ = self._sessions.reserved(tx_id)
         if len(session.opened) == len(self._channels):
-            return True  # every cluster has opened it
+            return True  # every cluster has opened the session
         owners = {owner for payer in payers if (owner := self.owner_of(payer)) is not None}
         for cluster in owners:
             self._channels[cluster].prepare(session)
@@ -117,7 +124,10 @@ class BankClient(ReadingClient):
         return True
 
     async def close(self) -> None:
-        """Close the connections. Pending transactions end as ``unknown``, or ``refused`` if never sent."""
+        """Close the connections.
+
+        A pending transaction gets the outcome ``unknown``, or ``refused`` if it was never sent.
+        """
         self._running = False
         if self._timer is not None:
             self._timer.cancel()
@@ -138,7 +148,7 @@ class BankClient(ReadingClient):
 
     @property
     def failures(self) -> dict[NodeId, str]:
-        """Why the last attempt to connect failed, for each node that was tried and is not connected."""
+        """For each disconnected node that the client has tried to reach: why the last attempt failed."""
         links = self._links.values()
         return {link.node.id: link.failure for link in links if link.failure and not link.up}
 
@@ -156,8 +166,9 @@ class BankClient(ReadingClient):
         """Move ``amount`` from ``sender`` to ``receiver``.
 
         Raises:
-            TransferError: ``amount`` is below 1, or the accounts are the same; nothing was sent. It is a
-                ValueError. A transfer to or from an account that does not exist aborts instead.
+            TransferError: ``amount`` is below 1, or the accounts are the same. Nothing was sent. This is a
+                subclass of ValueError. It is not raised for an account that does not exist: such a transfer
+                aborts, or raises UnknownAccountError if the client has ``raises=True``.
             ClientSaturatedError, ClientError, TransactionError: see :meth:`submit`.
         """
         legs = transfer_legs(sender, receiver, amount)
@@ -177,12 +188,14 @@ class BankClient(ReadingClient):
 
         Args:
             legs: ``[(account, delta), …]``, or the same values as a flat sequence.
-            conditions: ``[(account, kind, value), …]``, or the same values as a flat sequence.
-            deadline_s: seconds until the client gives up; None for the topology's client deadline.
+            conditions: requirements such as a minimum balance; the transaction aborts unless they hold. Pass
+                ``[(account, kind, value), …]``, or the same values as a flat sequence.
+            deadline_s: seconds until the client gives up; None for the topology's default deadline.
             tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If you pass an id to a client with
                 ``raises=True``, :meth:`resolve` finds the outcome even if this call is cancelled.
             age_us: the timestamp of the first attempt, if this is a retry; see :meth:`submit_nowait`.
-            keep: make the nodes trace this transaction completely. It is ignored if ``tx_id`` is given.
+            keep: make the nodes trace every step of this transaction; normally they trace only a sample of
+                the transactions. Ignored if ``tx_id`` is given.
 
         Raises:
             ValueError: a value is not an integer within ±2**62, or there are no legs or too many.
@@ -196,7 +209,7 @@ class BankClient(ReadingClient):
         if not flat_legs:
             raise ValueError("legs: none were given")
         if self._raises:
-            self._require_accounts(flat_legs[::2])
+            self._require_accounts(flat_legs[::2])  # accounts and deltas alternate
         if tx_id is None and keep:
             self.require_running()
             tx_id = self.new_tx_id(keep=True)
@@ -208,11 +221,11 @@ class BankClient(ReadingClient):
             result = await future
         except asyncio.CancelledError:
             if tx_id is not None and self._raises:
-                self._hold_as_unknown(tx_id, future)
+                self._record_as_unknown(tx_id, future)
             raise
         return checks.committed(result) if self._raises else result
 
-    def _hold_as_unknown(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
+    def _record_as_unknown(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
         """Record a cancelled transaction's outcome as unknown, so that :meth:`resolve` can still find it."""
         session = self._sessions.get(tx_id.session)
         if session is None:
@@ -221,7 +234,7 @@ class BankClient(ReadingClient):
         if pending is not None:
             pending.done = True
             session.hold_unknown(tx_id.number, Unsettled(pending.clusters, pending.item.legs))
-        elif not future.cancelled():  # the answer came in the same loop iteration
+        elif not future.cancelled():  # the answer came in the same loop iteration as the cancellation
             result = future.result()
             unsettled = Unsettled(result.clusters, result.legs, result.stored, result.epoch)
             session.hold_unknown(tx_id.number, unsettled)
@@ -236,40 +249,43 @@ class BankClient(ReadingClient):
     ) -> TxResult:
         """Make the outcome of a transaction final and return it.
 
-        The cluster that owns the payer's account decides: if it has no record of the transaction, it aborts
-        it permanently (``coordinator_timeout``). The result stays ``unknown`` if there is no answer by the
-        deadline, or if the cluster has forgotten the session.
+        The cluster that owns the payer's account decides. If that cluster has no record of the transaction,
+        it aborts the transaction permanently, with the reason ``coordinator_timeout``. The result stays
+        ``unknown`` if there is no answer by the deadline, or if the cluster has forgotten the session.
 
         Args:
             tx_id: the transaction.
             cluster: the cluster to ask first. Used only if the client has no record of the transaction and
                 ``payer`` does not identify a cluster.
-            payer: the account of the first debited leg. Pass it for a transaction of another client: if the
-                account has moved, the wrong cluster could otherwise report an abort for a transaction that
-                commits elsewhere. Not needed for a transaction of this client.
-            deadline_s: seconds to wait; None for the topology's client deadline.
+            payer: the account of the first debited leg. It is needed only for another client's
+                transaction. Without it, the request may go to a cluster from which the account has moved
+                away. That cluster could report an abort although the transaction commits elsewhere.
+            deadline_s: seconds to wait; None for the topology's default deadline.
 
         Raises:
             ValueError: ``payer`` is not an integer.
-            UnknownTransactionError: the transaction is not from this client, and neither a cluster nor an
-                account of the bank was given.
+            UnknownTransactionError: the transaction is not from this client, and neither ``cluster`` nor
+                ``payer`` identifies a cluster of the bank.
             OutcomeUnknownError: there is no answer by the deadline, and the client has ``raises=True``.
         """
         result = await self._resolve(tx_id, cluster, payer, deadline_s)
-        return checks.committed(result) if self._raises and result.outcome == UNKNOWN else result
+        if self._raises and result.outcome == UNKNOWN:
+            return checks.committed(result)  # raises OutcomeUnknownError
+        return result
 
     async def _resolve(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None, deadline_s: float | None
     ) -> TxResult:
         self.require_running()
         session = self._sessions.get(tx_id.session)
+        # A transaction is *unsettled* if the client has given up waiting, and *pending* if it still waits.
         unsettled = session.unknown.get(tx_id.number) if session is not None else None
         pending = session.pending.get(tx_id.number) if session is not None else None
         if session is not None and unsettled is not None and unsettled.stored is not None:
             # The outcome arrived after the client had given up, so there is no need to ask.
             session.settle(tx_id.number)
             return from_outcome(
-                tx_id, unsettled.clusters, unsettled.legs, unsettled.stored, unsettled.epoch, 0.0
+                tx_id, unsettled.clusters, unsettled.legs, unsettled.stored, unsettled.epoch, latency_ms=0.0
             )
         legs: tuple[int, ...] = ()
         if unsettled is not None:
@@ -280,11 +296,17 @@ class BankClient(ReadingClient):
             clusters = self._clusters_to_ask(tx_id, cluster, payer)
         payer_account = payer_of(legs) or payer or 0
         now = self.now()
-        until = now + (self._deadline_s if deadline_s is None else deadline_s)
+        give_up_at = now + (self._deadline_s if deadline_s is None else deadline_s)
         future: asyncio.Future[TxResult] = self.loop.create_future()
         self._resolves.submit(
             PendingResolve(
-                tx_id, clusters, legs, [partial(complete_future, future)], now, until, payer=payer_account
+                tx_id,
+                clusters,
+                legs,
+                [partial(complete_future, future)],
+                now,
+                give_up_at,
+                payer=payer_account,
             )
         )
         return await future

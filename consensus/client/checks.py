@@ -27,9 +27,9 @@ from consensus.protocol.types import payer_of
 
 _RETRY_HINTS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
-    refusal_name(0): " once its nodes run",  # no node answered
+    refusal_name(0): " once its nodes run",  # code 0 means that no node answered
 }
-"""Message suffixes that say when a retry can succeed, by refusal reason."""
+"""Maps a refusal reason to a message suffix that says when the cluster can accept a retry."""
 
 
 def committed(result: TxResult) -> TxResult:
@@ -43,17 +43,17 @@ def committed(result: TxResult) -> TxResult:
         return result
     reason = result.reason or ""
     if result.outcome == ABORTED:
-        text = f"aborted: {result.detail or _reason_text(reason)}{_balance_note(result)}"
-        raise AbortedError(f"{text}; call again" if reason in TRANSIENT else text, result)
+        message = f"aborted: {result.detail or _reason_text(reason)}{_balance_note(result)}"
+        raise AbortedError(f"{message}; call again" if reason in TRANSIENT else message, result)
     if result.outcome == REFUSED:
         if reason == WRONG_SECRET:
             raise SecretError(result.detail)
         raise RefusedError(
             f"{_refusal_text(result)}; nothing was done, call again{_retry_hint(reason)}", result
         )
-    why = f" ({result.detail})" if result.detail else ""
+    detail_suffix = f" ({result.detail})" if result.detail else ""
     raise OutcomeUnknownError(
-        f"no answer about transaction {result.id} in time{why}: it may have committed; "
+        f"no answer about transaction {result.id} in time{detail_suffix}: it may have committed; "
         "resolve(error.result.id) finds out",
         result,
     )
@@ -72,7 +72,7 @@ def answered(values: ReadValues) -> ReadValues:
 
 
 def read_error(values: ReadValues) -> ClientError:
-    """The exception for a read without an answer."""
+    """Build the exception for a read that was refused or not answered in time."""
     reason = values.reason or ""
     if reason == WRONG_SECRET:
         return SecretError(values.detail)
@@ -81,8 +81,10 @@ def read_error(values: ReadValues) -> ClientError:
 
 def _refusal_text(result: TxResult | ReadValues) -> str:
     clusters = result.clusters if isinstance(result, TxResult) else (result.cluster,)
-    names = ", ".join(map(str, clusters))
-    return result.detail or f"cluster {names} did not answer in time: {_reason_text(result.reason or '')}"
+    cluster_list = ", ".join(map(str, clusters))
+    return (
+        result.detail or f"cluster {cluster_list} did not answer in time: {_reason_text(result.reason or '')}"
+    )
 
 
 def _retry_hint(reason: str) -> str:
@@ -90,7 +92,7 @@ def _retry_hint(reason: str) -> str:
 
 
 def _balance_note(result: TxResult) -> str:
-    """The payer's balance, if the abort was for insufficient funds."""
+    """A message suffix with the paying account's balance, if the abort was for insufficient funds."""
     payer = payer_of(result.legs)
     if result.reason != "insufficient_funds" or payer not in result.accounts:
         return ""
@@ -98,6 +100,7 @@ def _balance_note(result: TxResult) -> str:
 
 
 def _reason_text(reason: str) -> str:
-    from consensus.trace.words import in_words  # imported here: only errors need the table
+    """Translate a reason code into plain English."""
+    from consensus.trace.words import in_words  # imported here, because only errors need its table of texts
 
     return in_words(reason)

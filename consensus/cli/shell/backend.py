@@ -1,6 +1,7 @@
 """The interface between the shell's commands and a bank.
 
-There are two implementations: ``local`` connects to the nodes directly, and ``rest`` goes through a site.
+Two modules implement it: ``local`` connects to the nodes directly, and ``rest`` uses the REST API of the
+bank's Django site.
 """
 
 from __future__ import annotations
@@ -22,7 +23,11 @@ class BackendError(Exception):
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """The outcome of a transfer: the fields of the REST response that the shell shows."""
+    """The outcome of a transfer: the fields of the REST response that the shell shows.
+
+    ``positions`` says where the transfer is in the clusters' logs (cluster, slot and ballot). ``accounts``
+    maps account ids to their balance and version.
+    """
 
     id: str
     outcome: str
@@ -43,7 +48,11 @@ class Balance(msgspec.Struct, frozen=True):
 
 
 class Replica(msgspec.Struct, frozen=True):
-    """The state of an account on one node; ``balance`` is None if the node did not answer."""
+    """One node's copy of an account.
+
+    ``state`` is the state of the node, such as ``up`` or ``down``. ``balance`` and ``version`` are None if
+    the node did not report the account.
+    """
 
     node: NodeId
     state: str
@@ -52,7 +61,7 @@ class Replica(msgspec.Struct, frozen=True):
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """Balances of a range of accounts, from the most up-to-date node of each cluster."""
+    """Statistics of the balances in a range of accounts, from the most up-to-date node of each cluster."""
 
     count: int
     min: int | None
@@ -61,9 +70,10 @@ class Summary(msgspec.Struct, frozen=True):
 
 
 class NodeAccounts(msgspec.Struct, frozen=True):
-    """Accounts of one node that changed since the reset: (id, balance, version).
+    """The accounts on one node that have changed since the bank was last reset.
 
-    ``more`` is true if the list is truncated.
+    ``applied`` is the last slot that the node has applied. ``accounts`` lists (id, balance, version), and
+    ``more`` is true if that list is truncated.
     """
 
     node: NodeId
@@ -73,7 +83,11 @@ class NodeAccounts(msgspec.Struct, frozen=True):
 
 
 class ClusterViews(msgspec.Struct, frozen=True):
-    """A cluster's NEW-VIEW messages (one per new leader) since the reset, and each node's status."""
+    """A cluster's changes of leader since the bank was last reset.
+
+    ``views`` has the NEW-VIEW message with which each new leader announced itself. ``nodes`` has the status
+    of each node. ``leader`` is the current leader, or 0 if there is none.
+    """
 
     cluster: int
     leader: NodeId
@@ -94,6 +108,7 @@ class Backend(Protocol):
     """Access to a bank. Every method may raise :class:`BackendError`."""
 
     title: str
+    """A description of the bank, for the shell's greeting."""
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer: ...
 
@@ -106,12 +121,14 @@ class Backend(Protocol):
         ``bound_ms`` is the maximum staleness of a BOUNDED read.
         """
 
-    async def replicas(self, account: AccountId) -> list[Replica]: ...
+    async def replicas(self, account: AccountId) -> list[Replica]:
+        """The copy of an account on each node of its cluster."""
 
     async def summary(self, first: AccountId, last: AccountId) -> Summary:
-        """Sum up the existing accounts of ``first..last``; the clusters are read at different times."""
+        """Summarize the balances of accounts ``first..last``. The clusters are read at different times."""
 
-    async def database(self) -> list[NodeAccounts]: ...
+    async def database(self) -> list[NodeAccounts]:
+        """The changed accounts on each node that answers."""
 
     async def views(self) -> list[ClusterViews]: ...
 
@@ -119,23 +136,29 @@ class Backend(Protocol):
         """The last ``limit`` slots of a node's log."""
 
     async def performance(self) -> list[dict[str, Any]]:
-        """Per cluster: ``cluster``, ``leader`` and the leader's metrics."""
+        """One dict per cluster, with the keys ``cluster`` and ``leader`` and with the leader's metrics."""
 
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
-        """Redistribute the accounts by past traffic, or by exactly these transactions; returns the moves."""
+        """Move accounts between clusters so that fewer transactions cross clusters, and return the moves.
 
-    async def fail(self, node: NodeId) -> None: ...
+        The moves are planned from ``transactions`` or, if that is None, from the bank's past traffic.
+        """
+
+    async def fail(self, node: NodeId) -> None:
+        """Make a node act as if it were disconnected, until :meth:`recover` is called."""
 
     async def recover(self, node: NodeId) -> None: ...
 
     async def flush(self) -> None:
         """Reset the bank: every account has its initial balance, and logs are empty."""
 
-    async def run_set(self, test_set: TestSet) -> SetReport: ...
+    async def run_set(self, test_set: TestSet) -> SetReport:
+        """Run a test set (a list of transfers, reads and node failures) on a freshly reset bank."""
 
     async def printed(self, function: str, argument: str) -> str | None:
-        """Run a print command, such as ``printdb``, on the bank on which the last test set ran.
+        """The output of a print command, such as ``printdb``, for the bank of the last test set.
 
-        A site runs test sets on a separate bank, so it must produce this output itself. Returns None if there
-        is no separate bank; the shell then runs the command as usual.
+        A site runs test sets on a separate bank, which the other methods do not reach. The site therefore
+        runs the command named ``function`` on that bank itself. Returns None if there is no separate bank;
+        the shell then runs the command as usual.
         """

@@ -25,13 +25,15 @@ from consensus.course.testset.report import SetReport, percentile
 from consensus.protocol.messages.client import Level
 
 LOG_LINES: Final = 10
+"""The number of slots that ``printlog`` shows by default."""
 BOUND_MS_MAX: Final = 60_000
+"""The highest staleness that a ``bounded`` read may allow."""
 LATENCIES_MAX: Final = 10_000
-"""``performance`` covers the shell's latest transfers, up to this many."""
+"""The number of recent transfers whose latency the ``performance`` command summarizes."""
 
 
 class Command(NamedTuple):
-    """A command: its arguments and one line of help."""
+    """A command's syntax and one line of help. Optional arguments are in square brackets."""
 
     arguments: str
     hint: str
@@ -63,7 +65,10 @@ COMMANDS: Final[dict[str, Command]] = {
 
 
 PRINT_COMMANDS: Final = ("printbalance", "printdb", "printview", "printlog", "printreshard", "performance")
-"""The commands that show the state after a test set, which may have run on a separate bank."""
+"""The commands that report on the state after a test set.
+
+If the set ran on a separate bank, as it does with the REST back end, the back end supplies their output.
+"""
 
 
 class ShellError(Exception):
@@ -71,16 +76,17 @@ class ShellError(Exception):
 
 
 class Shell:
-    """Executes lines on one bank and prints to ``console``."""
+    """Executes command lines on a bank. Each command in ``COMMANDS`` has a method, such as ``_send``."""
 
     def __init__(self, backend: Backend, console: Console) -> None:
         self.done = False
+        """Whether the user has entered ``quit``."""
         self.last: SetReport | None = None
-        """The report of the last test set, for ``performance``."""
+        """The report of the last test set, for ``performance`` and ``printreshard``."""
         self._backend = backend
         self._console = console
         self._sets: list[TestSet] = []
-        self._next_set = 0
+        self._next_set_index = 0
         self._latencies_ms: deque[float] = deque(maxlen=LATENCIES_MAX)
         self._handlers: dict[str, Callable[[list[str]], Awaitable[None]]] = {
             name: getattr(self, f"_{name}") for name in COMMANDS
@@ -89,27 +95,29 @@ class Shell:
     def use(self, sets: list[TestSet]) -> None:
         """Load these sets, as ``load`` does, and print their numbers."""
         self._sets = sets
-        self._next_set = 0
+        self._next_set_index = 0
         numbers = ", ".join(str(test_set.number) for test_set in sets)
         self._console.print(f"{len(sets)} sets: {numbers}; next runs the first")
 
     async def execute(self, line: str) -> bool:
         """Execute one line. If it fails, print the reason and return False."""
         try:
-            words = shlex.split(line, comments=True)
-            if not words:
+            tokens = shlex.split(line, comments=True)
+            if not tokens:
                 return True
-            name, arguments = words[0].lower(), words[1:]
+            name, arguments = tokens[0].lower(), tokens[1:]
             if name == "exit":
                 name = "quit"
             if name not in COMMANDS:
-                raise ShellError(f"no such command: {words[0][:40]!r}; help lists them")
-            minimum, maximum = _argument_range(COMMANDS[name].arguments)
+                raise ShellError(f"no such command: {tokens[0][:40]!r}; help lists them")
+            minimum, maximum = _argument_count_range(COMMANDS[name].arguments)
             if not minimum <= len(arguments) <= maximum:
                 raise ShellError(f"usage: {usage(name)}")
-            text = await self._backend.printed(name, " ".join(arguments)) if name in PRINT_COMMANDS else None
-            if text is not None:
-                self._console.print(escape(text))
+            separate_bank_output = None
+            if name in PRINT_COMMANDS:
+                separate_bank_output = await self._backend.printed(name, " ".join(arguments))
+            if separate_bank_output is not None:
+                self._console.print(escape(separate_bank_output))
             else:
                 await self._handlers[name](arguments)
         except (ShellError, BackendError, ValueError) as error:
@@ -121,7 +129,7 @@ class Shell:
 
     async def _send(self, arguments: list[str]) -> None:
         sender, receiver, amount = (
-            _integer(text, name) for text, name in zip(arguments, ("S", "R", "AMT"), strict=True)
+            _parse_integer(text, name) for text, name in zip(arguments, ("S", "R", "AMT"), strict=True)
         )
         result = await self._backend.transfer(sender, receiver, amount)
         if result.outcome in ("committed", "aborted"):
@@ -129,25 +137,26 @@ class Shell:
         self._console.print(_transfer_text(result))
 
     async def _balance(self, arguments: list[str]) -> None:
-        level, bound_ms = _level(arguments[1] if len(arguments) > 1 else "linearizable")
-        read = await self._backend.balance(_integer(arguments[0], "ID"), level, bound_ms)
-        details = f"version {read.version}, slot {read.slot}, {read.latency_ms:.1f} ms"
-        self._console.print(f"{read.account}: {read.balance} ({details})")
+        level, bound_ms = _parse_level(arguments[1] if len(arguments) > 1 else "linearizable")
+        result = await self._backend.balance(_parse_integer(arguments[0], "ID"), level, bound_ms)
+        details = f"version {result.version}, slot {result.slot}, {result.latency_ms:.1f} ms"
+        self._console.print(f"{result.account}: {result.balance} ({details})")
 
     async def _printbalance(self, arguments: list[str]) -> None:
         first, dots, last = arguments[0].partition("..")
         if dots:
-            await self._print_range(_integer(first, "A"), _integer(last, "B"))
+            await self._print_range(_parse_integer(first, "A"), _parse_integer(last, "B"))
             return
-        account = _integer(arguments[0], "ID")
+        account = _parse_integer(arguments[0], "ID")
         replicas = await self._backend.replicas(account)
         balances = ", ".join(
-            f"n{row.node} : {'–' if row.balance is None else row.balance}" for row in replicas
+            f"n{replica.node} : {'–' if replica.balance is None else replica.balance}" for replica in replicas
         )
-        not_up = [f"n{row.node} is {row.state}" for row in replicas if row.state != "up"]
-        self._console.print(
-            f"PrintBalance({account}) → {balances}{'; ' if not_up else ''}{', '.join(not_up)}"
-        )
+        outage_notes = [
+            f"n{replica.node} is {replica.state}" for replica in replicas if replica.state != "up"
+        ]
+        suffix = f"; {', '.join(outage_notes)}" if outage_notes else ""
+        self._console.print(f"PrintBalance({account}) → {balances}{suffix}")
 
     async def _print_range(self, first: int, last: int) -> None:
         if not 1 <= first <= last:
@@ -160,36 +169,42 @@ class Shell:
             f"count {summary.count}"
         )
 
-    # --- what nodes hold --------------------------------------------------
+    # --- inspecting and resharding ----------------------------------------
 
     async def _printdb(self, arguments: list[str]) -> None:
-        for node in await self._backend.database():
+        for node_accounts in await self._backend.database():
             balances = ", ".join(
-                f"{account}={balance} (v{version})" for account, balance, version in node.accounts
+                f"{account}={balance} (v{version})" for account, balance, version in node_accounts.accounts
             )
-            more = ", …" if node.more else ""
-            self._console.print(f"n{node.node} at slot {node.applied}: {balances or 'nothing changed'}{more}")
+            suffix = ", …" if node_accounts.more else ""
+            heading = f"n{node_accounts.node} at slot {node_accounts.applied}"
+            self._console.print(f"{heading}: {balances or 'nothing changed'}{suffix}")
 
     async def _printview(self, arguments: list[str]) -> None:
-        for cluster in await self._backend.views():
-            leader = f"led by n{cluster.leader}" if cluster.leader else "without a leader"
-            self._console.print(f"[bold]c{cluster.cluster}[/bold] {leader}")
-            show_views(self._console, [{**view, "cluster": cluster.cluster} for view in cluster.views])
+        for cluster_views in await self._backend.views():
+            cluster_id, leader = cluster_views.cluster, cluster_views.leader
+            leader_text = f"led by n{leader}" if leader else "without a leader"
+            self._console.print(f"[bold]c{cluster_id}[/bold] {leader_text}")
+            show_views(self._console, [{**view, "cluster": cluster_id} for view in cluster_views.views])
             table = Table("node", "role", "state", "ballot", "next slot", box=None)
-            for row in cluster.nodes:
-                ballot = row["ballot"]
+            for status in cluster_views.nodes:
+                ballot = status["ballot"]
                 ballot_text = f"({ballot[0]},{ballot[1]})" if ballot else "–"
                 table.add_row(
-                    f"n{row['node']}", row["role"] or "–", row["state"], ballot_text, str(row["next_slot"])
+                    f"n{status['node']}",
+                    status["role"] or "–",
+                    status["state"],
+                    ballot_text,
+                    str(status["next_slot"]),
                 )
             self._console.print(table)
 
     async def _printlog(self, arguments: list[str]) -> None:
-        line_count = _integer(arguments[1], "LINES") if len(arguments) > 1 else LOG_LINES
+        line_count = _parse_integer(arguments[1], "LINES") if len(arguments) > 1 else LOG_LINES
         if not 1 <= line_count <= 500:
             raise ShellError("LINES: must be 1 to 500")
         if arguments:
-            nodes = [_node(arguments[0])]
+            nodes = [_parse_node(arguments[0])]
         else:
             nodes = [cluster.leader for cluster in await self._backend.views() if cluster.leader]
         for node in nodes:
@@ -221,15 +236,15 @@ class Shell:
             self._console.print(result.reason)
 
     async def _performance(self, arguments: list[str]) -> None:
-        ordered = sorted(self._latencies_ms)
+        sorted_latencies_ms = sorted(self._latencies_ms)
         if self.last is not None:
             self._console.print(f"set {self.last.set}:")
             show_performance(self._console, self.last.performance)
-        if ordered:
-            mean = sum(ordered) / len(ordered)
-            p50, p99 = percentile(ordered, 50), percentile(ordered, 99)
+        if sorted_latencies_ms:
+            mean = sum(sorted_latencies_ms) / len(sorted_latencies_ms)
+            p50, p99 = percentile(sorted_latencies_ms, 50), percentile(sorted_latencies_ms, 99)
             figures = f"mean {mean:.2f} ms, p50 {p50:.2f} ms, p99 {p99:.2f} ms"
-            self._console.print(f"this shell: {len(ordered)} transfers, {figures}")
+            self._console.print(f"this shell: {len(sorted_latencies_ms)} transfers, {figures}")
         elif self.last is None:
             self._console.print("this shell: no answers to transfers yet")
         for row in await self._backend.performance():
@@ -239,12 +254,12 @@ class Shell:
     # --- faults -----------------------------------------------------------
 
     async def _fail(self, arguments: list[str]) -> None:
-        node = _node(arguments[0])
+        node = _parse_node(arguments[0])
         await self._backend.fail(node)
         self._console.print(f"n{node} failed")
 
     async def _recover(self, arguments: list[str]) -> None:
-        node = _node(arguments[0])
+        node = _parse_node(arguments[0])
         await self._backend.recover(node)
         self._console.print(f"n{node} recovered")
 
@@ -262,34 +277,34 @@ class Shell:
             sets = parse(path.read_bytes())
         except OSError as error:
             raise ShellError(f"{path}: {error.strerror}") from error
-        except FaultError as error:
+        except FaultError as error:  # the file is malformed
             raise ShellError(f"{path}: {error}") from error
         self.use(sets)
 
     async def _next(self, arguments: list[str]) -> None:
-        test_set = self._upcoming()
+        test_set = self._upcoming_set()
         report = await self._backend.run_set(test_set)
-        self._next_set += 1
+        self._next_set_index += 1
         self.last = report
         show_set(self._console, report)
-        self._print_remaining()
+        self._print_remaining_sets()
 
     async def _skip(self, arguments: list[str]) -> None:
-        number = self._upcoming().number
-        self._next_set += 1
+        number = self._upcoming_set().number
+        self._next_set_index += 1
         self._console.print(f"set {number} skipped")
-        self._print_remaining()
+        self._print_remaining_sets()
 
-    def _upcoming(self) -> TestSet:
+    def _upcoming_set(self) -> TestSet:
         if not self._sets:
             raise ShellError("no file is loaded; load FILE first")
-        if self._next_set >= len(self._sets):
+        if self._next_set_index >= len(self._sets):
             raise ShellError("that was the last set of the file; load it again to start over")
-        return self._sets[self._next_set]
+        return self._sets[self._next_set_index]
 
-    def _print_remaining(self) -> None:
-        left = len(self._sets) - self._next_set
-        self._console.print(f"{left} sets left" if left else "that was the last set")
+    def _print_remaining_sets(self) -> None:
+        remaining_count = len(self._sets) - self._next_set_index
+        self._console.print(f"{remaining_count} sets left" if remaining_count else "that was the last set")
 
     # --- the shell itself -------------------------------------------------
 
@@ -307,32 +322,33 @@ class Shell:
 
 
 def usage(name: str) -> str:
-    """A command and its arguments."""
+    """The syntax of a command, such as ``send S R AMT``."""
     return f"{name} {COMMANDS[name].arguments}".rstrip()
 
 
-def _argument_range(arguments: str) -> tuple[int, int]:
-    """The minimum and maximum number of arguments of a command."""
-    words = arguments.split()
-    optional = sum(word.startswith("[") for word in words)
-    return len(words) - optional, len(words)
+def _argument_count_range(syntax: str) -> tuple[int, int]:
+    """The minimum and maximum number of arguments that a syntax such as ``ID [LEVEL]`` allows."""
+    tokens = syntax.split()
+    optional_count = sum(token.startswith("[") for token in tokens)
+    return len(tokens) - optional_count, len(tokens)
 
 
-def _level(text: str) -> tuple[Level, int]:
-    """A consistency level and, for ``bounded``, the maximum age in milliseconds."""
-    name, colon, age = text.lower().partition(":")
+def _parse_level(text: str) -> tuple[Level, int]:
+    """Parse a consistency level into (level, maximum staleness in ms). Only ``bounded`` has a staleness."""
+    name, colon, bound_text = text.lower().partition(":")
     if name not in LEVELS or (colon and LEVELS[name] != Level.BOUNDED):
         raise ShellError(f"no such level: {text[:40]!r}; they are {', '.join(LEVELS)} (bounded:MS)")
     level = LEVELS[name]
     if level != Level.BOUNDED:
         return level, 0
-    bound_ms = _integer(age, "MS") if colon else BOUND_MS_DEFAULT
+    bound_ms = _parse_integer(bound_text, "MS") if colon else BOUND_MS_DEFAULT
     if not 1 <= bound_ms <= BOUND_MS_MAX:
         raise ShellError(f"bounded:MS takes 1 to {BOUND_MS_MAX} milliseconds")
     return level, bound_ms
 
 
-def _integer(text: str, name: str) -> int:
+def _parse_integer(text: str, name: str) -> int:
+    """Parse an integer argument. ``name`` identifies the argument in the error message."""
     try:
         if len(text) > 18:
             raise ValueError
@@ -356,9 +372,10 @@ def _metrics_text(metrics: dict[str, Any]) -> str:
     return ", ".join(parts)
 
 
-def _node(text: str) -> int:
+def _parse_node(text: str) -> int:
     """Parse a node id, written as 3 or n3."""
-    return _integer(text[1:] if text[:1] in "nN" and len(text) > 1 else text, "N")
+    has_prefix = len(text) > 1 and text[0] in "nN"
+    return _parse_integer(text[1:] if has_prefix else text, "N")
 
 
 def _transfer_text(result: Transfer) -> str:

@@ -1,6 +1,7 @@
-"""The shell's back end that connects to the nodes directly, without a site.
+"""The shell's back end that connects to the nodes directly, without going through the Django site.
 
-Transfers and reads use a ``BankClient``. All other commands use an ``AdminClient``.
+Transfers and reads use a ``BankClient``. Test sets use a ``SetRunner``. All other commands use an
+``AdminClient``, which sends operator commands such as ``status`` to the nodes.
 """
 
 from __future__ import annotations
@@ -38,13 +39,16 @@ from consensus.redistribution.reshard import Reshard, reshard
 CHANGED_ACCOUNTS_MAX: Final = 1_000
 """The maximum number of changed accounts that ``printdb`` shows per node."""
 LOG_ENTRIES_MAX: Final = 500
-"""The maximum number of slots that a node returns at once, also through a site."""
+"""The maximum number of log slots that a node returns in one reply. The REST API has the same limit."""
 CATCH_UP_TIMEOUT_S: Final = 1.0
 """How long to wait for the replicas to catch up before their balances are shown."""
 
 
 class LocalBackend:
-    """The back end for a bank whose topology and secret are known."""
+    """Implements :class:`~consensus.cli.shell.backend.Backend` with direct connections to the nodes.
+
+    ``fleet`` is the admin client for all nodes. ``deadline_s`` is the timeout for each command of a test set.
+    """
 
     def __init__(
         self, topology: Topology, client: BankClient, fleet: AdminClient, secret: str, deadline_s: float
@@ -55,20 +59,22 @@ class LocalBackend:
         self._client = client
         self._admin = fleet
         self._secret = secret
-        clusters, nodes = len(topology.clusters), len(topology.nodes)
-        self.title = f"private bank: {clusters} clusters, {nodes} nodes, {topology.accounts} accounts"
+        cluster_count, node_count = len(topology.clusters), len(topology.nodes)
+        self.title = (
+            f"private bank: {cluster_count} clusters, {node_count} nodes, {topology.accounts} accounts"
+        )
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
         with _backend_errors():
             result = await self._client.transfer(sender, receiver, amount)
-        body = result.to_json()
-        self._seen_versions.note(body["accounts"])
+        result_json = result.to_json()
+        self._seen_versions.note(result_json["accounts"])
         return Transfer(
-            body["id"],
+            result_json["id"],
             result.outcome,
             result.detail or result.reason,
             result.positions,
-            body["accounts"],
+            result_json["accounts"],
             result.latency_ms,
         )
 
@@ -80,7 +86,8 @@ class LocalBackend:
             result = await self._client.read([account], level, bound_ms=bound_ms, versions=versions)
         if result.outcome != "ok":
             if result.reason == VERSION_UNKNOWN:
-                # Otherwise, every later read-your-writes read would fail too.
+                # The bank no longer has the version that this shell saw. Forget that version, or every
+                # later read-your-writes read of the account would fail too.
                 self._seen_versions.forget([account])
             raise BackendError(f"account {account} could not be read: {result.detail or result.reason}")
         version, balance = result.values[account]
@@ -90,15 +97,15 @@ class LocalBackend:
     async def _wait_caught_up(self, nodes: tuple[NodeId, ...]) -> None:
         """Wait until live replicas have applied all chosen slots, with a short timeout."""
         statuses = await self._admin.statuses(nodes)
-        # A node's watermark is the slot up to which it knows its log to be chosen.
-        chosen = max((status["watermark"] for status in statuses.values()), default=0)
+        # A node's watermark is the slot up to which its log is complete and known to be chosen.
+        last_chosen_slot = max((status["watermark"] for status in statuses.values()), default=0)
 
-        def caught_up(current: dict[NodeId, dict[str, Any]]) -> bool:
-            live = [status for status in current.values() if status["state"] == "up"]
-            return all(status["applied"] >= chosen for status in live)
+        def is_caught_up(polled_statuses: dict[NodeId, dict[str, Any]]) -> bool:
+            live_statuses = [status for status in polled_statuses.values() if status["state"] == "up"]
+            return all(status["applied"] >= last_chosen_slot for status in live_statuses)
 
         with suppress(TimeoutError):
-            await self._admin.wait(nodes, caught_up, CATCH_UP_TIMEOUT_S)
+            await self._admin.wait(nodes, is_caught_up, CATCH_UP_TIMEOUT_S)
 
     async def replicas(self, account: AccountId) -> list[Replica]:
         with _backend_errors():
@@ -108,64 +115,66 @@ class LocalBackend:
         cluster = self._topology.cluster_by_id[owner]
         with _backend_errors():
             await self._wait_caught_up(cluster.members)
-            bodies, statuses = await asyncio.gather(
+            reply_by_node, statuses = await asyncio.gather(
                 self._admin.ask(cluster.members, "accounts", ids=[account]),
                 self._admin.statuses(cluster.members),
             )
         replicas = []
         for node in cluster.members:
-            rows = bodies[node]["accounts"] if node in bodies else []
-            # A node that failed before the account moved to its cluster has no row.
+            rows = reply_by_node[node]["accounts"] if node in reply_by_node else []
+            # There is at most one row: (id, balance, version, epoch). A node has no row if it was already
+            # disconnected when the account moved to its cluster.
             balance, version = rows[0][1:3] if rows else (None, None)
             state = statuses[node]["state"] if node in statuses else "down"
             replicas.append(Replica(node, state, balance, version))
         return replicas
 
     async def summary(self, first: AccountId, last: AccountId) -> Summary:
-        parts = []
+        account_range: dict[str, Any] = {"from": first, "to": min(last, self._topology.accounts)}
+        cluster_summaries = []
         with _backend_errors():
             for cluster in self._topology.clusters:
                 await self._wait_caught_up(cluster.members)
-                bodies = await self._admin.ask(
-                    cluster.members, "summary", **{"from": first, "to": min(last, self._topology.accounts)}
-                )
-                if not bodies:
+                reply_by_node = await self._admin.ask(cluster.members, "summary", **account_range)
+                if not reply_by_node:
                     raise BackendError(f"no node of cluster {cluster.id} answers")
-                most_up_to_date = max(bodies.values(), key=lambda body: int(body["applied"]))
-                parts.append(most_up_to_date)
-        non_empty = [part for part in parts if part["count"]]
+                most_up_to_date = max(reply_by_node.values(), key=lambda reply: int(reply["applied"]))
+                cluster_summaries.append(most_up_to_date)
+        non_empty_summaries = [summary for summary in cluster_summaries if summary["count"]]
         return Summary(
-            sum(part["count"] for part in non_empty),
-            min((part["min"] for part in non_empty), default=None),
-            max((part["max"] for part in non_empty), default=None),
-            sum(part["total"] for part in non_empty),
+            sum(summary["count"] for summary in non_empty_summaries),
+            min((summary["min"] for summary in non_empty_summaries), default=None),
+            max((summary["max"] for summary in non_empty_summaries), default=None),
+            sum(summary["total"] for summary in non_empty_summaries),
         )
 
     async def database(self) -> list[NodeAccounts]:
         with _backend_errors():
-            bodies = await self._admin.ask(
+            reply_by_node = await self._admin.ask(
                 self._topology.nodes, "accounts", after=0, limit=CHANGED_ACCOUNTS_MAX, changed=True
             )
         return [
             NodeAccounts(
                 node,
-                body["applied"],
-                [(account, balance, version) for account, balance, version, *_ in body["accounts"]],
-                body["next"] is not None,
+                reply["applied"],
+                [(account, balance, version) for account, balance, version, *_ in reply["accounts"]],
+                reply["next"] is not None,
             )
-            for node, body in bodies.items()
+            for node, reply in reply_by_node.items()
         ]
 
     async def views(self) -> list[ClusterViews]:
         with _backend_errors():
-            bodies, statuses = await asyncio.gather(
+            reply_by_node, statuses = await asyncio.gather(
                 self._admin.ask(self._topology.nodes, "views"), self._admin.statuses()
             )
         leaders = leaders_in(statuses)
         clusters = []
         for cluster in self._topology.clusters:
-            views_per_node = [bodies[node]["views"] for node in cluster.members if node in bodies]
-            nodes = [
+            views_per_node = [
+                reply_by_node[node]["views"] for node in cluster.members if node in reply_by_node
+            ]
+            node_statuses = [
                 {
                     **statuses[node],
                     "next_slot": max(statuses[node]["proposed"], statuses[node]["watermark"]) + 1,
@@ -173,24 +182,26 @@ class LocalBackend:
                 for node in cluster.members
                 if node in statuses
             ]
-            longest: list[dict[str, Any]] = max(views_per_node, key=len, default=[])
-            clusters.append(ClusterViews(cluster.id, leaders.get(cluster.id, 0), longest, nodes))
+            most_complete_views: list[dict[str, Any]] = max(views_per_node, key=len, default=[])
+            clusters.append(
+                ClusterViews(cluster.id, leaders.get(cluster.id, 0), most_complete_views, node_statuses)
+            )
         return clusters
 
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
         limit = min(limit, LOG_ENTRIES_MAX)
         with _backend_errors():
-            status = await self._admin.call(self._existing_node(node), "status")
-            after = max(0, status["applied"] - limit)
-            body = await self._admin.call(node, "log", after=after, limit=limit)
-        return [log_entry(entry) for entry in body["entries"]]
+            status = await self._admin.call(self._require_node(node), "status")
+            after_slot = max(0, status["applied"] - limit)
+            reply = await self._admin.call(node, "log", after=after_slot, limit=limit)
+        return [log_entry(entry) for entry in reply["entries"]]
 
     async def performance(self) -> list[dict[str, Any]]:
         with _backend_errors():
             leaders = leaders_in(await self._admin.statuses())
-            figures = await self._admin.ask(leaders.values(), "latency")
+            latency_by_node = await self._admin.ask(leaders.values(), "latency")
         return [
-            {"cluster": cluster, "leader": node, **figures.get(node, {})}
+            {"cluster": cluster, "leader": node, **latency_by_node.get(node, {})}
             for cluster, node in sorted(leaders.items())
         ]
 
@@ -203,11 +214,11 @@ class LocalBackend:
 
     async def fail(self, node: NodeId) -> None:
         with _backend_errors():
-            await self._admin.call(self._existing_node(node), "fail")
+            await self._admin.call(self._require_node(node), "fail")
 
     async def recover(self, node: NodeId) -> None:
         with _backend_errors():
-            await self._admin.call(self._existing_node(node), "recover")
+            await self._admin.call(self._require_node(node), "recover")
 
     async def flush(self) -> None:
         with _backend_errors():
@@ -223,7 +234,7 @@ class LocalBackend:
     async def printed(self, function: str, argument: str) -> str | None:
         return None  # there is no separate bank for test sets, so the shell runs print commands as usual
 
-    def _existing_node(self, node: NodeId) -> NodeId:
+    def _require_node(self, node: NodeId) -> NodeId:
         if node not in self._topology.nodes:
             raise BackendError(
                 f"there is no node {node}; they are {', '.join(map(str, self._topology.nodes))}"
@@ -233,7 +244,7 @@ class LocalBackend:
 
 @contextmanager
 def _backend_errors() -> Iterator[None]:
-    """Turn expected errors into a :class:`BackendError` with one sentence."""
+    """Re-raise expected errors as a :class:`BackendError` with the same message."""
     try:
         yield
     except (ClientError, OperatorError, FaultError, TimeoutError, ConnectionError, ValueError) as error:
@@ -253,21 +264,25 @@ async def local_backend(
 
 
 def log_entry(entry: dict[str, Any]) -> LogEntry:
-    """One slot of a node's log, from the answer to the operator command ``log``."""
-    parts = [_entry_text(item) for item in entry["entries"]]
+    """Convert one slot from a node's reply to the operator command ``log``.
+
+    ``entry`` stands for the whole slot. Its key ``entries`` lists the commands that are batched in the slot.
+    """
+    command_texts = [_command_text(command) for command in entry["entries"]]
     ballot_round, node = entry["ballot"]
-    return LogEntry(entry["slot"], (ballot_round, node), entry["state"], "; ".join(parts) or "no-op")
+    return LogEntry(entry["slot"], (ballot_round, node), entry["state"], "; ".join(command_texts) or "no-op")
 
 
-def _entry_text(entry: dict[str, Any]) -> str:
-    """Describe one of the entries that are batched in a slot."""
-    kind = entry.get("kind", "?")
-    session = str(entry.get("session", ""))[:8]
+def _command_text(command: dict[str, Any]) -> str:
+    """Describe one of the commands that are batched in a slot."""
+    kind = command.get("kind", "?")
+    session_prefix = str(command.get("session", ""))[:8]
     if kind == "Transact":
-        items = entry["items"]
-        first_legs = items[0]["legs"] if items and isinstance(items[0], dict) else []
+        transactions = command["items"]
+        # The legs are a flat list: account, change of its balance, next account, and so on.
+        first_legs = transactions[0]["legs"] if transactions and isinstance(transactions[0], dict) else []
         suffix = f", first {first_legs}" if first_legs else ""
-        return f"{len(items)} transactions of session {session}…{suffix}"
+        return f"{len(transactions)} transactions of session {session_prefix}…{suffix}"
     if kind == "NewView":
-        return f"NEW-VIEW ballot {tuple(entry['ballot'])}, {len(entry['slots'])} slots"
-    return f"{kind} {session}".rstrip()
+        return f"NEW-VIEW ballot {tuple(command['ballot'])}, {len(command['slots'])} slots"
+    return f"{kind} {session_prefix}".rstrip()

@@ -21,27 +21,29 @@ class ShellCompleter(Completer):
     """Completes command names, file names after ``load``, and commands after ``help``."""
 
     def __init__(self) -> None:
-        self._paths = PathCompleter(expanduser=True)
+        self._path_completer = PathCompleter(expanduser=True)
 
     def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterable[Completion]:
-        before = document.text_before_cursor.lstrip()
-        command, space, rest = before.partition(" ")
+        typed_text = document.text_before_cursor.lstrip()
+        command, space, argument = typed_text.partition(" ")
         if not space:
             yield from _command_completions(command)
         elif command == "help":
-            yield from _command_completions(rest)
+            yield from _command_completions(argument)
         elif command == "load":
-            yield from self._paths.get_completions(Document(rest, len(rest)), complete_event)
+            yield from self._path_completer.get_completions(Document(argument, len(argument)), complete_event)
 
 
-def _command_completions(word: str) -> Iterable[Completion]:
+def _command_completions(prefix: str) -> Iterable[Completion]:
     for name, command in COMMANDS.items():
-        if name.startswith(word.lower()):
-            yield Completion(name, start_position=-len(word), display=usage(name), display_meta=command.hint)
+        if name.startswith(prefix.lower()):
+            yield Completion(
+                name, start_position=-len(prefix), display=usage(name), display_meta=command.hint
+            )
 
 
 def toolbar(text: str) -> str:
-    """The line below the prompt: the arguments of the current command."""
+    """The line below the prompt: the syntax and help text of the command that is being typed."""
     name = text.lstrip().partition(" ")[0].lower()
     if name in COMMANDS:
         return f"{usage(name)}: {COMMANDS[name].hint}"
@@ -49,7 +51,7 @@ def toolbar(text: str) -> str:
 
 
 async def interactive(shell: Shell, history: Path | None) -> int:
-    """Prompt until the user quits. Exit status 0."""
+    """Prompt until the user quits, and return exit status 0. Entered lines are saved in ``history``."""
     line_history: History = InMemoryHistory() if history is None else FileHistory(str(history))
     session: PromptSession[str] = PromptSession(
         history=line_history,
@@ -69,19 +71,19 @@ async def interactive(shell: Shell, history: Path | None) -> int:
 
 
 async def piped(shell: Shell, lines: TextIO) -> int:
-    """Execute lines until the end of the input. Exit status 1 if one failed."""
-    failed = False
+    """Execute lines until the input ends. Returns exit status 1 if any command failed, otherwise 0."""
+    has_failed = False
     while not shell.done:
         line = await asyncio.to_thread(lines.readline)
         if not line:
             break
         if not await shell.execute(line):
-            failed = True
-    return int(failed)
+            has_failed = True
+    return int(has_failed)
 
 
 async def converse(shell: Shell, console: Console, title: str, history: Path | None) -> int:
-    """Read commands from the terminal or the pipe on standard input."""
+    """Run the shell on standard input, which may be a terminal or a pipe. Returns the exit status."""
     if sys.stdin.isatty():
         console.print(f"{title}; help lists the commands")
         return await interactive(shell, history)

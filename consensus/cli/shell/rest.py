@@ -1,7 +1,9 @@
 """The shell's back end that uses the REST API of a running Django site.
 
-The *live bank* is the bank that the site shows. Test sets do not run on it: the site starts a temporary bank
-for each *run* of a set. Other commands, such as ``bench --site``, use this class as a REST client.
+The *live bank* is the bank that the site shows. Test sets (lists of transfers, reads and node failures) do
+not run on it: the site starts a temporary bank for each *run* of a set.
+
+Management commands such as ``bench --site`` also use :class:`SiteBackend` as their REST client.
 """
 
 from __future__ import annotations
@@ -37,13 +39,13 @@ from consensus.redistribution.reshard import Reshard
 
 TOKEN_VARIABLE: Final = "PAXOS_BANK_TOKEN"
 TIMEOUT_S: Final = 120.0
-"""The timeout of a request; a plan for a million accounts takes half a minute."""
+"""The timeout of a request. Planning the redistribution of a million accounts takes half a minute."""
 PAGE_SIZE: Final = 1_000
 POLL_S: Final = 0.2
 """Polling interval while the site runs a test set."""
 
 
-class _ProblemError(BackendError):
+class _HttpError(BackendError):
     """The site answered with an error. ``reason`` is the bank's reason for a refusal, if there is one."""
 
     def __init__(self, message: str, reason: str | None) -> None:
@@ -56,7 +58,7 @@ class SiteBackend:
 
     Args:
         url: URL of the site, for example ``http://127.0.0.1:8000``, with or without ``?token=``.
-        token: the token for REST.
+        token: the access token for the REST API.
 
     Raises:
         BackendError: the URL is malformed.
@@ -68,12 +70,13 @@ class SiteBackend:
         except ValueError as error:
             raise BackendError(f"--site {error}") from error
         self._seen_versions = SeenVersions()
-        self._run_id: int | None = None  # id of the last test set's run; print commands use its bank
+        self._run_id: int | None = None
+        """The id of the last run of a test set. Commands such as ``printdb`` show the bank of that run."""
         self.title = f"bank behind {self._api.address}"
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
         request = {"sender": sender, "receiver": receiver, "amount": amount}
-        # With the key, the site answers a repeated request with the stored outcome.
+        # With an idempotency key, the site answers a repeated request with the stored outcome.
         body = await self._request(
             "POST", "transactions/", request, {"Idempotency-Key": secrets.token_hex(16)}
         )
@@ -92,13 +95,15 @@ class SiteBackend:
     ) -> Balance:
         query = "" if level == Level.LINEARIZABLE else f"?consistency={level.name.lower()}"
         query += f"&max_age_ms={bound_ms}" if level == Level.BOUNDED else ""
-        (version,) = self._seen_versions.versions([account])
-        headers = {"Session-Position": f"{account}={version}"} if level == Level.RYW else None
+        (seen_version,) = self._seen_versions.versions([account])
+        # A read-your-writes (RYW) read must return at least the version that this shell has seen.
+        headers = {"Session-Position": f"{account}={seen_version}"} if level == Level.RYW else None
         try:
             body = await self._request("GET", f"accounts/{account}/{query}", None, headers)
-        except _ProblemError as error:
+        except _HttpError as error:
             if error.reason == VERSION_UNKNOWN:
-                # Otherwise, every later read-your-writes read would fail too.
+                # The bank no longer has the version that this shell saw. Forget that version, or every
+                # later read-your-writes read of the account would fail too.
                 self._seen_versions.forget([account])
             raise
         self._seen_versions.note_versions([(account, body["version"])])
@@ -137,13 +142,13 @@ class SiteBackend:
     async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
         limit = min(limit, LOG_ENTRIES_MAX)
         status = await self._request("GET", f"nodes/{node}/")
-        after = max(0, int(status["slots"]["applied"] or 0) - limit)
-        body = await self._request("GET", f"nodes/{node}/log/?after={after}&limit={limit}")
+        after_slot = max(0, int(status["slots"]["applied"] or 0) - limit)
+        body = await self._request("GET", f"nodes/{node}/log/?after={after_slot}&limit={limit}")
         return [log_entry(entry) for entry in body["results"]]
 
     async def performance(self) -> list[dict[str, Any]]:
-        figures: list[dict[str, Any]] = (await self._request("GET", "performance/"))["clusters"]
-        return figures
+        cluster_metrics: list[dict[str, Any]] = (await self._request("GET", "performance/"))["clusters"]
+        return cluster_metrics
 
     async def redistribute(
         self,
@@ -152,10 +157,11 @@ class SiteBackend:
         on_update: Callable[[dict[str, Any]], None],
         wait_s: float = 0.0,
     ) -> dict[str, Any]:
-        """Have the site plan a redistribution and, unless ``dry_run``, carry it out.
+        """Have the site plan which accounts to move between clusters and, unless ``dry_run``, move them.
 
         Returns the final state of the REST resource. Until then, ``on_update`` is called with its current
-        state about once a second. ``wait_s`` limits how long the site waits for enough traffic to plan from.
+        state about once a second. The plan is based on recent traffic; ``wait_s`` limits how long the site
+        waits for enough traffic.
         """
         request: dict[str, Any] = {"dry_run": dry_run, "wait_s": wait_s}
         if max_moves is not None:
@@ -184,18 +190,19 @@ class SiteBackend:
     async def reshard(self, transactions: Sequence[Sequence[AccountId]] | None = None) -> Reshard:
         """Redistribute the live bank based on its own traffic.
 
-        ``transactions`` is ignored: after a test set, the shell calls :meth:`printed` instead of this method.
+        ``transactions`` is ignored. The shell has transactions to pass only after a test set, and in that
+        case it calls :meth:`printed` instead of this method.
         """
         body = await self.redistribute(dry_run=False, max_moves=None, on_update=lambda _: None)
         rows = body["moves"] if body["status"] == "done" else []
         moves = [(account, source, destination) for account, source, destination, *_ in rows]
         return Reshard(
-            body["status"],
-            body["reason"] or "",
-            (body["before"] or {}).get("cross_shard_pct", 0.0),
-            (body["predicted"] or {}).get("cross_shard_pct", 0.0),
-            body["progress"]["total"],
-            moves,
+            status=body["status"],
+            reason=body["reason"] or "",
+            before_pct=(body["before"] or {}).get("cross_shard_pct", 0.0),
+            predicted_pct=(body["predicted"] or {}).get("cross_shard_pct", 0.0),
+            planned=body["progress"]["total"],
+            moves=moves,
         )
 
     async def order(
@@ -221,12 +228,16 @@ class SiteBackend:
 
     async def run_set(self, test_set: TestSet) -> SetReport:
         """Have the site run the set on a temporary bank of the same size as the live bank."""
-        self._run_id = await self._new_run(test_set)
-        body = await self._run_action(self._run_id, "next", f"set {test_set.number}")
+        self._run_id = await self._create_run(test_set)
+        body = await self._perform_action(self._run_id, "next", f"set {test_set.number}")
         return msgspec.convert(body["sets"][-1], SetReport)
 
-    async def _run_action(self, run_id: int, action: str, label: str) -> dict[str, Any]:
-        """Start an action of a test set run, such as ``next``, and wait for it; returns the run's state."""
+    async def _perform_action(self, run_id: int, action: str, label: str) -> dict[str, Any]:
+        """Start an action on a run, wait until it has finished, and return the run's state.
+
+        The action is ``next``, which executes the run's next test set, or ``reshard``. ``label`` names the
+        action in error messages.
+        """
         await self._request("POST", f"testsets/{run_id}/{action}/")
         while True:
             body = await self._request("GET", f"testsets/{run_id}/")
@@ -237,43 +248,48 @@ class SiteBackend:
             await asyncio.sleep(POLL_S)
 
     async def printed(self, function: str, argument: str) -> str | None:
-        """The output of a print command on the bank of the last test set; None if there is no such bank."""
+        """Have the site run the print command ``function``, such as ``printdb``, on the last run's bank.
+
+        Returns the command's output, or None if there is no such bank.
+        """
         if self._run_id is None:
             return None
         if function == "printreshard":
-            return str((await self._run_action(self._run_id, "reshard", "PrintReshard"))["resharded"])
+            body = await self._perform_action(self._run_id, "reshard", "PrintReshard")
+            return str(body["resharded"])
         query = urlencode({"function": function, "argument": argument})
-        return str((await self._request("GET", f"testsets/{self._run_id}/print/?{query}"))["text"])
+        body = await self._request("GET", f"testsets/{self._run_id}/print/?{query}")
+        return str(body["text"])
 
-    async def _new_run(self, test_set: TestSet) -> int:
+    async def _create_run(self, test_set: TestSet) -> int:
         clusters = (await self._request("GET", "clusters/"))["results"]
-        body = {
+        request = {
             "name": f"set {test_set.number}, from a shell",
             "content": to_csv(test_set),
             "clusters": len(clusters),
             "nodes": len(clusters[0]["nodes"]),
             "accounts": max(cluster["last_account"] for cluster in clusters),
         }
-        return int((await self._request("POST", "testsets/", body))["id"])
+        return int((await self._request("POST", "testsets/", request))["id"])
 
     async def _request(
         self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> dict[str, Any]:
         try:
-            answer = await self._api.ask(method, path, body, headers, timeout_s=TIMEOUT_S)
+            response = await self._api.ask(method, path, body, headers, timeout_s=TIMEOUT_S)
         except UnreachableError as error:
             raise BackendError(str(error)) from error
-        if answer.status >= 400:
-            detail = answer.body.get("detail") or answer.body.get("title") or "no reason given"
-            hint = "; give --token or set PAXOS_BANK_TOKEN" if answer.status == 401 else ""
-            raise _ProblemError(f"{detail}{hint}", answer.body.get("reason"))
-        return answer.body
+        if response.status >= 400:
+            detail = response.body.get("detail") or response.body.get("title") or "no reason given"
+            hint = "; give --token or set PAXOS_BANK_TOKEN" if response.status == 401 else ""
+            raise _HttpError(f"{detail}{hint}", response.body.get("reason"))
+        return response.body
 
 
 def to_csv(test_set: TestSet) -> str:
-    """Write this set as a CSV file."""
+    """The text of a CSV file that contains only this set."""
     rows = ["Set Number,Transactions,Live Nodes"]
-    live = ", ".join(f"n{node}" for node in test_set.live)
-    rows.append(f'{test_set.number},,"[{live}]"')
+    live_nodes = ", ".join(f"n{node}" for node in test_set.live)
+    rows.append(f'{test_set.number},,"[{live_nodes}]"')
     rows += [f',"{command.text}",' for command in test_set.commands]
     return "\n".join(rows) + "\n"
