@@ -1,4 +1,11 @@
-"""REST bodies of redistributions, the shard map, traffic and partitions."""
+"""REST bodies of redistributions, the shard map, traffic and partitions.
+
+A redistribution moves accounts between clusters, so that fewer transactions touch two clusters. Its plan is
+computed from a *window*, which is a sample of recent transactions.
+
+The planner treats the window as a hypergraph: accounts are *vertices*, and transactions are *nets* that
+connect them. It minimizes the *cut* (km1), which counts the clusters that each net touches beyond its first.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +18,15 @@ from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, exampl
 
 
 class PlanOptions(RequestBody):
+    """The options of a new plan."""
+
     dry_run: Annotated[bool, about("If false, the plan is carried out immediately."), example(True)] = True
     max_moves: Annotated[int, Meta(ge=0, le=10_000_000)] | UnsetType = UNSET
+    # The number of cross-cluster transactions in the window that a move must save.
     price: Annotated[float, Meta(ge=0, le=1_000)] | UnsetType = UNSET
+    # The allowed imbalance of accounts between the clusters, as a fraction.
     epsilon: Annotated[float, Meta(ge=0.001, le=1)] | UnsetType = UNSET
+    # The same for their load. If it is null, the load is ignored.
     load_epsilon: Annotated[float, Meta(ge=0.001, le=10)] | UnsetType | None = UNSET
     seed: Annotated[int, Meta(ge=0, le=2**31 - 1)] | UnsetType = UNSET
     wait_s: (
@@ -28,19 +40,28 @@ class PlanOptions(RequestBody):
 
 
 class TriggerSettings(RequestBody):
+    """Changes to the settings of the trigger, which starts redistributions automatically."""
+
     on: bool | UnsetType = UNSET
+    # The trigger fires above this percentage of cross-cluster transactions.
     high_pct: Annotated[float, Meta(ge=0, le=100)] | UnsetType = UNSET
+    # Once it has fired, it cannot fire again until the percentage has dropped below this value.
     low_pct: Annotated[float, Meta(ge=0, le=100)] | UnsetType = UNSET
+    # It also fires above this load imbalance.
     load_high_pct: Annotated[float, Meta(ge=0, le=10_000)] | UnsetType = UNSET
+    # The period of traffic that each check covers.
     window_s: Annotated[float, Meta(ge=1, le=3_600)] | UnsetType = UNSET
+    # The minimum time between two automatic plans.
     cooldown_s: Annotated[float, Meta(ge=0, le=86_400)] | UnsetType = UNSET
 
 
 class Figures(Body):
+    """Metrics of the traffic under one placement of the accounts."""
+
     cross_shard_pct: Annotated[float, about("Percent of the transactions that touch two clusters.")]
     load_imbalance_pct: Annotated[float, about("Load of the busiest cluster above the mean, in percent.")]
     account_imbalance_pct: float
-    window: Annotated[int, about("Transactions that these figures are computed from.")]
+    window: Annotated[int, about("The number of transactions that these figures are computed from.")]
     throughput_tps: (
         Annotated[
             float | None,
@@ -61,9 +82,11 @@ class MoveProgress(Body):
 
 
 class ObservationProgress(Body):
+    """The progress of a plan that is waiting for enough traffic."""
+
     transactions: Annotated[int, about("Recent transactions that a plan could use.")]
     needed: Annotated[int, about("Transactions that a plan needs, roughly.")]
-    eta_s: Annotated[float | None, about("Seconds until there are enough; null if this rate is too low.")]
+    eta_s: Annotated[float | None, about("Seconds until there are enough; null if traffic is too light.")]
 
 
 class Redistribution(Body):
@@ -71,7 +94,7 @@ class Redistribution(Body):
     plan: Annotated[str, about("Digest of the moves.")]
     status: Literal["planning", "planned", "refused", "running", "paused", "done", "aborted", "failed"]
     reason: Annotated[str | None, about("Why it was refused, or failed.")]
-    origin: Literal["hand", "automatic", "rollback"]
+    origin: Literal["hand", "automatic", "rollback"]  # "hand": requested by a user
     undoes: Annotated[str | None, about("Id of the redistribution that a rollback undoes.")]
     actor: str
     created: Time
@@ -87,7 +110,7 @@ class Redistribution(Body):
 
 class RedistributionDetail(Redistribution):
     moves: Annotated[list[list[int]], about("[account, from, to].")]
-    table: Annotated[list[Document], about("Figures after the first n moves, for several n.")]
+    table: Annotated[list[Document], about("Figures after the first n moves of the plan, for several n.")]
     series: Annotated[
         list[list[float | None]],
         about(
@@ -98,6 +121,8 @@ class RedistributionDetail(Redistribution):
 
 
 class Move(Body):
+    """One move of a plan, with the counts from the window that explain it."""
+
     account: int
     source: int = field(name="from")
     target: int = field(name="to")
@@ -108,9 +133,12 @@ class Move(Body):
 
 
 class PartitionerLevels(Body):
+    """The steps by which the multilevel partitioner arrived at a plan."""
+
     method: str | None
     events: Annotated[list[Document], about("Trace events of the kinds hg.level, hg.moves and hg.quality.")]
     snapshot: Annotated[Document | None, about("The busiest accounts (`vertices`) and the heaviest `nets`.")]
+    # How the cut and the balance change over the course of the moves.
     course: Annotated[
         list[list[float]],
         about(
@@ -121,28 +149,32 @@ class PartitionerLevels(Body):
 
 
 class ShardMap(Body):
+    """Which cluster owns which accounts. For display, consecutive accounts are grouped into cells."""
+
     epoch: int
     moved: Annotated[int, about("Accounts that have changed their owner.")]
     accounts: int
     clusters: list[Document]
-    ranges: Annotated[list[list[int]], about("[first, last, cluster].")]
+    ranges: Annotated[list[list[int]], about("[first account, last account, cluster].")]
     per_cell: Annotated[int, about("The number of accounts per cell.")]
     cells: Annotated[list[int], about("Cluster of each cell.")]
-    heat: Annotated[list[int], about("Accesses of each cell.")]
-    recent_s: Annotated[float, about("Seconds that heat covers.")]
+    heat: Annotated[list[int], about("The number of recent accesses to each cell.")]
+    recent_s: Annotated[float, about("The period that `heat` covers, in seconds.")]
     moving: Annotated[list[Document], about("Accounts being moved: account, from, to.")]
 
 
 class AccessStats(Body):
-    half_life_s: Annotated[float, about("Age at which traffic has half weight: 60 s, or more at low rates.")]
-    transactions: Annotated[int, about("Transactions in the sample, which thins out with age.")]
+    """Statistics of a sample of recent transactions. Older ones are dropped from it at random."""
+
+    half_life_s: Annotated[float, about("Half-life of the sample: 60 s, or more if traffic is light.")]
+    transactions: Annotated[int, about("The number of transactions in the sample.")]
     active: Annotated[int, about("The number of accounts in these transactions.")]
     reads: int
     silent: Annotated[list[int], about("Nodes that did not answer; their traffic is missing.")]
-    missed: Annotated[int, about("Entries that nodes dropped before the site read them.")]
+    missed: Annotated[int, about("Traffic records that nodes dropped before the site read them.")]
     cross_shard_pct: float | None
     clusters: list[Document]
-    recent_s: float
+    recent_s: float  # the period that `hot` covers
     hot: Annotated[list[Document], about("The most accessed accounts: account, cluster, count.")]
     history: Annotated[
         Document, about("Access counts: a row per interval, newest first; a column per account range.")
@@ -150,22 +182,24 @@ class AccessStats(Body):
 
 
 class MoveReason(Body):
+    """Why a plan moves an account, and what happened to that move."""
+
     account: int
-    place: Annotated[int, about("Place in the order of moves, from 1.")]
+    place: Annotated[int, about("Position of the move in the plan, starting at 1.")]
     of: int  # the number of moves in the plan
     saved: Annotated[int, about("Transactions of the window that no longer cross clusters.")]
     partners_here: Annotated[int, about("Transactions shared with accounts of its old cluster.")]
     partners_there: Annotated[int, about("The same for its new cluster, at the time of its move.")]
     load: Annotated[int, about("Accesses to the account.")]
-    window: int | None
+    window: int | None  # the number of transactions in the window
     partners: Annotated[list[Document], about("The accounts that it shares most transactions with.")]
     from_plan: Annotated[bool, about("False if `partners` comes from current traffic, not from the plan.")]
     load_pct: Annotated[
         list[Document] | None, about("Each cluster's load in percent, before and after the move.")
     ]
-    undoes: str | None
-    part: int | None
-    phase: str | None
+    undoes: str | None  # for a rollback, the id of the redistribution that it undoes
+    part: int | None  # the number of the batch in which the account moves
+    phase: str | None  # the state of that batch
     moved: bool
     began_us: Annotated[int | None, about("UTC microseconds.")]
     took_ms: float | None
@@ -173,6 +207,8 @@ class MoveReason(Body):
 
 
 class Partition(Body):
+    """A job that partitions the hypergraph in an uploaded file."""
+
     id: int
     name: Annotated[str, about("Name of the file.")]
     status: Literal["queued", "running", "done", "failed", "cancelled"]
@@ -181,19 +217,26 @@ class Partition(Body):
     created: Time
     started: Time | None
     ended: Time | None
-    parameters: Annotated[Document, about("parts, imbalance_pct, seed; vertices, nets and pins of the file.")]
-    progress: Annotated[Document, about("Searches done, their total, and the lowest cut (km1) so far.")]
+    parameters: Annotated[
+        Document,
+        about("The options (parts, imbalance_pct, seed) and the size of the file (vertices, nets, pins)."),
+    ]
+    progress: Annotated[
+        Document, about("How many searches are done, their total, and the lowest cut (km1) so far.")
+    ]
     result: Annotated[Document | None, about("The output of `partition --json`.")]
 
 
 class Trigger(Body):
+    """The settings and the state of the trigger, which starts redistributions automatically."""
+
     on: bool
     high_pct: float
     low_pct: float
     load_high_pct: float
     window_s: float
     cooldown_s: float
-    armed: bool
+    armed: bool  # false after the trigger has fired, until it may fire again
     said: Annotated[str, about("The trigger's decision after its latest check.")]
 
 

@@ -3,6 +3,9 @@
 Each decision of a user or of the automatic trigger is stored before the site acts on it, so that the site can
 continue after a restart. Running redistributions resume and paused ones stay paused. Aborted ones complete
 the batches of moves that they had begun. Unfinished plans are marked as failed.
+
+A redistribution is an *experiment*: an activity that reserves the bank while it runs, to keep conflicting
+activities out.
 """
 
 from __future__ import annotations
@@ -44,21 +47,25 @@ from consensus.redistribution.plans import warm
 _log = logging.getLogger(__name__)
 
 SAMPLE_S: Final = 1.0
+"""The interval between two measurements while accounts move."""
 SERIES_MAX: Final = 600
+"""How many earlier measurements are kept when a new one is added."""
 VERIFY_S: Final = 5.0
 """The time after the last move over which the observed figures are measured."""
 LOOKBACK_S: Final = 10
+"""The series of measurements starts this long before the first move."""
 ALLOWED_MOVER_STATES: Final = {
     "pause": (RUNNING, PAUSED),
     "resume": (RUNNING, PAUSED),
     "abort": (RUNNING, PAUSED, ABORTED),
 }
-"""For each command, the states of the mover in which it is allowed."""
+"""For each command, the states of the :class:`Mover` in which the command is allowed."""
 STATUS_AFTER: Final = {"pause": PAUSED, "resume": RUNNING, "abort": ABORTED}
+"""The status of a redistribution after each command."""
 
 
 def experiment(row: Redistribution) -> Experiment:
-    """The redistribution as an experiment on the live bank."""
+    """The experiment under which the redistribution ``row`` reserves the bank."""
     title = "Taking back" if row.origin == "rollback" else "Redistribution"
     return Experiment(REDISTRIBUTION, f"{title} {row.key[:8]}", reverse("redistribution", args=[row.key]))
 
@@ -91,25 +98,27 @@ class Redistributions(Planning):
         """Carry out a plan exactly as stored.
 
         Raises:
-            Problem: its status does not allow that, or another one is in progress (409).
+            Problem: ``row`` is not in the status ``planned``, or another redistribution is in progress (409).
         """
         self._require_idle()
         if row.status != PLANNED:
             raise Problem(
                 "conflict", f"this redistribution is {row.status}; only a planned one can be applied"
             )
-        entry = action_log.entry(actor, "redistribution-apply", {"id": row.key, "moves": row.total}, "begun")
-        await decided(self._begin(row, lambda: records.begin(row, entry)))
+        log_entry = action_log.entry(
+            actor, "redistribution-apply", {"id": row.key, "moves": row.total}, "begun"
+        )
+        await decided(self._begin(row, lambda: records.begin(row, log_entry)))
 
-    async def _begin(self, row: Redistribution, store: Callable[[], Awaitable[None]]) -> None:
-        """Reserve the bank, and carry ``row`` out once ``store`` has marked it as running."""
+    async def _begin(self, row: Redistribution, store_as_running: Callable[[], Awaitable[None]]) -> None:
+        """Reserve the bank, store that ``row`` is running, and start to move its accounts."""
         experiments().take(experiment(row))
         try:
-            await store()
+            await store_as_running()
         except BaseException:
             experiments().give(experiment(row))
             raise
-        self._start_moving(row, [])
+        self._start_moving(row, stored_batches=[])
 
     async def rollback(self, row: Redistribution, actor: str) -> Redistribution:
         """Move the accounts of ``row`` back, latest first, as a new redistribution.
@@ -121,15 +130,15 @@ class Redistributions(Planning):
         self._require_idle()
         if row.status not in (DONE, ABORTED, FAILED) or row.ended is None or not row.moved:
             raise Problem("conflict", "only a finished redistribution that has moved accounts can be undone")
-        parts = await records.parts_of(row)
+        batches = await records.parts_of(row)
         reversed_moves = [
-            # A plan's move is [account, from, to] and four figures that explain it. A rollback has no
-            # figures.
-            [account, part.target, part.source, 0, 0, 0, 0]
-            for part in reversed(parts)
-            for account in reversed(part.moved)
+            # A stored move is [account, from, to], followed by four counts that explain why it was planned.
+            # In a rollback, these counts are 0.
+            [account, batch.target, batch.source, 0, 0, 0, 0]
+            for batch in reversed(batches)
+            for account in reversed(batch.moved)
         ]
-        undoing = Redistribution(
+        rollback_row = Redistribution(
             key=secrets.token_hex(16),
             status=RUNNING,
             origin="rollback",
@@ -140,12 +149,12 @@ class Redistributions(Planning):
             total=len(reversed_moves),
             plan=records.packed({"moves": reversed_moves, "table": [], "method": "rollback"}),
         )
-        entry = action_log.entry(
+        log_entry = action_log.entry(
             actor, "redistribution-rollback", {"id": row.key, "moves": len(reversed_moves)}, "begun"
         )
-        adding = records.add(undoing, entry)
-        await decided(self._begin(undoing, lambda: records.decide(adding, undoing, RUNNING)))
-        return undoing
+        insertion = records.add(rollback_row, log_entry)
+        await decided(self._begin(rollback_row, lambda: records.decide(insertion, rollback_row, RUNNING)))
+        return rollback_row
 
     async def steer(self, row: Redistribution, command: str, actor: str) -> None:
         """Run a user's command on ``row``: ``apply``, ``pause``, ``resume`` or ``abort``.
@@ -154,7 +163,7 @@ class Redistributions(Planning):
         :meth:`rollback` moves them back. Aborting a plan that is still being made cancels the planning.
 
         Raises:
-            Problem: its status does not allow that (409).
+            Problem: the status of ``row`` does not allow the command (409).
         """
         if command == "apply":
             await self.apply(row, actor)
@@ -166,29 +175,29 @@ class Redistributions(Planning):
         mover = execution.mover
         if mover.state not in ALLOWED_MOVER_STATES[command]:
             raise Problem("conflict", f"cannot {command}: moving is {mover.state}")
-        await decided(self._steer(execution, command, actor))
+        await decided(self._store_and_run_command(execution, command, actor))
         row.status = execution.row.status
 
-    async def _steer(self, execution: Execution, command: str, actor: str) -> None:
+    async def _store_and_run_command(self, execution: Execution, command: str, actor: str) -> None:
         """Store the command with its entry in the action log, then carry it out."""
         row, mover = execution.row, execution.mover
-        reserves_bank = command == "resume" and mover.state == PAUSED
-        if reserves_bank:
+        must_reserve_bank = command == "resume" and mover.state == PAUSED
+        if must_reserve_bank:
             experiments().take(experiment(row))
-        entry = action_log.entry(actor, f"redistribution-{command}", {"id": row.key}, "ok")
+        log_entry = action_log.entry(actor, f"redistribution-{command}", {"id": row.key}, "ok")
         try:
-            await records.steer(row, STATUS_AFTER[command], entry)
+            await records.steer(row, STATUS_AFTER[command], log_entry)
         except BaseException:
-            if reserves_bank:
+            if must_reserve_bank:
                 experiments().give(experiment(row))
             raise
         if command == "pause":
             experiments().give(experiment(row))
-        action = {"pause": mover.pause, "resume": mover.resume, "abort": mover.abort}[command]
-        action()
+        mover_method = {"pause": mover.pause, "resume": mover.resume, "abort": mover.abort}[command]
+        mover_method()
 
     async def resume_unfinished(self) -> None:
-        """Continue the redistributions of an earlier process."""
+        """Continue the redistributions that were unfinished when the site last stopped."""
         for row in await records.unfinished():
             if row.status == PLANNING:
                 await records.change(
@@ -207,16 +216,18 @@ class Redistributions(Planning):
         return self.execution
 
     def _require_idle(self) -> None:
-        busy = self.planning or (self.execution and self.execution.row)
-        if busy:
-            raise Problem("conflict", f"redistribution {busy.key} is {busy.status}; one at a time")
+        active_row = self.planning or (self.execution and self.execution.row)
+        if active_row:
+            raise Problem(
+                "conflict", f"redistribution {active_row.key} is {active_row.status}; one at a time"
+            )
         if conflict := topology_conflict():
             raise Problem("conflict", conflict)
 
-    def _start_moving(self, row: Redistribution, parts: list[MoveBatch]) -> None:
+    def _start_moving(self, row: Redistribution, stored_batches: list[MoveBatch]) -> None:
         moves = records.unpacked(row.plan)["moves"]
-        account_moves = [AccountMove(move[0], move[1], move[2]) for move in moves]
-        mover = self._make_mover(row, account_moves, parts)
+        account_moves = [AccountMove(account, source, target) for account, source, target, *_ in moves]
+        mover = self._make_mover(row, account_moves, stored_batches)
         if row.status == PAUSED:
             mover.pause()
         elif row.status == ABORTED:
@@ -225,52 +236,53 @@ class Redistributions(Planning):
         self._start(self._run(self.execution))
 
     def _make_mover(
-        self, row: Redistribution, account_moves: list[AccountMove], parts: list[MoveBatch]
+        self, row: Redistribution, account_moves: list[AccountMove], stored_batches: list[MoveBatch]
     ) -> Mover:
-        async def save(part: MoveBatch) -> None:
-            await write_until_stored(lambda: records.save_part(row, part))
+        async def save_batch(batch: MoveBatch) -> None:
+            await write_until_stored(lambda: records.save_part(row, batch))
             if self.execution is not None:
-                if part.phase:  # a batch gets a phase when it ends
-                    self.execution.moving.pop(part.number, None)
+                if batch.phase:  # the phase is empty until the batch is over
+                    self.execution.moving.pop(batch.number, None)
                 else:
-                    self.execution.moving[part.number] = part
+                    self.execution.moving[batch.number] = batch
 
-        return Mover(topology(), row.key, account_moves, ask, save, parts, watch().p99_ms)
+        return Mover(topology(), row.key, account_moves, ask, save_batch, stored_batches, watch().p99_ms)
 
     async def _run(self, execution: Execution) -> None:
+        """Move the accounts, measure the effect, and store the outcome."""
         row, mover = execution.row, execution.mover
         try:
             if mover.state != PAUSED:
                 await experiments().have(experiment(row))  # waits for the bank and reserves it
             async with asyncio.TaskGroup() as group:
-                recording = group.create_task(self._record_measurements(execution))
-                state = await mover.run()
+                measuring_task = group.create_task(self._record_measurements(execution))
+                final_state = await mover.run()
                 finished_ms = now_ms()
                 execution.phase = "verify"
-                if state != ABORTED and mover.moved:
+                if final_state != ABORTED and mover.moved:
                     await asyncio.sleep(VERIFY_S)
-                recording.cancel()
+                measuring_task.cancel()
             await gatherer().gather(fresh_s=0.0)
             reason = ""
-            if mover.given_up:
-                first_five = list(mover.given_up.items())[:5]
-                examples = ", ".join(f"{account} ({why})" for account, why in first_five)
+            if mover.given_up:  # the accounts that could not be moved, each with the cause
+                first_failures = list(mover.given_up.items())[:5]
+                examples = ", ".join(f"{account} ({cause})" for account, cause in first_failures)
                 reason = f"left where they are: {len(mover.given_up)}, among them {examples}"
-            values = {
-                "status": ABORTED if state == ABORTED else DONE,
+            final_values = {
+                "status": ABORTED if final_state == ABORTED else DONE,
                 "reason": reason,
                 "moved": len(mover.moved),
                 "ended": records.now(),
                 "observed": _metrics_since(finished_ms),
                 "series": row.series,
             }
-            await write_until_stored(lambda: records.change(row, **values))
-            if state == ABORTED:
+            await write_until_stored(lambda: records.change(row, **final_values))
+            if final_state == ABORTED:
                 trace("mig.abort", row, why=f"stopped after {len(mover.moved)} of {row.total} accounts")
             else:
                 trace("mig.done", row, moved=len(mover.moved))
         except asyncio.CancelledError:
-            # The site is shutting down: the row does not change, and the next process continues.
+            # The site is shutting down. The row stays unchanged, so work resumes after a restart.
             raise
         except Exception:
             _log.exception("redistribution %s failed", row.key)
@@ -287,18 +299,18 @@ class Redistributions(Planning):
             experiments().give(experiment(row))
 
     async def _record_measurements(self, execution: Execution) -> None:
-        """Add a row of measurements every second while accounts move."""
+        """Add a measurement to ``row.series`` every second. :func:`lookback` describes the columns."""
         row, traffic = execution.row, gatherer()
         if not row.series:
             await traffic.gather(fresh_s=0.0)
             row.series = lookback()
         while True:
             await traffic.gather(fresh_s=0.0)
-            share, _count = traffic.share(span_s=2.0)
-            at_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)
+            cross_shard_pct, _count = traffic.share(span_s=2.0)
+            elapsed_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)
             row.series = [
                 *row.series[-SERIES_MAX:],
-                [at_s, share, len(execution.mover.moved), watch().tps(), watch().p99_ms()],
+                [elapsed_s, cross_shard_pct, len(execution.mover.moved), watch().tps(), watch().p99_ms()],
             ]
             progress = {"moved": len(execution.mover.moved), "series": row.series}
             await write_until_stored(partial(records.change, row, **progress))
@@ -310,18 +322,18 @@ class Redistributions(Planning):
         """The accounts that are moving now: account, from, to."""
         if self.execution is None:
             return []
-        parts = self.execution.moving.values()
-        return [(account, part.source, part.target) for part in parts for account in part.accounts]
+        batches = self.execution.moving.values()
+        return [(account, batch.source, batch.target) for batch in batches for account in batch.accounts]
 
     def start(self) -> None:
         """Continue unfinished redistributions once the bank is connected."""
         at_first_worker(self.resume_unfinished)
-        at_first_worker(warm)
+        at_first_worker(warm)  # compiles the partitioner
         watch()  # starts collecting latency and throughput
         at_first_worker(loads().load_last_reset)
 
     async def close(self) -> None:
-        """Stop without ending redistributions; the next process continues them."""
+        """Cancel the background tasks. Unfinished redistributions continue when the site starts again."""
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -330,18 +342,22 @@ class Redistributions(Planning):
 def lookback() -> list[list[Any]]:
     """Measurements for the last seconds before now, from the collected traffic.
 
-    A row has: seconds from now (negative), cross-cluster percentage, accounts moved (0), commits per second,
-    and the 99th percentile of the latency (None).
+    Each measurement is a list of: seconds from now (negative), cross-cluster percentage, accounts moved
+    (always 0), commits per second, and the 99th percentile of the latency (always None).
     """
     traffic = gatherer()
-    return [
-        [-float(ago), traffic.share(1.0, ago)[0], 0, watch().tps(1.0, ago), None]
-        for ago in range(LOOKBACK_S, 0, -1)
-    ]
+    measurements: list[list[Any]] = []
+    for seconds_ago in range(LOOKBACK_S, 0, -1):
+        cross_shard_pct, _count = traffic.share(1.0, seconds_ago)
+        measurements.append([-float(seconds_ago), cross_shard_pct, 0, watch().tps(1.0, seconds_ago), None])
+    return measurements
 
 
 def _metrics_since(finished_ms: float) -> dict[str, Any] | None:
-    """The metrics since ``finished_ms``, when the last move ended. Late reports do not shift that start."""
+    """The metrics since ``finished_ms``, when the last move ended; None without traffic.
+
+    The period starts at that time even if the nodes were slow to report their traffic.
+    """
     span_s = max(VERIFY_S, (now_ms() - finished_ms) / 1_000)
     figures = gatherer().figures(span_s)
     if figures is None:

@@ -1,8 +1,10 @@
 """Collects recent transactions from the bank's nodes, and the current placement of the accounts.
 
-The planner and the traffic pages call :meth:`Gatherer.gather` when they need fresh data. A *window* is the
-sample that a plan is computed from; older transactions are dropped from it at random, with a given half-life.
-A *load* is a benchmark that generates traffic. An *incarnation* is the period between two resets of the bank.
+The planner and the traffic pages call :meth:`Gatherer.gather` when they need fresh data. A plan is computed
+from a *window*: a sample from which older transactions are dropped at random, with a given half-life.
+
+A window leaves out the traffic from before the newest *load*, which is a benchmark that generates traffic.
+The placement is discarded when the bank is reset. Each reset starts a new *incarnation* of the bank.
 """
 
 from __future__ import annotations
@@ -31,16 +33,19 @@ HALF_LIVES_S: Final = (60.0, 600.0, 6_000.0)
 """A window uses the first half-life that yields enough transactions, so light traffic gets a longer one."""
 HALF_LIFE_S: Final = HALF_LIVES_S[0]
 FRESH_S: Final = 0.5
+"""By default, collected traffic is reused for this long."""
 ASK_DEADLINE_S: Final = 2.0
 HOT_ACCOUNTS_MAX: Final = 20
 """The number of most accessed accounts that the statistics list."""
 HISTORY_BUCKETS: Final = 30
+"""The number of time intervals in :meth:`Gatherer.history`."""
 HISTORY_BUCKET_S: Final = 2.0
 HISTORY_BINS: Final = 90
+"""The maximum number of account ranges in :meth:`Gatherer.history`."""
 RECENT_S: Final = 10.0
 """The period of the access counts per account (:meth:`Gatherer.recent`)."""
-LATELY_S: Final = 600.0
-"""The period from which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
+PARTNERS_SPAN_S: Final = 600.0
+"""The period over which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
 
 
 class Gatherer:
@@ -50,6 +55,7 @@ class Gatherer:
         from consensus.redistribution.partitioner.traffic import Traffic
 
         self.placement = Placement(topology())
+        """The owners of the accounts. ``placement.blocks[account - 1]`` is the owning cluster's index."""
         self.traffic = Traffic(self.placement.accounts)
         self.silent: list[NodeId] = []
         """Nodes that did not answer the last request for their traffic."""
@@ -57,16 +63,17 @@ class Gatherer:
         """When a node last answered such a request."""
         self._gathered_at = -1e9  # never
         self._incarnation = -1
-        self._epochs_read: list[Any] | None = None
-        """The incarnation and epoch of each node when the whole shard map was last read."""
+        self._map_versions: list[Any] | None = None
+        """Each node's incarnation and shard map epoch at the last read; None if that read was incomplete."""
         self._lock = asyncio.Lock()
 
     async def gather(self, *, fresh_s: float = FRESH_S) -> None:
         """Read new traffic from every connected node. Concurrent calls run one after the other.
 
         Args:
-            fresh_s: do nothing if the data is newer than this many seconds. With 0, the shard map is read
-                again even if no account seems to have moved, since a node's status may be slightly stale.
+            fresh_s: do nothing if the data is newer than this many seconds. The value 0 also forces a read
+                of the shard map. Otherwise the map is read only if a node's status shows a change, and a
+                status may be slightly stale.
         """
         if time.monotonic() - self._gathered_at < fresh_s:
             return
@@ -78,24 +85,24 @@ class Gatherer:
             self.silent = [node for node, answered in zip(nodes, answers, strict=True) if not answered]
             if any(answers):
                 self.answered_ms = now_ms()
-            await self._read_placement(always=fresh_s == 0.0)
+            await self._read_placement(force=fresh_s == 0.0)
             self._gathered_at = time.monotonic()
 
     async def place(self) -> bool:
         """Read the shard map again if accounts have moved. Returns False if a cluster did not answer."""
         async with self._lock:
-            await self._read_placement(always=False)
-            return self._epochs_read is not None
+            await self._read_placement(force=False)
+            return self._map_versions is not None
 
     @property
     def incarnation(self) -> int:
         """The incarnation of the bank that the placement belongs to."""
         return self._incarnation
 
-    async def _read_placement(self, *, always: bool) -> None:
+    async def _read_placement(self, *, force: bool) -> None:
         """Read the moved accounts from a node of every cluster.
 
-        Each cluster's map has every move, so the other clusters suffice if one does not answer.
+        Every cluster records every move. So if one cluster does not answer, the others are enough.
         """
         incarnation = max(
             (view.status.get("incarnation", 0) for view in connections().nodes.values()), default=0
@@ -103,11 +110,11 @@ class Gatherer:
         if incarnation != self._incarnation:
             self._incarnation = incarnation
             self.placement.clear()
-        epochs = [
+        map_versions = [
             (view.status.get("incarnation"), view.status.get("epoch"))
             for view in connections().nodes.values()
         ]
-        if epochs == self._epochs_read and not always:
+        if map_versions == self._map_versions and not force:
             return
         all_answered = True
         for cluster in self.placement.clusters:
@@ -115,14 +122,16 @@ class Gatherer:
                 all_answered &= await self.placement.read(best_node(cluster), ask)
             except Problem:
                 all_answered = False
-        self._epochs_read = epochs if all_answered else None
+        self._map_versions = map_versions if all_answered else None
 
     def share(self, span_s: float, until_s: float = 0.0) -> tuple[float | None, int]:
-        """The cross-cluster percentage of an interval under the current placement, and its transaction count.
+        """The percentage of cross-cluster transactions in an interval, and the count of all its transactions.
+
+        The percentage refers to the current placement. It is None if there were no transactions.
 
         Args:
             span_s: the length of the interval.
-            until_s: how long ago it ended.
+            until_s: how long ago the interval ended.
         """
         sample = self.traffic.since(now_ms(), span_s, until_s)
         if not sample.count:
@@ -139,17 +148,17 @@ class Gatherer:
         import numpy as np
 
         cluster_count = len(self.placement.clusters)
-        load = sample.load(self.placement.blocks, cluster_count)
-        sizes = np.bincount(self.placement.blocks, minlength=cluster_count)
+        cluster_loads = sample.load(self.placement.blocks, cluster_count)
+        cluster_sizes = np.bincount(self.placement.blocks, minlength=cluster_count)
         return {
             "cross_shard_pct": round(sample.cross_shard_pct(self.placement.blocks), 3),
-            "load_imbalance_pct": _imbalance(load),
-            "account_imbalance_pct": _imbalance(sizes),
+            "load_imbalance_pct": _imbalance_pct(cluster_loads),
+            "account_imbalance_pct": _imbalance_pct(cluster_sizes),
             "window": sample.count,
         }
 
     async def window(self, seed: int = 0) -> Sample:
-        """The traffic for a plan; it is large, so it is computed off the event loop."""
+        """The sample of traffic for a plan. It is large, so it is computed off the event loop."""
         return await asyncio.to_thread(self._compute_window, now_ms(), seed)
 
     def _compute_window(self, at_ms: float, seed: int) -> Sample:
@@ -160,30 +169,30 @@ class Gatherer:
         return sample
 
     async def recent_transactions(self) -> Sample:
-        """All transactions of the last :data:`LATELY_S` seconds since the last reset of the bank.
+        """All transactions of the last :data:`PARTNERS_SPAN_S` seconds, except those before the last reset.
 
         A :meth:`window` drops older transactions at random, so it cannot give exact counts for an account.
         """
         at_ms = now_ms()
-        span_s = min(LATELY_S, (at_ms - loads().reset_ms) / 1_000)
+        span_s = min(PARTNERS_SPAN_S, (at_ms - loads().reset_ms) / 1_000)
         return await asyncio.to_thread(self.traffic.since, at_ms, span_s)
 
     async def recent(self) -> Ints:
-        """Accesses of each account in the last :data:`RECENT_S` seconds, shape (accounts,)."""
+        """An array with the number of accesses to each account in the last :data:`RECENT_S` seconds."""
         return await asyncio.to_thread(self.traffic.recent, now_ms(), RECENT_S)
 
     async def stats(self, seen: Sample | None = None) -> dict[str, Any]:
-        """The document of ``access-stats/``, for the window ``seen`` if it is given."""
+        """The body of ``/api/access-stats/``. ``seen`` is the window to describe; by default a new one."""
         import numpy as np
 
         sample = await self.window() if seen is None else seen
-        recent = await self.recent()
+        access_counts = await self.recent()
         placement = self.placement
         cluster_count = len(placement.clusters)
-        load = sample.load(placement.blocks, cluster_count)
-        total = max(1, int(load.sum()))
-        hottest = np.argsort(-recent, kind="stable")[:HOT_ACCOUNTS_MAX]
-        sizes = np.bincount(placement.blocks, minlength=cluster_count)
+        cluster_loads = sample.load(placement.blocks, cluster_count)
+        total_load = max(1, int(cluster_loads.sum()))
+        hottest_indexes = np.argsort(-access_counts, kind="stable")[:HOT_ACCOUNTS_MAX]
+        cluster_sizes = np.bincount(placement.blocks, minlength=cluster_count)
         return {
             "half_life_s": sample.half_life_s,
             "transactions": sample.count,
@@ -195,21 +204,21 @@ class Gatherer:
             "clusters": [
                 {
                     "id": cluster,
-                    "accounts": int(sizes[block]),
-                    "load": int(load[block]),
-                    "load_pct": round(100 * int(load[block]) / total, 1),
+                    "accounts": int(cluster_sizes[cluster_index]),
+                    "load": int(cluster_loads[cluster_index]),
+                    "load_pct": round(100 * int(cluster_loads[cluster_index]) / total_load, 1),
                 }
-                for block, cluster in enumerate(placement.clusters)
+                for cluster_index, cluster in enumerate(placement.clusters)
             ],
             "recent_s": RECENT_S,
             "hot": [
                 {
-                    "account": int(vertex) + 1,
-                    "cluster": placement.owner(int(vertex) + 1),
-                    "count": int(recent[vertex]),
+                    "account": int(account_index) + 1,
+                    "cluster": placement.owner(int(account_index) + 1),
+                    "count": int(access_counts[account_index]),
                 }
-                for vertex in hottest
-                if recent[vertex]
+                for account_index in hottest_indexes
+                if access_counts[account_index]
             ],
         }
 
@@ -238,6 +247,7 @@ class Loads:
         self._incarnation = 0
 
     def on_event(self, event: dict[str, Any]) -> None:
+        # "k" is the kind of the event. Any experiment that is not a redistribution counts as a load.
         if event["k"] == "experiment" and event["phase"] == "begin" and event["what"] != REDISTRIBUTION:
             self.began_ms = now_ms()
 
@@ -247,17 +257,17 @@ class Loads:
         incarnation = int(status.get("incarnation") or 0)
         if incarnation > self._incarnation:
             if self._incarnation:  # the first report after the site has started is not a reset
-                at = records.now()
-                self.reset_ms = at.timestamp() * 1_000
-                records.save_reset(Reset(incarnation=incarnation, at=at))
+                reset_at = records.now()
+                self.reset_ms = reset_at.timestamp() * 1_000
+                records.save_reset(Reset(incarnation=incarnation, at=reset_at))
             self._incarnation = incarnation
 
     async def load_last_reset(self) -> None:
-        """Load the time of the last reset from the database, unless the bank has been reset again since."""
-        last = await records.last_reset()
-        if last is not None and last.incarnation >= self._incarnation:
-            self._incarnation = last.incarnation
-            self.reset_ms = last.at.timestamp() * 1_000
+        """Read the time of the last reset from the database, unless the bank has been reset again since."""
+        stored_reset = await records.last_reset()
+        if stored_reset is not None and stored_reset.incarnation >= self._incarnation:
+            self._incarnation = stored_reset.incarnation
+            self.reset_ms = stored_reset.at.timestamp() * 1_000
 
     def on_connect(self, node: NodeId) -> None: ...
 
@@ -282,7 +292,7 @@ def coverage_of(sample: Sample) -> Coverage:
 
 
 async def ask(node: NodeId, name: str, **arguments: Any) -> Any:
-    """The body of a node's answer, or None without an answer in time."""
+    """Send the request ``name`` to a node. Returns the body of its answer, or None if none came in time."""
     return await connections().ask(node, name, deadline_s=ASK_DEADLINE_S, **arguments)
 
 
@@ -290,8 +300,8 @@ def now_ms() -> float:
     return time.time() * 1_000
 
 
-def _imbalance(weights: Any) -> float:
-    """By how many percent the heaviest weight exceeds the mean."""
+def _imbalance_pct(weights: Any) -> float:
+    """The percentage by which the largest of ``weights`` exceeds their mean."""
     mean = float(weights.mean())
     return round(100 * (float(weights.max()) / mean - 1), 3) if mean else 0.0
 

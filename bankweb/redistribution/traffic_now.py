@@ -1,4 +1,8 @@
-"""The panel that shows the current cross-cluster share, the running load, and whether a plan would help."""
+"""The panel that shows the bank's current traffic.
+
+It shows the share of transactions that cross clusters, and the running *load* (the benchmark that generates
+the traffic). It also says whether a plan to redistribute the accounts would help.
+"""
 
 from __future__ import annotations
 
@@ -23,36 +27,41 @@ async def traffic_now() -> dict[str, Any]:
         outlook: whether there is enough traffic for a plan, see :class:`.observing.Outlook`.
         doubt: why a plan would probably be refused, or "".
     """
-    outlook, window = await look()
+    outlook, planner_sample = await look()
     if starts():  # a load is starting, so the number of transactions needed is still unknown
         outlook = outlook._replace(needed=0)
-    share, count = gatherer().share(span_s=10.0)
-    stats = await gatherer().stats(window)
+    cross_shard_pct, transaction_count = gatherer().share(span_s=10.0)
+    stats = await gatherer().stats(planner_sample)
     placement = gatherer().placement
-    objection = ""
+    refusal_reason = ""
     if outlook.enough:
-        objection = await asyncio.to_thread(likely_refusal, window, placement.blocks, len(placement.clusters))
-    if objection == ALREADY_TOGETHER:
-        # Quote the share in the planner's sample. The page also shows the last seconds, which may differ.
-        objection += f": {stats['cross_shard_pct']:.1f} % of the transactions that it can use cross clusters"
+        refusal_reason = await asyncio.to_thread(
+            likely_refusal, planner_sample, placement.blocks, len(placement.clusters)
+        )
+    if refusal_reason == ALREADY_TOGETHER:
+        # Quote the share in the planner's sample, which may differ from that of the last ten seconds.
+        refusal_reason += (
+            f": {stats['cross_shard_pct']:.1f} % of the transactions that it can use cross clusters"
+        )
     return {
-        "share": share,
-        "count": count,
+        "share": cross_shard_pct,
+        "count": transaction_count,
         "stats": stats,
         "load": load(),
         "ends": _load_end_time(),
         "outlook": outlook,
-        "doubt": objection,
+        "doubt": refusal_reason,
     }
 
 
 def _load_end_time() -> datetime.datetime | None:
-    """When the running load will have ended; None without one, or if it has no fixed duration."""
-    row = load()
-    if row is None or row.started is None:
+    """When the running load will end; None if no load is running, or if it has no fixed duration."""
+    benchmark = load()
+    if benchmark is None or benchmark.started is None:
         return None
-    options = chosen(row.parameters)
+    options = chosen(benchmark.parameters)
     if options.transactions:  # it ends after a number of transactions
         return None
-    steps = (row.progress or {}).get("steps", 1)
-    return row.started + datetime.timedelta(seconds=steps * options.duration_s)
+    # A benchmark may consist of several steps, each of which runs for the full duration.
+    step_count = (benchmark.progress or {}).get("steps", 1)
+    return benchmark.started + datetime.timedelta(seconds=step_count * options.duration_s)

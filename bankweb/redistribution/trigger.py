@@ -1,8 +1,11 @@
 """Starts a redistribution automatically when a metric is too high in two successive time windows.
 
-The metrics are the share of cross-cluster transactions and the load imbalance between the clusters. After it
-has fired, the trigger is disarmed until the share drops below a lower threshold and the load is balanced
-again. An account that has moved is not moved again during the cooldown.
+The metrics are the share of cross-cluster transactions and the load imbalance between the clusters. After the
+trigger has fired, it is disarmed until the share drops below a lower threshold and the load is balanced
+again.
+
+The settings also have a *cooldown*: the minimum time between two automatic plans. An automatic plan does not
+move an account that has already moved within that time.
 """
 
 from __future__ import annotations
@@ -39,31 +42,37 @@ class AutomaticTrigger:
     def __init__(self) -> None:
         self.armed = True
         self.high_windows = 0
+        """The number of successive windows in which a metric was too high."""
         self.decision = "off"
         self._cooldown_ends_at = 0.0
         self._task: asyncio.Task[None] | None = None
 
     async def begin(self) -> None:
-        """Start if the stored setting is on; earlier moves still count for the cooldown."""
+        """Start the checks when the site starts, if the trigger is switched on.
+
+        The cooldown and ``armed`` are restored from the newest automatic redistribution.
+        """
         settings = await records.trigger()
         if not settings.on:
             return
-        last = await records.newest_automatic()
-        if last is not None:
-            age_s = (records.now() - last.created).total_seconds()
+        last_automatic = await records.newest_automatic()
+        if last_automatic is not None:
+            age_s = (records.now() - last_automatic.created).total_seconds()
             self._cooldown_ends_at = time.monotonic() + settings.cooldown_s - age_s
-            self.armed = last.started is None  # only a plan that was carried out disarms the trigger
+            # Only a plan that was carried out disarms the trigger.
+            self.armed = last_automatic.started is None
         self.start()
 
-    async def switch(self, settings: Trigger, actor: str, asked: dict[str, Any]) -> None:
+    async def switch(self, settings: Trigger, actor: str, changes: dict[str, Any]) -> None:
         """Store new settings with their entry in the action log, and act on them.
 
-        ``asked`` holds the requested changes, for the action log.
+        ``changes`` holds the settings that the user asked to change, for the action log.
         """
-        entry = action_log.entry(actor, "redistribution-automatic", asked, "ok")
+        entry = action_log.entry(actor, "redistribution-automatic", changes, "ok")
         try:
             await records.save_trigger(settings, entry)
-        finally:  # the task reads the stored settings, so it may start even after a failed write
+        finally:
+            # Starting is safe even after a failed write, because the task reads the stored settings.
             self.start()
 
     def start(self) -> None:
@@ -90,26 +99,28 @@ class AutomaticTrigger:
             except Problem as problem:
                 self.decision = problem.detail
             except Exception:
-                _log.exception("the automatic trigger")
+                _log.exception("a check of the automatic trigger failed")
                 self.decision = "failed; the site's log says why"
                 await asyncio.sleep(IDLE_S)
 
     async def look(self, settings: Any, figures: dict[str, Any] | None) -> None:
-        """Check one window, and act if it is the second one in a row above a threshold.
+        """Check one window. The second window in a row that is above a threshold fires the trigger.
+
+        ``figures`` holds the metrics of the window. Its key ``window`` is the number of transactions.
 
         Raises:
-            Problem: a redistribution could not be begun.
+            Problem: a redistribution could not be started.
         """
         if figures is None or figures["window"] < TRANSACTIONS_MIN:
             self.high_windows = 0
             self.decision = "too little traffic"
             return
-        share, imbalance = figures["cross_shard_pct"], figures["load_imbalance_pct"]
-        if share < settings.low_pct and imbalance <= settings.load_high_pct:
+        cross_shard_pct, imbalance_pct = figures["cross_shard_pct"], figures["load_imbalance_pct"]
+        if cross_shard_pct < settings.low_pct and imbalance_pct <= settings.load_high_pct:
             self.armed = True
-        too_high = share > settings.high_pct or imbalance > settings.load_high_pct
-        self.high_windows = self.high_windows + 1 if too_high else 0
-        self.decision = f"{share:.1f} % across, load {imbalance:.1f} % uneven"
+        is_too_high = cross_shard_pct > settings.high_pct or imbalance_pct > settings.load_high_pct
+        self.high_windows = self.high_windows + 1 if is_too_high else 0
+        self.decision = f"{cross_shard_pct:.1f} % across, load {imbalance_pct:.1f} % uneven"
         if not self.armed:
             self.decision += ", not armed"
         if (
@@ -121,14 +132,15 @@ class AutomaticTrigger:
         service = redistributions()
         if service.execution is not None or service.planning is not None:
             return
+        # Wait if any activity other than a benchmark has reserved the bank.
         blocker = next((holder for holder in experiments().holders if holder.what != BENCHMARK), None)
         if blocker is not None:
             self.decision = f"waits: {blocker.title} is using the bank"
             return
         self.high_windows = 0
         self._cooldown_ends_at = time.monotonic() + settings.cooldown_s
-        since = records.now() - datetime.timedelta(seconds=settings.cooldown_s)
-        recently_moved = await records.recently_moved(since)
+        cooldown_start = records.now() - datetime.timedelta(seconds=settings.cooldown_s)
+        recently_moved = await records.recently_moved(cooldown_start)
         row = await service.plan({}, actor="automatic", origin="automatic", locked=recently_moved)
         if row.status == PLANNED:
             self.armed = False

@@ -1,4 +1,4 @@
-"""URL routes of the pages."""
+"""URL routes of the pages for the shard map, redistributions and partitioning jobs."""
 
 from __future__ import annotations
 

@@ -18,19 +18,19 @@ from msgspec import Meta, Struct, inspect
 from bankweb.rest.parsers import read_json
 from bankweb.rest.problems import Problem, brief, invalid
 
-Kind = TypeVar("Kind")
+BodyType = TypeVar("BodyType")
 Document = dict[str, Any]
 """A JSON object whose members vary."""
 Time = Annotated[datetime.datetime, Meta(tz=True)]
 Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
-"""``[round, node]``."""
+"""A Paxos ballot: ``[round, node]``."""
 
 BY_NAME: Final[dict[str, type[Body]]] = {}
 """All structs by name; the OpenAPI document uses the same names."""
 
-_PATH: Final = re.compile(r" - at `\$([^`]*)`\Z")
+_ERROR_PATH: Final = re.compile(r" - at `\$([^`]*)`\Z")
 """Matches the path at the end of a msgspec error message, such as ``.items[3].sender``."""
-_PATH_PART: Final = re.compile(r"\.(\w+)|\[(\d+)\]", re.ASCII)
+_ERROR_PATH_PART: Final = re.compile(r"\.(\w+)|\[(\d+)\]", re.ASCII)
 """Matches one part of that path: a member name or a list index."""
 
 
@@ -39,9 +39,11 @@ class Body(Struct, kw_only=True):
 
     def __init_subclass__(cls, **config: Any) -> None:
         super().__init_subclass__(**config)
-        other = BY_NAME.setdefault(cls.__name__, cls)
-        if other.__module__ != cls.__module__:
-            raise TypeError(f"{cls.__module__} and {other.__module__} both define a REST body {cls.__name__}")
+        registered_class = BY_NAME.setdefault(cls.__name__, cls)
+        if registered_class.__module__ != cls.__module__:
+            raise TypeError(
+                f"{cls.__module__} and {registered_class.__module__} both define a REST body {cls.__name__}"
+            )
 
 
 class RequestBody(Body, kw_only=True, forbid_unknown_fields=True):
@@ -51,20 +53,22 @@ class RequestBody(Body, kw_only=True, forbid_unknown_fields=True):
 class OneOf:
     """A request body of several possible kinds, told apart by their first field.
 
-    A body matches a kind if it contains that kind's first field. If several kinds match, the last one is
-    used. If none matches, the first one is used. ``name`` is the name of this union in the OpenAPI document.
+    Each kind is a struct. A body matches a kind if it contains that kind's first field. If several kinds
+    match, the last of them is used. If none matches, ``kinds[0]`` is used.
+
+    ``name`` is the name of this union in the OpenAPI document.
     """
 
     def __init__(self, name: str, *kinds: type[RequestBody]) -> None:
         self.name = name
         self.kinds = kinds
-        self._by_first_field = [(kind.__struct_encode_fields__[0], kind) for kind in reversed(kinds)]
+        self._first_fields_and_kinds = [(kind.__struct_encode_fields__[0], kind) for kind in reversed(kinds)]
 
     def checked(self, value: Any, where: str = "") -> Any:
         """Check ``value`` as one of the kinds; see the function :func:`checked`."""
         if type(value) is dict:
-            for name, kind in self._by_first_field:
-                if name in value:
+            for first_field, kind in self._first_fields_and_kinds:
+                if first_field in value:
                     return checked(value, kind, where)
         return checked(value, self.kinds[0], where)
 
@@ -87,11 +91,13 @@ def words(values: Iterable[str]) -> Meta:
 def page_of(item: type[Body]) -> Any:
     """Create the struct for a page of ``item`` results (see :mod:`bankweb.rest.cursors`)."""
     next_url = Annotated[str | None, about("Address of the next page; null at the end.")]
-    fields: Any = [("results", list.__class_getitem__(item)), ("next", next_url)]
+    # The same as list[item], which a type checker rejects because item is a variable.
+    results_type = list.__class_getitem__(item)
+    fields: Any = [("results", results_type), ("next", next_url)]
     return msgspec.defstruct(f"{item.__name__}Page", fields, bases=(Body,), module=item.__module__)
 
 
-def read_body(request: HttpRequest, kind: type[Kind]) -> Kind:
+def read_body(request: HttpRequest, kind: type[BodyType]) -> BodyType:
     """Read and check the JSON body of ``request``.
 
     Raises:
@@ -106,8 +112,8 @@ def members(body: Body) -> dict[str, Any]:
     return by_name
 
 
-def checked(value: Any, kind: type[Kind], where: str = "") -> Kind:
-    """Validate decoded JSON and convert it to ``kind``.
+def checked(value: Any, kind: type[BodyType], where: str = "") -> BodyType:
+    """Validate decoded JSON and convert it to the type ``kind``.
 
     ``where`` is the path of ``value`` in the request, for error messages. It is "" for the whole body.
 
@@ -117,67 +123,79 @@ def checked(value: Any, kind: type[Kind], where: str = "") -> Kind:
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
-        raise _problem(str(error), value, kind, where) from None
+        raise _to_problem(str(error), value, kind, where) from None
 
 
-def _problem(message: str, value: Any, kind: Any, where: str) -> Problem:
+def _to_problem(message: str, value: Any, kind: Any, where: str) -> Problem:
     """Convert a msgspec error to a problem. The error's ``message`` ends with the path of the bad value."""
-    path_match = _PATH.search(message)
+    path_match = _ERROR_PATH.search(message)
     path = path_match[1] if path_match else ""
-    expected = _unwrapped(inspect.type_info(kind))
-    for name, index in _PATH_PART.findall(path):
+    expected_type = _unwrap_type(inspect.type_info(kind))
+    # Follow the path to the bad value and to the type that it should have.
+    for name, index in _ERROR_PATH_PART.findall(path):
         value = value[name or int(index)]
-        expected = _unwrapped(_member_type(expected, name))
+        expected_type = _unwrap_type(_member_type(expected_type, name))
     field = f"{where}{path}" if where else path.removeprefix(".")
-    if not isinstance(expected, inspect.StructType) or type(value) is not dict:
-        return invalid(field or "body", f"must be {_describe_type(expected)}, not {brief(value)}")
+    if not isinstance(expected_type, inspect.StructType) or type(value) is not dict:
+        return invalid(field or "body", f"must be {_describe_type(expected_type)}, not {brief(value)}")
+    # The value is an object, as expected, so one of its members is unknown or missing.
     prefix = f"{field}." if field else ""
-    known = {member.encode_name: member for member in expected.fields}
-    if unknown := value.keys() - known.keys():
-        name = brief(min(unknown))[1:-1]  # without the quotes
-        return invalid(f"{prefix}{name}", f"is unknown; known are {', '.join(sorted(known))}")
-    name = next(name for name, member in known.items() if member.required and name not in value)
-    return invalid(f"{prefix}{name}", "is missing")
+    member_by_name = {member.encode_name: member for member in expected_type.fields}
+    if unknown_names := value.keys() - member_by_name.keys():
+        unquoted_name = brief(min(unknown_names))[1:-1]
+        return invalid(
+            f"{prefix}{unquoted_name}", f"is unknown; known are {', '.join(sorted(member_by_name))}"
+        )
+    missing_name = next(
+        name for name, member in member_by_name.items() if member.required and name not in value
+    )
+    return invalid(f"{prefix}{missing_name}", "is missing")
 
 
-def _member_type(kind: inspect.Type, name: str) -> inspect.Type:
+def _member_type(type_info: inspect.Type, name: str) -> inspect.Type:
     """The type of the member ``name`` of a struct, or of the items of a list."""
-    if isinstance(kind, inspect.StructType):
-        return next(member.type for member in kind.fields if member.encode_name == name)
-    assert isinstance(kind, inspect.ListType), kind
-    return kind.item_type
+    if isinstance(type_info, inspect.StructType):
+        return next(member.type for member in type_info.fields if member.encode_name == name)
+    assert isinstance(type_info, inspect.ListType), type_info
+    return type_info.item_type
 
 
-def _unwrapped(kind: inspect.Type) -> inspect.Type:
+def _unwrap_type(type_info: inspect.Type) -> inspect.Type:
     """Strip the metadata from a type, and the null from an optional type."""
-    if isinstance(kind, inspect.Metadata):
-        return _unwrapped(kind.type)
-    if isinstance(kind, inspect.UnionType):
-        return _unwrapped(next(option for option in kind.types if not isinstance(option, inspect.NoneType)))
-    return kind
+    if isinstance(type_info, inspect.Metadata):
+        return _unwrap_type(type_info.type)
+    if isinstance(type_info, inspect.UnionType):
+        return _unwrap_type(
+            next(option for option in type_info.types if not isinstance(option, inspect.NoneType))
+        )
+    return type_info
 
 
-def _describe_type(kind: inspect.Type) -> str:
-    """Describe the values that ``kind`` allows, for an error message."""
-    match kind:
+def _describe_type(type_info: inspect.Type) -> str:
+    """Describe the values that ``type_info`` allows, for an error message."""
+    match type_info:
         case inspect.IntType():
-            return f"an integer{_range_text(kind.ge, kind.le)}"
+            return f"an integer{_range_text(type_info.ge, type_info.le)}"
         case inspect.FloatType():
-            return f"a number{_range_text(kind.ge, kind.le)}"
+            return f"a number{_range_text(type_info.ge, type_info.le)}"
         case inspect.BoolType():
             return "true or false"
         case inspect.StrType():
-            return "text" if kind.max_length is None else f"text of at most {kind.max_length} characters"
+            return (
+                "text"
+                if type_info.max_length is None
+                else f"text of at most {type_info.max_length} characters"
+            )
         case inspect.LiteralType():
-            return f"one of {', '.join(map(str, kind.values))}"
+            return f"one of {', '.join(map(str, type_info.values))}"
         case inspect.ListType(min_length=None, max_length=None):
             return "a list"
         case inspect.ListType():
-            return f"a list of{_range_text(kind.min_length or 0, kind.max_length)} items"
+            return f"a list of{_range_text(type_info.min_length or 0, type_info.max_length)} items"
     return "an object"
 
 
-def _range_text(least: float | None, most: float | None) -> str:
-    if least is None:
+def _range_text(minimum: float | None, maximum: float | None) -> str:
+    if minimum is None:
         return ""
-    return f" of at least {least}" if most is None else f" {least}..{most}"
+    return f" of at least {minimum}" if maximum is None else f" {minimum}..{maximum}"

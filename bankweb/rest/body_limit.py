@@ -26,9 +26,9 @@ SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 ANONYMOUS_BYTES_MAX: Final = 64 << 10
 """The body limit for a client that has not signed in. It fits the sign-in form, but not file uploads."""
 CUT_HEADER: Final = b"x-body-cut-" + secrets.token_hex(8).encode()
-"""Set by ``daphne_http`` on a request whose body it has refused. The value is the exceeded limit.
+"""The header that ``daphne_http`` adds to a request whose body it has refused. It holds the exceeded limit.
 
-The name is random in each process, so that a client cannot send this header, under any server.
+The name is random in each process, so that a client cannot forge the header, whichever server is used.
 """
 
 
@@ -42,12 +42,12 @@ def is_upload(path: str) -> bool:
 
 
 def bytes_max(path: str) -> int:
-    """The largest body for ``path``."""
+    """The maximum size of a request body for ``path``."""
     return int(settings.UPLOAD_BYTES_MAX if is_upload(path) else settings.BODY_BYTES_MAX)
 
 
 class BodyLimit:
-    """Refuses bodies over the limit before Django stores them, including chunked ones.
+    """Refuses oversized bodies, including chunked ones, before Django stores them.
 
     The application still gets the request, with an empty body and with the limit in ``scope["body_max"]``. A
     client that has not signed in is then asked to sign in. Other clients get the response of :func:`refusal`.
@@ -67,7 +67,7 @@ class BodyLimit:
             return
         bytes_received = 0
 
-        async def counted() -> dict[str, Any]:
+        async def receive_within_limit() -> dict[str, Any]:
             nonlocal bytes_received
             message = await receive()
             bytes_received += len(message.get("body", b""))
@@ -76,7 +76,7 @@ class BodyLimit:
             return message
 
         try:
-            await self._app(scope, counted, send)
+            await self._app(scope, receive_within_limit, send)
         except _TooLargeError:
             await self._refuse(limit, scope, receive, send)
 
@@ -85,6 +85,7 @@ class BodyLimit:
 
 
 def _int_or_zero(text: bytes) -> int:
+    # 20 digits exceed any limit, and int() raises an error for very long numbers.
     return int(text[:20]) if text.isdigit() else 0
 
 
@@ -92,16 +93,16 @@ def _without_body(receive: Receive) -> Receive:
     """Wrap ``receive`` so that it returns an empty body. Later calls wait until the client disconnects."""
     is_first = True
 
-    async def received() -> dict[str, Any]:
+    async def receive_empty_body() -> dict[str, Any]:
         nonlocal is_first
         if is_first:
             is_first = False
             return {"type": "http.request", "body": b"", "more_body": False}
         while (message := await receive())["type"] == "http.request":
-            pass
+            pass  # discard the rest of the real body
         return message
 
-    return received
+    return receive_empty_body
 
 
 def exceeded_limit(request: HttpRequest) -> int | None:
@@ -111,7 +112,10 @@ def exceeded_limit(request: HttpRequest) -> int | None:
 
 
 def shows_refusal(view: View) -> View:
-    """Mark a view that handles refused bodies itself, for example in its form: see :func:`exceeded_limit`."""
+    """Mark a view that handles refused bodies itself, for example by showing an error in its form.
+
+    Such a view calls :func:`exceeded_limit` to detect a refused body.
+    """
     vars(view)["shows_refusal"] = True
     return view
 

@@ -1,4 +1,7 @@
-"""Paginated lists: ``{"results": […], "next": URL or null}``."""
+"""Paginated lists: ``{"results": […], "next": URL or null}``.
+
+The URL of the next page has a *cursor* in its query string: an integer that marks where that page starts.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,9 @@ PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1_000
 
 CURSOR: Final = Param("cursor", "int", "Start of the page, taken from `next` of the previous page.")
-LIMIT: Final = Param("limit", "int", "Maximum number of entries on a page.", PAGE_DEFAULT, 1, PAGE_MAX)
+LIMIT: Final = Param(
+    "limit", "int", "Maximum number of entries on a page.", default=PAGE_DEFAULT, least=1, most=PAGE_MAX
+)
 
 
 def listed(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
@@ -30,17 +35,18 @@ def listed(request: HttpRequest, results: list[Any], cursor: int | None = None) 
 
 async def newest_page(
     request: HttpRequest,
-    newest: Callable[[int, int | None], Awaitable[Sequence[Row]]],
+    fetch_newest: Callable[[int, int | None], Awaitable[Sequence[Row]]],
     to_document: Callable[[Row], dict[str, Any]],
 ) -> dict[str, Any]:
-    """The page of rows that ``cursor`` and ``limit`` in the query string select, newest first.
+    """One page of rows, newest first. The query parameters ``cursor`` and ``limit`` select the page.
 
     Args:
-        newest: called with a count and the cursor; returns up to that many rows with keys below the cursor.
+        fetch_newest: called with a count and the cursor. It returns up to that many rows whose primary keys
+            are below the cursor.
         to_document: converts a row to its REST body.
     """
     query = read_query(request, CURSOR, LIMIT)
     limit = query["limit"]
-    rows = await newest(limit + 1, query["cursor"])  # one more row shows whether there is a next page
+    rows = await fetch_newest(limit + 1, query["cursor"])  # an extra row reveals a next page
     next_cursor = rows[limit - 1].pk if len(rows) > limit else None
     return listed(request, [to_document(row) for row in rows[:limit]], next_cursor)

@@ -1,8 +1,8 @@
 """Limits the size of requests and of buffered responses under Daphne.
 
 Daphne reads the whole body of a request (spooling a long one to a file) before it calls the application. It
-buffers everything that the application sends in memory, even if the client reads slowly. This module patches
-Daphne as follows:
+also keeps in memory everything that the application sends, even if the client reads slowly. This module
+patches Daphne as follows:
 
 * An oversized body is refused as early as possible: right after the headers if its Content-Length is too
   large, otherwise while it arrives.
@@ -13,7 +13,7 @@ Daphne as follows:
 
 A refused request is passed to the application immediately, without its body (see
 :mod:`bankweb.rest.body_limit`). After the response, the rest of the body is read and discarded for a short
-time (a lingering close), because the client could lose the response if the connection closed right away.
+time. Without this *lingering close*, the client could lose the response.
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ STALLED_S: Final = 60.0
 LINGER_S: Final = 5.0
 """The longest time for which the rest of a refused body is read and discarded."""
 LINGER_BYTES: Final = 128 << 20
-"""Maximum bytes to discard after a refusal. It is large, because browsers finish sending before they read."""
+"""The maximum number of bytes to discard after a refusal.
+
+It is large, because browsers send the whole body before they read the response.
+"""
 LINGER_ANONYMOUS_BYTES: Final = 1 << 20
 """Replaces :data:`LINGER_BYTES` for a client that has not signed in."""
 
@@ -58,7 +61,7 @@ async def _handle_reply(daphne: Any, protocol: Any, message: dict[str, Any]) -> 
     """Replaces Daphne's ASGI ``send``. For a streamed response, it waits until the client can take more."""
     await _original_handle_reply(daphne, protocol, message)
     if message.get("more_body") and isinstance(protocol, BoundedRequest):
-        await protocol.wait_for_room()
+        await protocol.wait_until_writable()
 
 
 class Room:
@@ -103,23 +106,23 @@ class Room:
 
 
 class BoundedRequest(http_protocol.WebRequest):
-    """One request. Twisted calls the methods in camel case as the request arrives."""
+    """A request with size limits. The methods with camel-case names are hooks that Twisted calls."""
 
     content: Any
     _bytes_max = 0
     _anonymous_bytes_max = 0
-    """The number of bytes that are accepted without checking that the sender has signed in."""
-    _auth_started = False
+    """The largest body that is accepted without a check that the sender has signed in."""
+    _has_auth_started = False
     """Whether the lookup of the request's user has started."""
     _content_length: int | None = 0
     _bytes_received = 0
     _is_refused = False
     _is_body_complete = False
     _bytes_to_discard = 0
-    """Bytes that are still discarded before the connection is closed."""
-    _room: Room | None = None
+    """How many more bytes may be discarded before the connection is closed."""
+    _flow_control: Room | None = None
 
-    # --- the body ------------------------------------------------------------------
+    # --- the request body ----------------------------------------------------------
 
     def gotLength(self, length: int | None) -> None:
         """The headers have arrived; ``length`` is None for a chunked body."""
@@ -132,7 +135,7 @@ class BoundedRequest(http_protocol.WebRequest):
         self._anonymous_bytes_max = 0 if is_upload(path) else ANONYMOUS_BYTES_MAX
         if length is not None and length > self._bytes_max:
             self._refuse_body(self._bytes_max, LINGER_BYTES)
-        elif not self._anonymous_bytes_max or (length or 0) > self._anonymous_bytes_max:
+        elif self._anonymous_bytes_max == 0 or (length is not None and length > self._anonymous_bytes_max):
             self._authenticate_sender()
         super().gotLength(0 if self._is_refused else length)
 
@@ -143,7 +146,7 @@ class BoundedRequest(http_protocol.WebRequest):
         if self._bytes_received > self._bytes_max:
             self._refuse_body(self._bytes_max, LINGER_BYTES)
             return
-        if self._bytes_received > self._anonymous_bytes_max and not self._auth_started:
+        if self._bytes_received > self._anonymous_bytes_max and not self._has_auth_started:
             self._authenticate_sender()
         super().handleContentChunk(data)
 
@@ -156,12 +159,12 @@ class BoundedRequest(http_protocol.WebRequest):
         super().requestReceived(command, path, version)
 
     def _authenticate_sender(self) -> None:
-        """Refuse the body unless its sender has signed in; reading pauses until that is known."""
-        self._auth_started = True
+        """Refuse the body unless its sender has signed in. Reading pauses during the database lookup."""
+        self._has_auth_started = True
         token = tokens.from_header(" ".join(self._header_values(b"authorization")))
         cookies = parse_cookie("; ".join(self._header_values(b"cookie")))
-        if token is not None and tokens.is_token(token):  # the bank's own token needs no database lookup
-            return
+        if token is not None and tokens.is_token(token):
+            return  # the bank's shared token, unlike a personal one, needs no database lookup
         if token is None and settings.SESSION_COOKIE_NAME not in cookies:
             self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
             return
@@ -174,16 +177,17 @@ class BoundedRequest(http_protocol.WebRequest):
     async def _check_credentials(self, token: str | None, cookies: dict[str, str]) -> None:
         try:
             if token is not None:
-                is_known = await sign_in.holder_of(token) is not None
+                is_signed_in = await sign_in.holder_of(token) is not None
             else:
-                is_known = (await sign_in.person_of_cookies(cookies))[0] is not None
+                person, _session_key = await sign_in.person_of_cookies(cookies)
+                is_signed_in = person is not None
         except Exception:
             # The application will hit the same error and report it to the client.
             _log.exception("the sender of a body cannot be identified")
-            is_known = False
+            is_signed_in = False
         if self._is_body_complete or self._is_refused or self._disconnected:
             return
-        if not is_known:
+        if not is_signed_in:
             self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
         self.transport.resumeProducing()
 
@@ -194,40 +198,48 @@ class BoundedRequest(http_protocol.WebRequest):
         self.requestHeaders.setRawHeaders(CUT_HEADER, [b"%d" % limit])
         self.responseHeaders.setRawHeaders(b"connection", [b"close"])
         self.channel.persistent = False
-        # Twisted closes a non-persistent connection after the response. Linger before it does.
-        self._close = self.channel.loseConnection
+        # After the response, Twisted calls loseConnection. Replace that method to get a lingering close.
+        self._close_connection = self.channel.loseConnection
         self.channel.loseConnection = self._linger
         self._bytes_to_discard = linger_bytes
-        # Deferred, because Twisted may be in the middle of processing a chunk of the body.
+        # Do this later, because Twisted may be in the middle of processing a chunk of the body.
         asyncio.get_running_loop().call_soon(self._end_body)
 
     def _end_body(self) -> None:
+        """Tell Twisted that the body is complete, so that it calls the application."""
         if not self._is_body_complete and not self._disconnected:
             self.channel.allContentReceived()
 
     def _linger(self) -> None:
-        """After responding, read until the client has sent everything, sends too much, or the time is up."""
-        received = self._bytes_received + sum(map(len, self.channel._dataBuffer))
+        """After the response, discard the rest of the body and then close the connection.
+
+        The connection closes earlier if the client sends too much, or after :data:`LINGER_S`.
+        """
+        total_received = self._bytes_received + sum(map(len, self.channel._dataBuffer))
         if self._content_length is not None:
-            self._bytes_to_discard = min(self._bytes_to_discard, self._content_length - received)
+            self._bytes_to_discard = min(self._bytes_to_discard, self._content_length - total_received)
         self.channel.setTimeout(None)
         self.channel.dataReceived = self._discard
         if self._bytes_to_discard > 0:
-            asyncio.get_running_loop().call_later(LINGER_S, self._close)
+            asyncio.get_running_loop().call_later(LINGER_S, self._close_connection)
         else:
-            self._close()
+            self._close_connection()
 
     def _discard(self, data: bytes) -> None:
         self._bytes_to_discard -= len(data)
         if self._bytes_to_discard <= 0:
-            self._close()
+            self._close_connection()
 
-    # --- the answer ----------------------------------------------------------------
+    # --- the response --------------------------------------------------------------
 
     def handle_reply(self, message: dict[str, Any]) -> None:
-        if message.get("more_body") and self._room is None and not (self.finished or self._disconnected):
-            self._room = Room(self.transport)
-            self.registerProducer(self._room, streaming=True)
+        if (
+            message.get("more_body")
+            and self._flow_control is None
+            and not (self.finished or self._disconnected)
+        ):
+            self._flow_control = Room(self.transport)
+            self.registerProducer(self._flow_control, streaming=True)
         super().handle_reply(message)
 
     def finish(self) -> None:
@@ -235,16 +247,16 @@ class BoundedRequest(http_protocol.WebRequest):
             self.unregisterProducer()
         super().finish()
 
-    async def wait_for_room(self) -> None:
-        """Return once the client has read enough.
+    async def wait_until_writable(self) -> None:
+        """Wait until the client has read enough of the response to make room in the send buffer.
 
         Raises:
             CancelledError: the client has disconnected, or has stalled and is being disconnected. The rest of
                 the response is not needed.
         """
-        if self._room is not None and not self._disconnected:
+        if self._flow_control is not None and not self._disconnected:
             try:
-                await self._room.wait()
+                await self._flow_control.wait()
             except TimeoutError:
                 _log.info("a client that does not read is disconnected: %s", self.client_addr)
                 self.transport.abortConnection()
@@ -254,5 +266,5 @@ class BoundedRequest(http_protocol.WebRequest):
 
     def connectionLost(self, reason: Any) -> None:
         super().connectionLost(reason)
-        if self._room is not None:
-            self._room.resumeProducing()
+        if self._flow_control is not None:
+            self._flow_control.resumeProducing()

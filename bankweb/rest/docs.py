@@ -31,9 +31,10 @@ class _YamlFallback(DefaultContentNegotiation):
 
 
 class Schema(SpectacularAPIView):
-    """The OpenAPI document as YAML, or as JSON if the request's ``Accept`` prefers that."""
+    """The OpenAPI document as YAML, or as JSON if the request's ``Accept`` header prefers JSON."""
 
-    renderer_classes = [  # noqa: RUF012  (an attribute of the base)
+    # Each format has two renderers, for two media types.
+    renderer_classes = [  # noqa: RUF012  (overrides an attribute of the base class)
         OpenApiYamlRenderer,
         OpenApiYamlRenderer2,
         OpenApiJsonRenderer,
@@ -42,12 +43,12 @@ class Schema(SpectacularAPIView):
     content_negotiation_class = _YamlFallback
 
     def _get_schema_response(self, request: Request) -> Response:
-        return Response(_document())
+        return Response(_openapi_document())
 
 
 @cache
-def _document() -> dict[str, Any]:
-    """The schema; computing it takes a second, and it does not change while the process runs."""
+def _openapi_document() -> dict[str, Any]:
+    """The OpenAPI document. It is cached, because it takes a second to compute and never changes."""
     document: dict[str, Any] = SchemaGenerator().get_schema(request=None, public=True)
     return document
 

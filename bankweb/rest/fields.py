@@ -1,4 +1,4 @@
-"""Checks query strings: errors name the wrong parameter, and unknown ones are refused.
+"""Parses and checks query strings. An error names the invalid parameter. Unknown parameters are refused.
 
 :mod:`bankweb.rest.bodies` checks bodies. :func:`Param.documented` describes parameters for OpenAPI.
 """
@@ -23,9 +23,13 @@ TEXT_MAX: Final = 200
 class Param(NamedTuple):
     """A query parameter: an integer, a flag, one or more of ``choices``, or text of up to 200 characters.
 
-    If ``default`` is None, the value of an omitted parameter is None. ``kind`` is ``int``, ``bool``, ``str``
-    or ``list``. A ``list`` is a comma-separated selection of ``choices``. ``text`` is the description in the
-    OpenAPI document. ``least`` and ``most`` are the inclusive bounds of an integer.
+    Attributes:
+        kind: ``int``, ``bool``, ``str`` or ``list``. A ``list`` is a comma-separated subset of ``choices``.
+        text: the description in the OpenAPI document.
+        default: the value if the parameter is omitted.
+        least: the minimum of an integer, inclusive.
+        most: the maximum of an integer, inclusive.
+        choices: the allowed values of a ``str`` or of the items of a ``list``.
     """
 
     name: str
@@ -59,7 +63,7 @@ class Param(NamedTuple):
         )
 
     def read(self, text: str) -> Any:
-        """Parse the value of the parameter.
+        """Parse ``text``, the value of this parameter in a query string.
 
         Raises:
             Problem: ``text`` is not a valid value (400).
@@ -90,27 +94,27 @@ class Param(NamedTuple):
 
 
 def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
-    """Values of all of ``params``, from the query string or their defaults.
+    """The value of each of ``params``, by name. An omitted parameter gets its default.
 
     Raises:
         Problem: a parameter is wrong, unknown, or occurs twice (400).
     """
     values = {param.name: param.default for param in params}
-    by_name = {param.name: param for param in params}
-    for name, texts in request.GET.lists():
-        param = by_name.get(name)
+    param_by_name = {param.name: param for param in params}
+    for name, raw_values in request.GET.lists():
+        param = param_by_name.get(name)
         if param is None:
-            known = ", ".join(by_name) or "none"
+            known_names = ", ".join(param_by_name) or "none"
             unquoted_name = brief(name)[1:-1]
-            raise invalid(unquoted_name, f"is not a parameter of this address; known: {known}")
-        if len(texts) != 1:
+            raise invalid(unquoted_name, f"is not a parameter of this address; known: {known_names}")
+        if len(raw_values) != 1:
             raise invalid(name, "occurs more than once")
-        values[name] = param.read(texts[0])
+        values[name] = param.read(raw_values[0])
     return values
 
 
 def no_body(request: HttpRequest, data: bytes) -> None:
-    """Refuse a body if none is expected; ``{}`` is accepted.
+    """Check that ``data``, the body of ``request``, is empty or ``{}``.
 
     Raises:
         Problem: the request has a body (400).

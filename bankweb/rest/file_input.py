@@ -1,4 +1,4 @@
-"""A file field that shows the size limit, which a script checks before the file is sent."""
+"""A file field that shows its size limit. A script in the browser checks the size before the upload."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from django.templatetags.static import static
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-FORM_BYTES: Final = 16 << 10
-"""Room for the other fields of the form and the separators."""
+FORM_OVERHEAD_BYTES: Final = 16 << 10
+"""The part of the body limit that is reserved for the form's other fields and the multipart boundaries."""
 
 
 class LimitedFileInput(forms.FileInput):
@@ -22,7 +22,7 @@ class LimitedFileInput(forms.FileInput):
     """
 
     def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:
-        file_bytes_max = settings.BODY_BYTES_MAX - FORM_BYTES
+        file_bytes_max = settings.BODY_BYTES_MAX - FORM_OVERHEAD_BYTES
         input_id = (attrs or {}).get("id", f"id_{name}")
         hint_id = f"{input_id}_most"
         attributes = {**(attrs or {}), "data-bytes-max": file_bytes_max, "aria-describedby": hint_id}

@@ -50,10 +50,11 @@ def read_bytes(request: HttpRequest) -> bytes:
 
 
 def too_large(most: int) -> Problem:
+    """The problem for a body that exceeds the limit of ``most`` bytes."""
     return Problem("too_large", f"a body may have {most} bytes")
 
 
-class _Body(io.RawIOBase):
+class _BodyReader(io.RawIOBase):
     """The body of a request as a file. A large body stays on disk and is never in memory as a whole."""
 
     def __init__(self, request: HttpRequest) -> None:
@@ -63,14 +64,14 @@ class _Body(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        piece = self._request.read(len(buffer))
-        buffer[: len(piece)] = piece
-        return len(piece)
+        chunk = self._request.read(len(buffer))
+        buffer[: len(chunk)] = chunk
+        return len(chunk)
 
 
 def body_file(request: HttpRequest) -> IO[bytes]:
-    """The body of ``request``, to be read once, in a thread."""
-    return cast("IO[bytes]", io.BufferedReader(_Body(request)))
+    """The body of ``request`` as a file. It can be read only once. Reading blocks, so do it in a thread."""
+    return cast("IO[bytes]", io.BufferedReader(_BodyReader(request)))
 
 
 def decode(data: bytes) -> Any:
@@ -95,13 +96,13 @@ def _parse_integer(digits: str) -> float:
     return int(digits) if len(digits) < DIGITS_MAX else math.inf
 
 
-def _refuse_constant(word: str) -> None:
+def _refuse_constant(constant: str) -> None:
     """Refuse ``NaN``, ``Infinity`` and ``-Infinity``, which the standard library would accept."""
-    raise Problem("malformed", f"the body is not JSON: {word}")
+    raise Problem("malformed", f"the body is not JSON: {constant}")
 
 
 class StrictJsonParser(BaseParser):
-    """The parser for DRF and the schema; views use :func:`read_json`."""
+    """The parser that DRF and its OpenAPI generator use. Views call :func:`read_json` instead."""
 
     media_type = MEDIA_TYPE
 
@@ -110,7 +111,7 @@ class StrictJsonParser(BaseParser):
 
 
 class JsonOnly(BaseContentNegotiation):
-    """Responses are always JSON, regardless of the request's ``Accept``."""
+    """Responses are always JSON, regardless of the request's ``Accept`` header."""
 
     def select_parser(self, request: Any, parsers: Any) -> Any:
         return parsers[0]

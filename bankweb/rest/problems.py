@@ -1,7 +1,8 @@
-"""Errors as RFC 9457 problem documents, the only form of errors over REST.
+"""Reports every error of the REST API as an RFC 9457 problem document.
 
-A document has ``type`` (a link into the help page), ``code``, ``title``, ``status``, ``detail``, and, for an
-error in a field, ``field`` (``amount``, ``items[3].sender``, a query parameter, a header).
+A document has the members ``type``, ``code``, ``title``, ``status`` and ``detail``. ``type`` is a link into
+the help page. If one input is invalid, the member ``field`` names it. That input may be a query parameter, a
+header, or a part of the body such as ``items[3].sender``.
 """
 
 from __future__ import annotations
@@ -23,11 +24,13 @@ _log = logging.getLogger(__name__)
 CONTENT_TYPE: Final = "application/problem+json"
 RETRY_AFTER_S: Final = 1
 BRIEF_MAX: Final = 80
-"""Maximum number of characters of a wrong value in an error message."""
+"""Maximum number of characters that an error message quotes from an invalid value."""
+_EXCEPTION_TEXT_MAX: Final = 300
+"""Maximum number of characters quoted from the framework's message about a bad request."""
 
 
 class Kind(NamedTuple):
-    """The HTTP status and the title of a code."""
+    """The HTTP status and the title that belong to an error code."""
 
     status: int
     title: str
@@ -59,7 +62,7 @@ class Problem(Exception):
     Args:
         code: a key of ``KINDS``.
         detail: the error and the remedy, in one sentence.
-        field: the wrong field, or "".
+        field: the name of the invalid field, or "".
         headers: headers to add to the response.
         extra: further members of the document.
     """
@@ -118,13 +121,13 @@ def to_response(problem: Problem) -> HttpResponse:
     for name, value in problem.headers.items():
         response[name] = value
     # Django logs each 5xx response as an error, but a busy bank is not an error of the site.
-    # This flag makes it skip the response.
+    # This flag stops Django from logging the response.
     response._has_been_logged = True
     return response
 
 
 def from_exception(error: Exception) -> Problem:
-    """Convert an exception to a problem. An unexpected exception is logged and becomes ``internal``."""
+    """Convert an exception to a problem. An unexpected one is logged and gets the code ``internal``."""
     match error:
         case Problem():
             return error
@@ -139,7 +142,7 @@ def from_exception(error: Exception) -> Problem:
         case exceptions.UnsupportedMediaType():
             return Problem("unsupported_media_type", "send the body as application/json")
         case SuspiciousOperation() | BadRequest() | exceptions.ParseError():
-            return Problem("bad_request", str(error)[:300] or "the request is not acceptable")
+            return Problem("bad_request", str(error)[:_EXCEPTION_TEXT_MAX] or "the request is not acceptable")
         case StoreOverloadedError():
             return Problem("overloaded", str(error))
         case StoreError():

@@ -24,14 +24,14 @@ View = TypeVar("View", bound=Callable[..., Any])
 class ProblemDocument(Body):
     """An RFC 9457 problem document."""
 
-    type: Annotated[str, about("Address of its explanation on the help page.")]
+    type: Annotated[str, about("Address of the explanation of this error on the help page.")]
     code: Annotated[
         str,
         msgspec.Meta(description="Machine-readable error code.", extra_json_schema={"enum": sorted(KINDS)}),
     ]
     title: Annotated[str, about("The meaning of the code.")]
     status: int
-    detail: Annotated[str, about("The error of this request, and the remedy.")]
+    detail: Annotated[str, about("What went wrong in this request, and how to fix it.")]
     field: Annotated[str, about("The field that has the error.")] | UnsetType = UNSET
     reason: Annotated[str, about("Why the bank refused.")] | UnsetType = UNSET
 
@@ -64,6 +64,7 @@ class _BodyExtension(OpenApiSerializerExtension):
         suffix = "Request" if direction == "request" else ""
         template = f"#/components/schemas/{{name}}{suffix}"
         _, schemas = msgspec.json.schema_components([self.target], ref_template=template)
+        # Register the nested structs as components too.
         for name in schemas.keys() - {self.target.__name__}:
             auto_schema.resolve_serializer(BY_NAME[name], direction)
         schema: dict[str, Any] = _to_openapi(schemas[self.target.__name__])
@@ -71,6 +72,8 @@ class _BodyExtension(OpenApiSerializerExtension):
 
 
 class _OneOfExtension(OpenApiSerializerExtension):
+    """Makes drf-spectacular describe a :class:`OneOf` as a choice between its structs."""
+
     target_class = OneOf
 
     def get_name(self, auto_schema: AutoSchema, direction: Direction) -> str:
@@ -81,9 +84,9 @@ class _OneOfExtension(OpenApiSerializerExtension):
 
 
 def _to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
-    """Convert a JSON schema of msgspec to OpenAPI 3.0, which has no type "null"."""
-    # The title repeats the name, and a default of null means the same as nullable.
-    schema = {name: part for name, part in schema.items() if name != "title" and part is not None}
+    """Convert a JSON schema from msgspec to OpenAPI 3.0, which has no type "null"."""
+    # Drop the title, which repeats the name. Also drop a default of null, which "nullable" already implies.
+    schema = {key: value for key, value in schema.items() if key != "title" and value is not None}
     if "properties" in schema:
         schema["properties"] = {name: _to_openapi(part) for name, part in schema["properties"].items()}
     for name in ("items", "additionalProperties"):
@@ -94,6 +97,7 @@ def _to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
     # OpenAPI 3.0 ignores the siblings of a $ref, so move the reference into an allOf.
     if "$ref" in schema and len(schema) > 1:
         schema["allOf"] = [{"$ref": schema.pop("$ref")}]
+    # msgspec writes an optional type as anyOf [type, null]. OpenAPI 3.0 marks the type as nullable instead.
     if "anyOf" in schema:
         (non_null,) = (_to_openapi(part) for part in schema.pop("anyOf") if part != {"type": "null"})
         non_null = {"allOf": [non_null]} if "$ref" in non_null else non_null
@@ -104,8 +108,7 @@ def _to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 ACCOUNT: Final = "x-account"
-"""Marks an integer that is an account; :func:`finish` adds its upper bound."""
-
+"""A schema key that marks an integer as an account number. :func:`finish` adds the upper bound."""
 
 _INTERNAL_KEYS: Final = (ACCOUNT, "x-spec-enum-id")
 
@@ -116,8 +119,8 @@ def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
         for operation in operations.values():
             if "requestBody" in operation:
                 operation["requestBody"]["required"] = True
-    finished: dict[str, Any] = _with_account_bounds(result)
-    return finished
+    document: dict[str, Any] = _with_account_bounds(result)
+    return document
 
 
 def _with_account_bounds(part: Any) -> Any:
@@ -126,10 +129,10 @@ def _with_account_bounds(part: Any) -> Any:
         return [_with_account_bounds(item) for item in part]
     if not isinstance(part, dict):
         return part
-    bounded = {
+    part_copy = {
         name: _with_account_bounds(value) for name, value in part.items() if name not in _INTERNAL_KEYS
     }
-    return {**bounded, "maximum": topology().accounts} if ACCOUNT in part else bounded
+    return {**part_copy, "maximum": topology().accounts} if ACCOUNT in part else part_copy
 
 
 def documented(
@@ -145,17 +148,18 @@ def documented(
 
     Args:
         summary: one sentence; the handler's docstring has the details.
-        ok: struct of the 200 response, or a dict as ``extend_schema(responses=…)`` takes it.
-        body: struct of the request body; None for none.
+        ok: the struct of the 200 response, or a dict in the format of ``extend_schema(responses=…)``.
+        body: the struct of the request body; None if the request has no body.
         params: query parameters and headers.
-        errors: statuses of problem documents besides 400, 401 and 403.
+        errors: the error statuses that the handler can return, in addition to 400, 401 and 403.
         more: other non-error responses, by status.
     """
-    statuses = {*_COMMON_ERRORS, *errors}
+    error_statuses = {*_COMMON_ERRORS, *errors}
     if body is not None:
-        statuses |= {413, 415}  # too large, wrong content type
-    responses: dict[Any, Any] = {**(ok if isinstance(ok, dict) else {200: ok}), **(more or {})}
-    for status in sorted(statuses):
+        error_statuses |= {413, 415}  # too large, wrong content type
+    ok_responses = ok if isinstance(ok, dict) else {200: ok}
+    responses: dict[Any, Any] = {**ok_responses, **(more or {})}
+    for status in sorted(error_statuses):
         titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)
         responses[status, CONTENT_TYPE] = OpenApiResponse(ProblemDocument, titles)
     parameters = [param.documented() if isinstance(param, Param) else param for param in params]

@@ -1,4 +1,4 @@
-"""Code that repeats a REST request, as a command line and as Python, to copy from a page."""
+"""Code snippets that users can copy from a page to send a REST request with curl or Python."""
 
 from __future__ import annotations
 
@@ -10,21 +10,22 @@ from django.urls import reverse
 
 
 def posting(request: HttpRequest, view: str, body: dict[str, Any]) -> dict[str, str]:
-    """``{"curl", "python"}`` that POST ``body`` to the URL of ``view`` on the request's host.
+    """Two snippets that POST ``body`` to the URL named ``view``, under the keys ``curl`` and ``python``.
 
-    The code reads the token from an environment variable, because users paste it elsewhere.
+    The URL has the host of ``request``. The snippets do not contain the API token, because users paste them
+    elsewhere. They read it from an environment variable.
     """
     url = request.build_absolute_uri(reverse(view))
-    # A quote inside a quoted word of the shell: close the quotes, add an escaped quote, reopen them.
+    # Escape each single quote for the shell: close the quoted string, add an escaped quote, and reopen it.
     escaped_json = json.dumps(body).replace("'", "'\\''")
-    curl = (
+    curl_command = (
         f'curl -X POST {url} \\\n  -H "Authorization: Token $TOKEN" \\\n'
         f"  -H 'Content-Type: application/json' \\\n  -d '{escaped_json}'"
     )
-    python = (
+    python_code = (
         "import json, os, urllib.request\n\n"
         f'request = urllib.request.Request("{url}", json.dumps({body}).encode(), {{\n'
         '    "Authorization": "Token " + os.environ["TOKEN"],\n    "Content-Type": "application/json",\n})\n'
         "print(urllib.request.urlopen(request).read().decode())"
     )
-    return {"curl": curl, "python": python}
+    return {"curl": curl_command, "python": python_code}

@@ -1,4 +1,4 @@
-"""The base of REST views: a DRF view that runs on the event loop."""
+"""The base class of the REST views: a DRF view that runs on the event loop."""
 
 from __future__ import annotations
 
@@ -15,11 +15,13 @@ _encoder = msgspec.json.Encoder()
 
 
 class BankView(APIView):
-    """Handlers are coroutines that take the request and return :func:`answer`.
+    """A view whose handlers are coroutines that take the request and return the result of :func:`answer`.
 
-    Unlike ``adrf.views.APIView``, it uses no threads and converts every error to a problem document. DRF
-    exempts its views from CSRF checks, but here a request with a session needs a CSRF token, like a form.
-    :mod:`bankweb.identity.gate` exempts requests that carry the bank's token.
+    Unlike ``adrf.views.APIView``, this class uses no threads. It converts every error to an RFC 9457 problem
+    document.
+
+    DRF exempts its views from CSRF checks. Here, a request with a session needs a CSRF token, like a form.
+    :mod:`bankweb.identity.gate` exempts requests that carry the bank's API token.
     """
 
     @classmethod
@@ -55,6 +57,6 @@ def raw_answer(body: bytes, status: int = 200, headers: dict[str, str] | None = 
 
 
 def _method_not_allowed(request: HttpRequest, allowed: list[str]) -> Problem:
-    names = ", ".join(name for name in allowed if name != "OPTIONS")
-    detail = f"{request.method} is not allowed here; use {names}"
-    return Problem("method_not_allowed", detail, headers={"Allow": names})
+    method_names = ", ".join(name for name in allowed if name != "OPTIONS")
+    detail = f"{request.method} is not allowed here; use {method_names}"
+    return Problem("method_not_allowed", detail, headers={"Allow": method_names})

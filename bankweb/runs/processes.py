@@ -37,14 +37,14 @@ STOP_S: Final = 15.0
 
 
 class Processes(Generic[Row]):
-    """A queue of runs. Subclasses define the command of a run and its hooks.
+    """A queue of runs. Subclasses override the hooks below, which define the command of a run.
 
     A command prints one JSON document on stdout. On stderr, lines of JSON report its progress, and
     other lines may explain a failure.
     """
 
     noun = "run"
-    """The name of a run in messages."""
+    """What a run is called in messages."""
     word = "run"
     """The command name under which runs appear in the action log."""
 
@@ -55,7 +55,8 @@ class Processes(Generic[Row]):
         self._process: asyncio.subprocess.Process | None = None
         self._queue_task: asyncio.Task[None] | None = None
         self._cancelled = False
-        self._reserving: asyncio.Future[None] | None = None
+        """Whether a user has cancelled the current run."""
+        self._reservation_task: asyncio.Future[None] | None = None
         """Set while the first run in the queue waits to reserve the bank."""
 
     # --- hooks of a subclass ---------------------------------------------------------------
@@ -65,7 +66,7 @@ class Processes(Generic[Row]):
         raise NotImplementedError
 
     def experiment(self, row: Row) -> Experiment | None:
-        """The run as an experiment that reserves the site's bank; None if it does not use that bank."""
+        """The experiment under which the run reserves the site's bank; None if it does not use that bank."""
         return None
 
     def log_entry(self, row: Row) -> tuple[str, dict[str, Any]]:
@@ -80,23 +81,24 @@ class Processes(Generic[Row]):
         return False
 
     def on_progress(self, row: Row, line: dict[str, Any]) -> None:
-        """The command has printed a line of progress."""
+        """Called when the command has printed a line of progress."""
         raise NotImplementedError
 
     def on_start(self, row: Row) -> None:
-        """The process is about to start."""
+        """Called just before the process starts."""
 
     def on_end(self, row: Row) -> None:
-        """The process has ended."""
+        """Called when the process has exited."""
 
     def extra_fields(self, row: Row) -> dict[str, Any]:
-        """Fields to store at the end, besides the progress."""
+        """Fields of the row to store when the run ends, in addition to its progress."""
         return {}
 
     async def failure_of(self, row: Row, result: dict[str, Any], status: int) -> str:
         """Why the run counts as failed although it has a result; "" if it succeeded.
 
-        An override may also set the fields that :meth:`extra_fields` stores.
+        ``status`` is the exit status of the process. An override may also set the fields of ``row`` that
+        :meth:`extra_fields` returns.
         """
         return ""
 
@@ -121,23 +123,23 @@ class Processes(Generic[Row]):
         return row
 
     async def cancel(self, row: Row, actor: str) -> Row:
-        """Stop a run, or remove it from the queue. A finished one does not change."""
+        """Stop a run, or remove it from the queue. A finished run does not change."""
         return await decided(self._cancel(row, actor))
 
     async def _cancel(self, row: Row, actor: str) -> Row:
         entry = await action_log.begin(actor, f"{self.word}-cancel", {"id": row.pk})
-        queued = next((other for other in self.waiting if other.pk == row.pk), None)
-        if queued is not None:
-            if queued is self.waiting[0] and self._reserving is not None:
-                self._reserving.cancel()
-            self.waiting.remove(queued)
-            await write_until_stored(partial(self._records.change, queued, status=CANCELLED, ended=now()))
-            row = queued
+        queued_row = next((waiting_row for waiting_row in self.waiting if waiting_row.pk == row.pk), None)
+        if queued_row is not None:
+            if queued_row is self.waiting[0] and self._reservation_task is not None:
+                self._reservation_task.cancel()
+            self.waiting.remove(queued_row)
+            await write_until_stored(partial(self._records.change, queued_row, status=CANCELLED, ended=now()))
+            row = queued_row
         elif self.running is not None and self.running.pk == row.pk:
             row = self.running
             if self._process is None or self._process.returncode is None:
                 self._cancelled = True
-                # Stored before responding: the site may be killed while the command is exiting.
+                # Store the status now, because the site may be killed before the command has exited.
                 await write_until_stored(partial(self._records.write, row, status=CANCELLED, ended=now()))
                 if self._process is not None and self._process.returncode is None:
                     self._process.send_signal(signal.SIGTERM)
@@ -155,11 +157,11 @@ class Processes(Generic[Row]):
             self._process.stdin.close()
 
     def current(self, row: Row) -> Row:
-        """The row with its newest progress."""
+        """``row`` with its newest progress. For the current run, that is the copy in memory."""
         return self.running if self.running is not None and self.running.pk == row.pk else row
 
     async def close(self) -> None:
-        """Stop the running command; the site marks its run as failed after its next start."""
+        """Stop the running command. When the site starts again, it marks that run as failed."""
         if self._queue_task is not None:
             self._queue_task.cancel()
             await asyncio.gather(self._queue_task, return_exceptions=True)
@@ -174,7 +176,7 @@ class Processes(Generic[Row]):
             experiment = self.experiment(row)
             async with contextlib.AsyncExitStack() as stack:
                 if experiment is not None and not await self._reserve_bank(stack, row, experiment):
-                    continue  # it was cancelled
+                    continue  # the run was cancelled while it waited for the bank
                 self.running = self.waiting.popleft()
                 self._cancelled = False
                 try:
@@ -184,26 +186,30 @@ class Processes(Generic[Row]):
                 except Exception:
                     _log.exception("%s %s", self.noun, row.pk)
                     error = "the site's log says why"
-                    failed = {"status": FAILED, "error": error, "ended": now()}
-                    await write_until_stored(partial(self._records.change, row, **failed))
+                    failure_values = {"status": FAILED, "error": error, "ended": now()}
+                    await write_until_stored(partial(self._records.change, row, **failure_values))
                 finally:
                     self.running = None
                     self._process = None
 
     async def _reserve_bank(self, stack: contextlib.AsyncExitStack, row: Row, experiment: Experiment) -> bool:
-        """Wait for the live bank and reserve it until ``stack`` exits; False if ``row`` was cancelled."""
-        reserving = self._reserving = asyncio.ensure_future(
+        """Wait until the site's bank is free, and reserve it until ``stack`` exits.
+
+        Returns False if ``row`` was cancelled in the meantime.
+        """
+        reservation_task = self._reservation_task = asyncio.ensure_future(
             stack.enter_async_context(experiments().turn(experiment))
         )
         try:
-            await asyncio.wait({reserving})
+            await asyncio.wait({reservation_task})
         except asyncio.CancelledError:
-            reserving.cancel()
-            await asyncio.gather(reserving, return_exceptions=True)
+            reservation_task.cancel()
+            await asyncio.gather(reservation_task, return_exceptions=True)
             raise
         finally:
-            self._reserving = None
-        return not reserving.cancelled() and bool(self.waiting) and self.waiting[0] is row
+            self._reservation_task = None
+        is_still_first = bool(self.waiting) and self.waiting[0] is row
+        return not reservation_task.cancelled() and is_still_first
 
     async def _run(self, row: Row) -> None:
         await write_until_stored(partial(self._records.change, row, status=RUNNING, started=now()))
@@ -216,6 +222,7 @@ class Processes(Generic[Row]):
             cwd=settings.BASE_DIR,
             limit=OUTPUT_BYTES_MAX,
             preexec_fn=ending_with_this(),  # the child dies when the site exits
+            # The variable tells the child that the site has already reserved the bank for it.
             env=os.environ if self.experiment(row) is None else {**os.environ, LOCK_HELD_VARIABLE: "1"},
         )
         if self._cancelled:  # cancelled while the process was starting
@@ -244,15 +251,16 @@ class Processes(Generic[Row]):
         await self._store_end(row, status=FAILED if error else DONE, error=error, result=result)
 
     async def _store_end(self, row: Row, **values: Any) -> None:
+        """Store the outcome of a run: ``values``, the end time and the last progress."""
         final_values = {"ended": now(), "progress": row.progress, **self.extra_fields(row)}
         await write_until_stored(partial(self._records.change, row, **final_values, **values))
 
     async def _read_stderr(self, row: Row, stderr: Any) -> list[str]:
-        """Forward progress lines and return the tail of the other output, which may explain a failure."""
-        lines: deque[str] = deque(maxlen=STDERR_LINES_MAX)
+        """Pass progress lines to :meth:`on_progress`, and return the last few of the other lines."""
+        stderr_tail: deque[str] = deque(maxlen=STDERR_LINES_MAX)
         while line := await stderr.readline():
             if line.startswith(b"{"):
                 self.on_progress(row, msgspec.json.decode(line))
             else:
-                lines.append(line.decode("utf-8", "replace").rstrip())
-        return list(lines)
+                stderr_tail.append(line.decode("utf-8", "replace").rstrip())
+        return list(stderr_tail)

@@ -1,4 +1,4 @@
-"""``manage.py redistribute``: a redistribution of the bank behind a site."""
+"""``manage.py redistribute``: asks a running site to redistribute the accounts of its bank."""
 
 from __future__ import annotations
 
